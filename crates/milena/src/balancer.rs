@@ -128,9 +128,9 @@ fn inter_broker_properties(config: &NodeConfig) -> BTreeMap<String, String> {
         .filter_map(|key| Some((key.to_owned(), config.at_listener(listener, key)?)))
         .collect();
     let prefix = listener_key(listener, mechanism, "");
-    let own = config.originals().iter();
+    let originals = config.originals().iter();
     properties.extend(
-        own.filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))),
+        originals.filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))),
     );
     let fixed = [
         (

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::{IsTerminal, Write, stderr, stdout};
 use std::os::fd::{AsFd, BorrowedFd};
 
-use milena_broker::{Loggers, present_targets};
+use milena_broker::{Loggers, translate_targets};
 use serde_json::json;
 use tracing::warn;
 use tracing_subscriber::layer::SubscriberExt;
@@ -21,8 +21,8 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn begin() -> Log {
-        let begun = std::env::var("MILENA_LOG").unwrap_or_else(|_| "info".into());
+    pub fn init() -> Log {
+        let initial_filter = std::env::var("MILENA_LOG").unwrap_or_else(|_| "info".into());
         let format = std::env::var(FORMAT).unwrap_or_default();
         let is_json = format == "json";
         // Reporting internal errors would panic if standard error is closed.
@@ -35,7 +35,7 @@ impl Log {
                 .with_target(false)
                 .boxed()
         };
-        let (filter, handle) = reload::Layer::new(EnvFilter::new(present_targets(&begun)));
+        let (filter, handle) = reload::Layer::new(EnvFilter::new(translate_targets(&initial_filter)));
         let log = tracing_subscriber::registry().with(filter).with(lines);
         log.init();
         if is_json {
@@ -46,12 +46,12 @@ impl Log {
             warn!("{FORMAT}={format}: the supported formats are text and json; using text");
         }
         let apply = move |directives: &str| {
-            if let Err(error) = handle.reload(EnvFilter::new(present_targets(directives))) {
+            if let Err(error) = handle.reload(EnvFilter::new(translate_targets(directives))) {
                 warn!("failed to change the log levels: {error}");
             }
         };
         Log {
-            loggers: Loggers::new(begun, Box::new(apply)),
+            loggers: Loggers::new(initial_filter, Box::new(apply)),
             is_json,
         }
     }

@@ -54,7 +54,7 @@ fn main() -> ExitCode {
         }
         SERVER_START => server::start(args),
         "--schema-registry" => server::start([vec![name.into()], args].concat()),
-        "schema-registry" => own(registry::main, &args),
+        "schema-registry" => run_command(registry::main, &args),
         "--version" | "-V" => {
             out(format_args!("{}\n", version()));
             ExitCode::SUCCESS
@@ -63,16 +63,16 @@ fn main() -> ExitCode {
             out(help());
             ExitCode::SUCCESS
         }
-        "completion" => own(completion, &args),
+        "completion" => run_command(completion, &args),
         "container" => milena_container::start(BINARY, args),
-        "balance" => own(milena_tools::balance::balance, &args),
-        "decommission" => own(milena_tools::balance::decommission, &args),
-        "adopt-store" => own(milena_tools::adopt_store::main, &args),
-        "certs" => own(milena_tools::certs::main, &args),
-        "doctor" => own(milena_tools::doctor::main, &args),
-        "restore" => own(milena_tools::restore::main, &args),
-        "recover-quorum" => own(milena_tools::recover_quorum::main, &args),
-        "secure" => own(milena_tools::secure::main, &args),
+        "balance" => run_command(milena_tools::balance::balance, &args),
+        "decommission" => run_command(milena_tools::balance::decommission, &args),
+        "adopt-store" => run_command(milena_tools::adopt_store::main, &args),
+        "certs" => run_command(milena_tools::certs::main, &args),
+        "doctor" => run_command(milena_tools::doctor::main, &args),
+        "restore" => run_command(milena_tools::restore::main, &args),
+        "recover-quorum" => run_command(milena_tools::recover_quorum::main, &args),
+        "secure" => run_command(milena_tools::secure::main, &args),
         "install-tools" => install::start(&args, server::DEFAULTS),
         local::cluster_node::COMMAND => local::cluster_node::start(&args),
         flag if local::is_flag(flag) => server::start([vec![name.into()], args].concat()),
@@ -104,7 +104,7 @@ fn run_tool(name: &str, args: Vec<OsString>) -> i32 {
 }
 
 /// Runs a Milena-specific command.
-fn own(command: fn(&[String]) -> i32, args: &[OsString]) -> ExitCode {
+fn run_command(command: fn(&[String]) -> i32, args: &[OsString]) -> ExitCode {
     let args = args.iter().map(|arg| match arg.to_string_lossy() {
         short if short == "-h" => "--help".to_owned(),
         other => other.into_owned(),

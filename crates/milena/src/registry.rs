@@ -65,16 +65,16 @@ impl Users for NodeUsers {
 }
 
 /// Starts the registry if `schema.registry.listener` is set.
-pub fn start(config: &NodeConfig, own: &[NodeListener], ready: &Ready) -> Result<Option<Registry>, String> {
+pub fn start(config: &NodeConfig, own_listeners: &[NodeListener], ready: &Ready) -> Result<Option<Registry>, String> {
     let text = |key: &str| config.text(key).unwrap_or_default().trim();
     if text("schema.registry.listener").is_empty() {
         return Ok(None);
     }
     let name = config.inter_broker_listener();
-    let listener = own.iter().find(|it| config.is_broker() && it.name == name);
+    let listener = own_listeners.iter().find(|it| config.is_broker() && it.name == name);
     let listener = listener.ok_or("it needs a broker, and this node is a controller")?;
     let mut properties = match text("schema.registry.client.config") {
-        "" => as_broker(config, name),
+        "" => inter_broker_properties(config, name),
         path => settings::load(Path::new(path))?.as_map().clone(),
     };
     let bootstrap = properties.entry("bootstrap.servers".into());
@@ -83,11 +83,11 @@ pub fn start(config: &NodeConfig, own: &[NodeListener], ready: &Ready) -> Result
     if text("schema.registry.client.config").is_empty() {
         node_tls::follow_listener(&mut client, properties, ready.broker.clone(), name.into());
     }
-    let detours = own
+    let address_overrides = own_listeners
         .iter()
         .map(|it| (it.advertised.clone(), it.local.clone()));
-    client.detours.extend(detours);
-    let connector = Connector::of(config, own, ready.broker.clone())?;
+    client.address_overrides.extend(address_overrides);
+    let connector = Connector::from_config(config, own_listeners, ready.broker.clone())?;
     let has_own_tls = config
         .originals()
         .keys()
@@ -115,13 +115,13 @@ pub fn start(config: &NodeConfig, own: &[NodeListener], ready: &Ready) -> Result
 }
 
 /// The client properties with which this broker connects to the others.
-fn as_broker(config: &NodeConfig, listener: &str) -> Keys {
+fn inter_broker_properties(config: &NodeConfig, listener: &str) -> Keys {
     let mechanism = config.text("sasl.mechanism.inter.broker.protocol");
     let mechanism = mechanism.unwrap_or_default();
-    let of_listener = format!("listener.name.{}.", listener.to_lowercase());
-    let of_mechanism = format!("{of_listener}{}.", mechanism.to_lowercase());
+    let listener_prefix = format!("listener.name.{}.", listener.to_lowercase());
+    let mechanism_prefix = format!("{listener_prefix}{}.", mechanism.to_lowercase());
     let mut properties = Keys::new();
-    for prefix in ["", &of_listener, &of_mechanism] {
+    for prefix in ["", &listener_prefix, &mechanism_prefix] {
         let keys = without_prefix(config.originals(), prefix);
         properties.extend(keys.filter(|it| it.0.starts_with("ssl.") || it.0.starts_with("sasl.")));
     }
@@ -156,8 +156,8 @@ pub fn main(args: &[String]) -> i32 {
         Ok(keys) => keys,
         Err(reason) => return failed(reason, 2),
     };
-    let log = Log::begin();
-    match start_alone(&keys) {
+    let log = Log::init();
+    match start_standalone(&keys) {
         Ok(registry) => {
             log.announcer()(&format!("The schema registry serves on {}", registry.url));
             milena_tools::wait_for_stop().map_or_else(|error| failed(error.to_string(), 1), |()| 0)
@@ -204,7 +204,7 @@ fn parse(args: &[String]) -> Result<Keys, String> {
     Ok(keys)
 }
 
-fn start_alone(keys: &Keys) -> Result<Registry, String> {
+fn start_standalone(keys: &Keys) -> Result<Registry, String> {
     let client = ClientConfig::new(keys).map_err(|error| error.to_string())?;
     let tls = |key: &str| {
         keys.get(&format!("{TLS_PREFIX}{key}"))

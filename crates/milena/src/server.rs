@@ -49,7 +49,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     if let Some(nodes) = arguments.local.nodes {
         return local::cluster::start(nodes, &arguments.local, &arguments.overrides);
     }
-    let log = Log::begin();
+    let log = Log::init();
     warn_of_jmx();
     for ignored in settings::system_properties().ignored {
         warn!("{ignored}");
@@ -135,7 +135,7 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
     let unresolved = properties.clone();
     settings::resolve(&mut properties)?;
     if let Some(path) = settings::system_properties().login_config {
-        read_logins(&path)?.complete(&mut properties);
+        read_jaas_file(&path)?.complete(&mut properties);
     }
     if let Some((mut start, warnings)) =
         ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?
@@ -144,9 +144,9 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
             warn!("{warning}");
         }
         if let Some(path) = &arguments.file {
-            settings::look_beside(path, &mut start);
+            settings::add_sibling_brokers(path, &mut start);
         }
-        let (config, migration) = milena_node::zookeeper::enter(start)?;
+        let (config, migration) = milena_node::zookeeper::join_cluster(start)?;
         return serve(config, unresolved, Some(migration), log);
     }
     let (config, warnings) =
@@ -170,12 +170,12 @@ fn serve(
     let config = config.with_system_properties(settings::system_properties());
     let data = config.log_dirs()[0].display().to_string();
     let announce = log.announcer();
-    let (keep, kept) = std::sync::mpsc::channel();
-    let own = config.clone();
+    let (apps_sender, apps_receiver) = std::sync::mpsc::channel();
+    let node_config = config.clone();
     let ready = move |ready: &Ready| {
-        let (console, registry) = start_apps(&own, ready);
+        let (console, registry) = start_apps(&node_config, ready);
         let url = console.as_ref().map(|console| &*console.url);
-        announce(&ready_line(&own, ready, &data, url));
+        announce(&ready_line(&node_config, ready, &data, url));
         match &registry {
             Ok(Some(registry)) => {
                 announce(&format!("The schema registry serves on {}", registry.url))
@@ -184,13 +184,13 @@ fn serve(
             Err(error) if has_separate_streams() => announce(error),
             Ok(None) | Err(_) => {}
         }
-        announce_start(&own, ready, announce);
+        announce_start(&node_config, ready, announce);
         // The other end lives until the node has stopped.
-        let _ = keep.send((console, registry, start_balancer(&own, ready)));
+        let _ = apps_sender.send((console, registry, start_balancer(&node_config, ready)));
     };
-    let served = milena_node::run_with(config, unresolved, migration, ready, None, log.loggers);
-    drop(kept);
-    served.map_err(|error| error.to_string())
+    let result = milena_node::run_with(config, unresolved, migration, ready, None, log.loggers);
+    drop(apps_receiver);
+    result.map_err(|error| error.to_string())
 }
 
 /// Prints the lines of Apache Kafka that deployment scripts wait for.
@@ -221,19 +221,19 @@ fn start_apps(
     ready: &Ready,
 ) -> (Option<Console>, Result<Option<registry::Registry>, String>) {
     let listeners = ready.addresses.iter().zip(&ready.bound);
-    let own = listeners.map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
-    let own: Vec<NodeListener> = own.collect();
-    let registry = registry::start(config, &own, ready)
+    let own_listeners = listeners.map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
+    let own_listeners: Vec<NodeListener> = own_listeners.collect();
+    let registry = registry::start(config, &own_listeners, ready)
         .map_err(|reason| format!("cannot start the schema registry: {reason}"))
         .inspect_err(|error| tracing::error!("{error}"));
     let schemas = registry.iter().flatten().next().map(registry::source);
-    let console = Console::start(config, &own, ready.broker.clone(), schemas).transpose();
+    let console = Console::start(config, &own_listeners, ready.broker.clone(), schemas).transpose();
     let console = console.inspect_err(|reason| warn!("cannot start the console: {reason}"));
     (console.ok().flatten(), registry)
 }
 
 /// Reads the JAAS file, which may define users and the node's own login.
-fn read_logins(path: &Path) -> Result<JaasFile, String> {
+fn read_jaas_file(path: &Path) -> Result<JaasFile, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
     let file = text.and_then(|text| JaasFile::parse(&text).map_err(|error| error.to_string()));
     file.map_err(|reason| format!("java.security.auth.login.config={}: {reason}", path.display()))
@@ -266,7 +266,7 @@ fn ready_line(config: &NodeConfig, ready: &Ready, data: &str, console: Option<&s
     };
     let (host, port) = &ready.addresses[for_clients.unwrap_or(0)];
     let address = milena_client::Address::new(host, *port);
-    let millis = ready.after.as_millis();
+    let millis = ready.startup_time.as_millis();
     let console = console.map(|url| format!(" Console: {url}"));
     let console = console.unwrap_or_default();
     format!(

@@ -18,24 +18,24 @@ struct Fixture {
     examples: Vec<Vec<u8>>,
 }
 
-fn place() -> &'static Fixture {
+fn fixture() -> &'static Fixture {
     static FIXTURE: OnceLock<Fixture> = OnceLock::new();
     FIXTURE.get_or_init(|| {
-        let own_key = KeyPair::generate().expect("there is randomness");
+        let leaf_key = KeyPair::generate().expect("there is randomness");
         let root_key = KeyPair::from_pem(STORE).expect("it has a key");
-        let between_key = &root_key;
-        let (root, between) = (params(true), params(true));
+        let intermediate_key = &root_key;
+        let (root, intermediate) = (params(true), params(true));
         let root_pem = root.self_signed(&root_key).expect("signed").pem();
         let root = Issuer::from_params(&root, &root_key);
-        let above = between.signed_by(between_key, &root).expect("signed");
-        let between = Issuer::from_params(&between, between_key);
+        let intermediate_cert = intermediate.signed_by(intermediate_key, &root).expect("signed");
+        let intermediate = Issuer::from_params(&intermediate, intermediate_key);
         let mut examples = Vec::new();
         for is_authority in [false, true] {
-            let own = params(is_authority);
-            let direct = own.signed_by(&own_key, &root).expect("signed");
+            let leaf = params(is_authority);
+            let direct = leaf.signed_by(&leaf_key, &root).expect("signed");
             examples.push(input(direct.der(), &[]));
-            let below = own.signed_by(&own_key, &between).expect("signed");
-            examples.push(input(below.der(), above.der()));
+            let indirect = leaf.signed_by(&leaf_key, &intermediate).expect("signed");
+            examples.push(input(indirect.der(), intermediate_cert.der()));
         }
         let root_key = root_key.serialize_pem();
         let keys = |key: &str| {
@@ -54,9 +54,9 @@ fn place() -> &'static Fixture {
     })
 }
 
-fn input(own: &[u8], between: &[u8]) -> Vec<u8> {
-    let length = own.len() as u16;
-    [&length.to_be_bytes(), own, between].concat()
+fn input(leaf: &[u8], intermediate: &[u8]) -> Vec<u8> {
+    let length = leaf.len() as u16;
+    [&length.to_be_bytes(), leaf, intermediate].concat()
 }
 
 /// Names of all kinds.
@@ -74,19 +74,19 @@ fn params(is_authority: bool) -> CertificateParams {
 }
 
 pub fn examples() -> Vec<Vec<u8>> {
-    place().examples.clone()
+    fixture().examples.clone()
 }
 
-pub fn show(input: &[u8]) {
+pub fn verify_chain(input: &[u8]) {
     let Some((length, rest)) = input.split_first_chunk() else {
         return;
     };
     let length = usize::from(u16::from_be_bytes(*length));
-    let (own, between) = rest.split_at(length.min(rest.len()));
-    let own = CertificateDer::from(own);
-    drop(Certificate::read(&own));
-    let shown = [own, CertificateDer::from(between)];
-    let tls = &place().tls;
-    drop(tls.principal(&shown[..1]));
-    let _ = tls.check_client(&shown, UnixTime::since_unix_epoch(NOW));
+    let (leaf, intermediate) = rest.split_at(length.min(rest.len()));
+    let leaf = CertificateDer::from(leaf);
+    drop(Certificate::read(&leaf));
+    let chain = [leaf, CertificateDer::from(intermediate)];
+    let tls = &fixture().tls;
+    drop(tls.principal(&chain[..1]));
+    let _ = tls.check_client(&chain, UnixTime::since_unix_epoch(NOW));
 }

@@ -54,7 +54,7 @@ pub fn serve(input: &[u8]) {
     loop {
         connection.expect(session.expects());
         let serves =
-            |api: ApiKey, version| api.has_version(version) && session.takes(api, || now.mono);
+            |api: ApiKey, version| api.has_version(version) && session.accepts(api, || now.mono);
         let Some(incoming) = connection.next_request(serves) else {
             return;
         };
@@ -64,7 +64,7 @@ pub fn serve(input: &[u8]) {
             Ok(false) => Reply::Close("it is refused, or is in".into()),
             Err(error) => Reply::Close(error.to_string()),
         };
-        connection.settle(sequence, reply);
+        connection.set_reply(sequence, reply);
     }
 }
 

@@ -36,8 +36,8 @@ listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=org.apache.kafka.commo
 ";
 
 /// The listener's authentication setup, with these additional properties.
-pub fn logins(more: &str, system: SystemProperties) -> Arc<ServerLogins> {
-    let properties = Properties::parse(format!("{NODE}{more}").as_bytes());
+pub fn logins(extra_properties: &str, system: SystemProperties) -> Arc<ServerLogins> {
+    let properties = Properties::parse(format!("{NODE}{extra_properties}").as_bytes());
     let config = NodeConfig::from_properties(&properties.expect("they are properties"));
     let config = config.expect("a node's").0.with_system_properties(system);
     let kerberos: Arc<dyn Kerberos> = Arc::new(StubKerberos);
@@ -49,7 +49,7 @@ pub fn logins(more: &str, system: SystemProperties) -> Arc<ServerLogins> {
 pub fn connect() -> Session {
     static LOGINS: OnceLock<Arc<ServerLogins>> = OnceLock::new();
     let logins = LOGINS.get_or_init(|| logins("", SystemProperties::default()));
-    Session::closed(logins.clone(), IpAddr::V4(Ipv4Addr::LOCALHOST))
+    Session::with_login(logins.clone(), IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
 /// The user `alice` of both kinds of SCRAM.
@@ -85,7 +85,7 @@ pub struct StubKerberos;
 
 struct StubContext {
     peer: String,
-    awaits: u8,
+    steps_remaining: u8,
 }
 
 impl Kerberos for StubKerberos {
@@ -102,8 +102,8 @@ impl Kerberos for StubKerberos {
     }
 
     fn accept(&self, _: &Identity) -> Result<Box<dyn Context>, KerberosError> {
-        let (peer, awaits) = (String::new(), 1);
-        Ok(Box::new(StubContext { peer, awaits }))
+        let (peer, steps_remaining) = (String::new(), 1);
+        Ok(Box::new(StubContext { peer, steps_remaining }))
     }
 
     fn connect(
@@ -112,21 +112,21 @@ impl Kerberos for StubKerberos {
         _: &str,
         host: &str,
     ) -> Result<Box<dyn Context>, KerberosError> {
-        let (peer, awaits) = (host.to_owned(), 2);
-        Ok(Box::new(StubContext { peer, awaits }))
+        let (peer, steps_remaining) = (host.to_owned(), 2);
+        Ok(Box::new(StubContext { peer, steps_remaining }))
     }
 }
 
 impl Context for StubContext {
     fn step(&mut self, token: &[u8]) -> Result<Bytes, KerberosError> {
-        self.awaits = self.awaits.saturating_sub(1);
+        self.steps_remaining = self.steps_remaining.saturating_sub(1);
         let name = token.rsplit(|byte| *byte == b' ').next();
         self.peer = String::from_utf8_lossy(name.unwrap_or_default()).into_owned();
         Ok(Bytes::from_static(b"it is me"))
     }
 
     fn is_established(&self) -> bool {
-        self.awaits == 0
+        self.steps_remaining == 0
     }
 
     fn peer(&self) -> Result<String, KerberosError> {

@@ -92,10 +92,10 @@ fn run(target: &Target, options: &Options) -> u64 {
         let input = mutate(&examples, &mut prng);
         let guard = PrintInputOnPanic(target.name, &input);
         let peak = peak_memory(|| (target.parse)(&input));
-        let beyond = peak.bytes.saturating_sub(2 * input.len() as u64);
-        assert!(beyond <= EXCESS_MEMORY_BYTES_MAX, "it took {beyond} bytes");
+        let excess = peak.bytes.saturating_sub(2 * input.len() as u64);
+        assert!(excess <= EXCESS_MEMORY_BYTES_MAX, "it took {excess} bytes");
         std::mem::forget(guard);
-        peak_max = peak_max.max(beyond);
+        peak_max = peak_max.max(excess);
     }
     peak_max
 }

@@ -115,7 +115,7 @@ pub fn receive_responses(input: &[u8]) {
         request: Box::new(MetadataRequest::default()),
         version_max: i16::MAX,
         deadline: Instant::NEVER,
-        waits: Some(()),
+        waiter: Some(()),
     };
     link.call(call, now);
     link.poll(now);
@@ -134,7 +134,7 @@ pub fn receive_responses(input: &[u8]) {
         link.received(now);
         while let Some(next) = link.poll(now) {
             match next {
-                Action::LogIn(work) => link.go_on(work.carry_out(), now),
+                Action::LogIn(work) => link.resume_login(work.run(), now),
                 Action::Close(_) | Action::Opened(_) if end.is_none() => return,
                 Action::Close(_) => return,
                 _ => {}
@@ -172,7 +172,7 @@ pub fn receive_zookeeper(input: &[u8]) {
     use milena_zookeeper::Action;
     let address = Address::parse("zk:2181/a").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);
-    session.log_in();
+    session.enable_sasl();
     let now = Instant::ZERO;
     session.poll(now);
     session.connected(now);
@@ -184,7 +184,7 @@ pub fn receive_zookeeper(input: &[u8]) {
         if let Action::Authenticate(_, Some(challenge)) = next {
             let proof = digest::prove(&challenge, "alice", "secret", "nonce");
             // Authentication is assumed to succeed here, so that the remaining input is parsed too.
-            session.prove(proof.as_ref().map(|proof| proof.message.as_bytes()), now);
+            session.authenticate(proof.as_ref().map(|proof| proof.message.as_bytes()), now);
         }
     }
 }

@@ -20,9 +20,9 @@ const fn target(name: &'static str, examples: fn() -> Vec<Vec<u8>>, parse: fn(&[
 pub const TARGETS: &[Target] = &[
     target("connection", connection::examples, connection::serve),
     target("login", login::examples, login::log_in),
-    target("certificate", certificates::examples, certificates::show),
-    target("signed-token", tokens::tokens, tokens::take_token),
-    target("issuer-keys", tokens::keys, tokens::take_keys),
+    target("certificate", certificates::examples, certificates::verify_chain),
+    target("signed-token", tokens::tokens, tokens::parse_token),
+    target("issuer-keys", tokens::keys, tokens::parse_keys),
     target("answers", responses::examples, responses::receive_responses),
     target(
         "zookeeper",

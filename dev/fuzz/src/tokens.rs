@@ -50,22 +50,22 @@ impl Fixture {
         };
         let logins = logins(CHECKS, system);
         let refresher = logins.refreshers().next();
-        let place = Fixture {
+        let fixture = Fixture {
             refresher: refresher.expect("keys are to be asked for"),
             logins,
             issuer: KeyPair::generate_for(&PKCS_ED25519).expect("there is randomness"),
             refreshes: AtomicU64::new(0),
         };
-        place.refresh_keys(place.keys().into_bytes());
-        place
+        fixture.refresh_keys(fixture.keys().into_bytes());
+        fixture
     }
 
     /// One key of each type. Only the first has its private key here.
     fn keys(&self) -> String {
-        let own = encode(self.issuer.der_bytes());
+        let public_key = encode(self.issuer.der_bytes());
         let [long, short] = [encode(&[0xc5; 256]), encode(&[0xc5; 32])];
         format!(
-            r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"k1","use":"sig","x":"{own}"}},
+            r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"k1","use":"sig","x":"{public_key}"}},
             {{"kty":"RSA","alg":"RS256","n":"{long}","e":"AQAB"}},
             {{"kty":"EC","crv":"P-256","kid":"k3","x":"{short}","y":"{short}"}}]}}"#
         )
@@ -85,7 +85,7 @@ impl Fixture {
 
     fn log_in(&self, token: &[u8]) {
         let now = Now::from_millis(0, 1_000_000);
-        let session = Session::closed(self.logins.clone(), IpAddr::V4(Ipv4Addr::LOCALHOST));
+        let session = Session::with_login(self.logins.clone(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         session.handshake("OAUTHBEARER", 1, now.mono);
         let message = [b"n,,\x01auth=Bearer ", token, b"\x01\x01"].concat();
         session.authenticate(&message, users(), now);
@@ -103,13 +103,13 @@ fn encode(bytes: &[u8]) -> String {
 }
 
 /// The keys of this one stay as they are.
-fn place() -> &'static Fixture {
+fn fixture() -> &'static Fixture {
     static FIXTURE: OnceLock<Fixture> = OnceLock::new();
     FIXTURE.get_or_init(Fixture::new)
 }
 
 pub fn tokens() -> Vec<Vec<u8>> {
-    let signed = place().sign(HEADERS[0].as_bytes(), CLAIMS.as_bytes());
+    let signed = fixture().sign(HEADERS[0].as_bytes(), CLAIMS.as_bytes());
     let mut examples = vec![[b"\0", signed.as_bytes()].concat()];
     for header in HEADERS {
         let parts = [header.as_bytes(), CLAIMS.as_bytes(), &[7; 64]];
@@ -120,37 +120,37 @@ pub fn tokens() -> Vec<Vec<u8>> {
     examples
 }
 
-pub fn take_token(input: &[u8]) {
+pub fn parse_token(input: &[u8]) {
     let Some((form, rest)) = input.split_first() else {
         return;
     };
     let mut parts = rest.split(|byte| *byte == NEXT);
     let mut next = || parts.next().unwrap_or_default();
-    let place = place();
+    let fixture = fixture();
     let token = match form % 3 {
-        0 => return place.log_in(rest),
+        0 => return fixture.log_in(rest),
         1 => [next(), next(), next()].map(encode).join("."),
-        _ => place.sign(next(), next()),
+        _ => fixture.sign(next(), next()),
     };
-    place.log_in(token.as_bytes());
+    fixture.log_in(token.as_bytes());
 }
 
 /// Key sets, each after a byte that selects the header of the token that is checked against it.
 pub fn keys() -> Vec<Vec<u8>> {
-    let keys = place().keys();
+    let keys = fixture().keys();
     (0..3)
         .map(|form| [&[form], keys.as_bytes()].concat())
         .collect()
 }
 
-pub fn take_keys(input: &[u8]) {
+pub fn parse_keys(input: &[u8]) {
     static FIXTURE: OnceLock<Fixture> = OnceLock::new();
-    let place = FIXTURE.get_or_init(Fixture::new);
+    let fixture = FIXTURE.get_or_init(Fixture::new);
     let Some((form, rest)) = input.split_first() else {
         return;
     };
-    place.refresh_keys(rest.to_vec());
+    fixture.refresh_keys(rest.to_vec());
     let header = HEADERS[usize::from(*form) % HEADERS.len()];
     let parts = [header.as_bytes(), CLAIMS.as_bytes(), &[7; 64]].map(encode);
-    place.log_in(parts.join(".").as_bytes());
+    fixture.log_in(parts.join(".").as_bytes());
 }

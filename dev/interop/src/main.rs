@@ -9,14 +9,14 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let done = match arguments.split_first() {
+    let result = match arguments.split_first() {
         Some((task, rest)) if task == "interop" => parts::run(rest),
         Some((task, [name])) if task == "part" => parts::run_part(name),
         Some((task, rest)) if task == "replace" => parts::replace::command(rest),
         Some((task, rest)) if task == "compat" => compat::run(rest),
         _ => Err("it takes interop, replace or compat, as cargo xtask does".into()),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("{reason}");

@@ -198,7 +198,7 @@ fn read_request(offset: Offset) -> PartitionRead {
     }
 }
 
-fn lead(log: Log) -> Partition {
+fn leader_partition(log: Log) -> Partition {
     let (id, name) = (
         TopicIdPartition::new(Uuid([7; 16]), 0),
         TopicPartition::new("t", 0),
@@ -230,7 +230,7 @@ fn look_up(criterion: &mut Criterion) {
         appended.expect("it is appended");
     }
     let end = log.log_end().0 as u64;
-    let partition = lead(log);
+    let partition = leader_partition(log);
     let mut prng = Prng::new(2);
     let mut group = criterion.benchmark_group("look-up");
     group.bench_function("a random offset of 1,000,000", |bench| {
@@ -251,7 +251,7 @@ fn plan(criterion: &mut Criterion) {
             let appended =
                 log.append_as_leader(batch(1, 100), Epoch(1), AppendOrigin::Client, now());
             appended.expect("it is appended");
-            lead(log)
+            leader_partition(log)
         })
         .collect();
     let mut group = criterion.benchmark_group("plan");
@@ -261,7 +261,7 @@ fn plan(criterion: &mut Criterion) {
             bench.iter(|| {
                 let results = partitions
                     .iter()
-                    .map(|one| one.read(read_request(Offset(offset))));
+                    .map(|partition| partition.read(read_request(Offset(offset))));
                 results
                     .filter(|result| result.as_ref().is_ok_and(|result| result.slice.is_some()))
                     .count()
@@ -297,13 +297,13 @@ fn authorization(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("rights");
     for (name, user, allowed) in [("allowed", "7", true), ("refused", "8", false)] {
         let principal = Principal::user(user);
-        let may = || {
+        let is_allowed = || {
             let topic = Resource::Topic(black_box("team-17.topic-57"));
             authorizer.allows(&principal, host, Operation::Read, topic)
         };
-        assert_eq!(may(), allowed);
+        assert_eq!(is_allowed(), allowed);
         group.bench_function(format!("one of 1,000 ACLs, {name}"), |bench| {
-            bench.iter(may)
+            bench.iter(is_allowed)
         });
     }
     group.finish();
@@ -312,20 +312,20 @@ fn authorization(criterion: &mut Criterion) {
 /// The metrics overhead of producing one record, excluding clock reads (one request in eight does three more).
 fn counts(criterion: &mut Criterion) {
     let counts = Counts::default();
-    let partition = counts.topics.of("t", 0);
-    let fine = ErrorCounts {
+    let partition = counts.topics.for_partition("t", 0);
+    let no_errors = ErrorCounts {
         none: 1,
         ..ErrorCounts::default()
     };
-    let kind = RequestKind::of(ApiKey::Produce, false);
+    let kind = RequestKind::new(ApiKey::Produce, false);
     let mut group = criterion.benchmark_group("counts");
     group.bench_function("a produce of one record", |bench| {
         bench.iter(|| {
             let requests = &counts.requests;
             let weight = requests.weight_of_next(ApiKey::Produce, 13, black_box(7));
-            requests.came(kind, 13, 7);
-            partition.appended(1, black_box(1_100));
-            requests.record_response(ApiKey::Produce, &fine, 7);
+            requests.record_request(kind, 13, 7);
+            partition.record_append(1, black_box(1_100));
+            requests.record_response(ApiKey::Produce, &no_errors, 7);
             if weight.is_some() {
                 requests.record_timings(kind, &RequestTimings::default());
             }

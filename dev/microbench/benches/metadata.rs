@@ -34,7 +34,7 @@ const LOST: i32 = 2;
 const MIB: f64 = 1048576.0;
 
 /// Bytes that are allocated now.
-fn held() -> f64 {
+fn allocated_bytes() -> f64 {
     let stats = ALLOCATOR.stats();
     stats.bytes_allocated as f64 - stats.bytes_deallocated as f64
 }
@@ -164,7 +164,7 @@ impl Cluster {
         assert_eq!(records, count * (PARTITIONS_PER_TOPIC + 1), "created");
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance_time(&mut self, time: Duration) {
         self.now = Now {
             mono: self.now.mono + time,
             wall: Timestamp(self.now.wall.0 + time.as_millis() as i64),
@@ -191,26 +191,26 @@ fn bootstrap() -> Vec<VersionedRecord> {
 
 type Rows = Vec<(&'static str, f64)>;
 
-fn seconds(begun: Clock) -> f64 {
-    begun.elapsed().as_secs_f64()
+fn seconds(started_at: Clock) -> f64 {
+    started_at.elapsed().as_secs_f64()
 }
 
 fn measure(brokers: i32, partitions: i32) -> Rows {
     let mut rows = Rows::new();
-    let empty = held();
+    let empty = allocated_bytes();
     let mut cluster = Cluster::new();
-    let begun = Clock::now();
+    let started_at = Clock::now();
     (0..brokers).for_each(|id| cluster.register(id));
-    rows.push(("brokers registered, s", seconds(begun)));
-    let begun = Clock::now();
+    rows.push(("brokers registered, s", seconds(started_at)));
+    let started_at = Clock::now();
     let topics = partitions / PARTITIONS_PER_TOPIC;
     for first in (0..topics).step_by(TOPICS_PER_REQUEST as usize) {
         cluster.create_topics(first, TOPICS_PER_REQUEST.min(topics - first));
     }
-    rows.push(("partitions created, s", seconds(begun)));
+    rows.push(("partitions created, s", seconds(started_at)));
     rows.push((
         "active controller and one more image, MiB",
-        (held() - empty) / MIB,
+        (allocated_bytes() - empty) / MIB,
     ));
     lose_a_broker(&mut cluster, brokers, &mut rows);
     snapshot(&cluster, &mut rows);
@@ -219,13 +219,13 @@ fn measure(brokers: i32, partitions: i32) -> Rows {
 
 /// One broker's session expires while the others keep sending heartbeats.
 fn lose_a_broker(cluster: &mut Cluster, brokers: i32, rows: &mut Rows) {
-    cluster.pass(Duration::from_secs(8));
+    cluster.advance_time(Duration::from_secs(8));
     for id in (0..brokers).filter(|id| *id != LOST) {
         cluster.heartbeat(id);
     }
-    cluster.pass(Duration::from_secs(2));
+    cluster.advance_time(Duration::from_secs(2));
     let (mut records, mut changed, mut deciding) = (0, 0, Duration::ZERO);
-    let begun = Clock::now();
+    let started_at = Clock::now();
     loop {
         let decided = Clock::now();
         let decision = cluster.controller.tick(cluster.now);
@@ -245,7 +245,7 @@ fn lose_a_broker(cluster: &mut Cluster, brokers: i32, rows: &mut Rows) {
     rows.push(("  decided, ms", deciding.as_secs_f64() * 1e3));
     rows.push((
         "  decided, replayed and published, ms",
-        seconds(begun) * 1e3,
+        seconds(started_at) * 1e3,
     ));
 }
 
@@ -256,7 +256,7 @@ fn snapshot(cluster: &Cluster, rows: &mut Rows) {
         epoch: Epoch(1),
     };
     let now = cluster.now.wall;
-    let begun = Clock::now();
+    let started_at = Clock::now();
     let mut file: Vec<Bytes> = Vec::new();
     let mut builder = SnapshotBuilder::new(id, now, (0, None), now);
     let written = image.write(image.metadata_version(), &mut |(record, version)| {
@@ -265,18 +265,18 @@ fn snapshot(cluster: &Cluster, rows: &mut Rows) {
     });
     written.expect("nothing is lost");
     file.extend(builder.finish(now));
-    rows.push(("a snapshot is written, s", seconds(begun)));
+    rows.push(("a snapshot is written, s", seconds(started_at)));
     let bytes: usize = file.iter().map(Bytes::len).sum();
     rows.push(("  MiB", bytes as f64 / MIB));
-    let (before, begun) = (held(), Clock::now());
+    let (before, started_at) = (allocated_bytes(), Clock::now());
     let mut loader = Loader::default();
     let records = file.iter().flat_map(records_of);
     let loaded = loader
         .load_snapshot(records, image.provenance)
         .expect("it is read");
-    rows.push(("a snapshot is loaded, s", seconds(begun)));
+    rows.push(("a snapshot is loaded, s", seconds(started_at)));
     drop(loaded);
-    rows.push(("  the image, MiB", (held() - before) / MIB));
+    rows.push(("  the image, MiB", (allocated_bytes() - before) / MIB));
 }
 
 fn records_of(batch: &Bytes) -> Vec<MetadataRecord> {

@@ -17,7 +17,7 @@ use milena_tiered::{RemoteStorage, StorageSettings};
 use crate::bucket::Bucket;
 use crate::clients::history_writer::{COMPACTED_TOPIC, TIERED_TOPIC};
 use crate::node::WALL_AT_ZERO;
-use crate::partition_checks::{Check, broken};
+use crate::partition_checks::{Check, violation};
 use crate::plan::{MILLI, Time};
 
 /// The access of an offline command to the bucket.
@@ -75,7 +75,7 @@ pub fn wall_clock(now: Time) -> Timestamp {
 pub struct BackupChecks {
     seen: BTreeSet<u64>,
     /// Two histories that have diverged.
-    pub rivals: Option<[u64; 2]>,
+    pub diverged: Option<[u64; 2]>,
 }
 
 impl BackupChecks {
@@ -88,24 +88,24 @@ impl BackupChecks {
     ) -> Check {
         let generations = match restore_all(bucket, config, now) {
             Ok(generations) => generations,
-            Err(error) => return broken("backups-restore", error.to_string()),
+            Err(error) => return violation("backups-restore", error.to_string()),
         };
         let current = BTreeSet::from_iter(generations.values().flatten().copied());
         if let Some(lost) = self.seen.difference(&current).next() {
             let (history, number) = (lost >> 32, *lost as u32);
-            let how = format!("record {number} of history {history} is in no generation");
-            return broken("restorable-records-stay", how);
+            let details = format!("record {number} of history {history} is in no generation");
+            return violation("restorable-records-stay", details);
         }
         self.seen = current;
-        self.histories_are_apart(&generations)
+        self.histories_are_separate(&generations)
     }
 
-    fn histories_are_apart(&self, generations: &BTreeMap<String, BTreeSet<u64>>) -> Check {
+    fn histories_are_separate(&self, generations: &BTreeMap<String, BTreeSet<u64>>) -> Check {
         for (id, values) in generations {
             let has = |history: &u64| values.iter().any(|value| value >> 32 == *history);
-            if let Some(rivals) = self.rivals.filter(|rivals| rivals.iter().all(has)) {
-                let how = format!("generation {id} has records of the histories {rivals:?}");
-                return broken("histories-are-apart", how);
+            if let Some(diverged) = self.diverged.filter(|diverged| diverged.iter().all(has)) {
+                let details = format!("generation {id} has records of the histories {diverged:?}");
+                return violation("histories-are-apart", details);
             }
         }
         Ok(())

@@ -193,10 +193,10 @@ impl World {
             return;
         };
         let at = self.nodes[node].time_of(deadline).max(self.now + MICRO);
-        let life = self.nodes[node].life;
+        let incarnation = self.nodes[node].incarnation;
         if let Some(client) = self.bucket_client(node).filter(|client| at < client.next) {
             client.next = at;
-            self.at(at, Event::Remote { node, life });
+            self.schedule_at(at, Event::Remote { node, incarnation });
         }
     }
 
@@ -217,10 +217,10 @@ impl World {
         self.digest.word(after.bytes_uploaded);
         self.digest.word(after.bytes_downloaded);
         if after.puts > before.puts {
-            self.seen_on(Trigger::Puts(after.puts % UPLOAD_REQUESTS), node);
+            self.trigger_on_node(Trigger::Puts(after.puts % UPLOAD_REQUESTS), node);
         }
         if after.deletes > before.deletes {
-            self.seen_on(Trigger::Deletes(after.deletes % DELETION_REQUESTS), node);
+            self.trigger_on_node(Trigger::Deletes(after.deletes % DELETION_REQUESTS), node);
         }
     }
 
@@ -233,7 +233,7 @@ impl World {
         }
         for node in node.map_or(0..self.nodes.len(), |node| node..node + 1) {
             self.set_store_fault(node, Some(fault));
-            self.at(self.now + time, Event::StoreRecovers(node));
+            self.schedule_at(self.now + time, Event::StoreRecovers(node));
         }
     }
 
@@ -255,17 +255,17 @@ impl World {
     }
 
     /// Damages a third of the objects of the finished segments, until `time` has passed.
-    pub fn damage_objects(&mut self, which: u64, time: Time) {
+    pub fn damage_objects(&mut self, seed: u64, time: Time) {
         let Some(bucket) = &mut self.bucket else {
             return;
         };
-        let mut prng = Prng::new(which);
+        let mut prng = Prng::new(seed);
         for key in self.partition_checks.tiers.finished_keys() {
             if prng.chance(1, 3) {
                 bucket.damage(&key, &mut prng);
             }
         }
-        self.at(self.now + time, Event::RepairObjects);
+        self.schedule_at(self.now + time, Event::RepairObjects);
     }
 
     pub fn repair_objects(&mut self) {

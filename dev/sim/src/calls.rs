@@ -23,7 +23,7 @@ impl World {
             partition_checks: &self.partition_checks,
             acls: &self.acls,
             nodes,
-            has_rotted: self.has_rotted,
+            has_corruption: self.has_corruption,
             requests: Vec::new(),
             notes: Vec::new(),
         };
@@ -38,7 +38,7 @@ impl World {
         self.schedule_client(index);
     }
 
-    pub fn client_due(&mut self, index: usize) {
+    pub fn on_client_timer(&mut self, index: usize) {
         let client = &mut self.clients[index];
         if client.timer > self.now {
             return;
@@ -56,7 +56,7 @@ impl World {
         let at = client.actor.wakes_at().max(self.now + MICRO);
         if at < client.timer {
             client.timer = at;
-            self.at(at, Event::Client { index });
+            self.schedule_at(at, Event::Client { index });
         }
     }
 
@@ -64,22 +64,22 @@ impl World {
         let (node, now) = (sent.node, Instant(self.now));
         let client = &mut self.clients[index];
         let options = client.link_options();
-        let line = client.lines.entry(node);
-        let line = line.or_insert_with(|| {
+        let connection = client.links.entry(node);
+        let connection = connection.or_insert_with(|| {
             let at = Now {
                 mono: now,
                 wall: Timestamp(0),
             };
-            let login = logins::of_client(&client.name, &self.nodes[node].config, at);
+            let login = logins::client_login(&client.name, &self.nodes[node].config, at);
             ClientLink::new(options, login, node, BROKER_PORT)
         });
         let call = Call {
             request: sent.request,
             version_max: sent.version,
             deadline: now + REQUEST_TIMEOUT,
-            waits: Some(Waiter::Actor(index, sent.tag)),
+            waiter: Some(Waiter::Actor(index, sent.tag)),
         };
-        line.link.call(call, now);
+        connection.link.call(call, now);
         self.drive(Initiator::Client { index, node });
     }
 }

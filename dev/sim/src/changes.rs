@@ -9,30 +9,30 @@ use crate::world::World;
 impl World {
     /// Also returns `None` if the topic is about to be deleted, because later operations apply to its successor.
     fn topic_id(&self, name: &str) -> Option<Uuid> {
-        let id = self.newest()?.topics.id(name)?;
+        let id = self.newest_image()?.topics.id(name)?;
         (!self.partition_checks.is_deleted(id)).then_some(id)
     }
 
-    pub fn remake(&mut self, topic: &str) {
+    pub fn recreate_topic(&mut self, topic: &str) {
         let mut all = topics(&self.plan.shape).into_iter();
         let definition = all.find(|new| new.name == topic);
         let (Some(id), Some(new)) = (self.topic_id(topic), definition) else {
             return;
         };
-        self.remade += 1;
+        self.recreated_topics += 1;
         self.partition_checks.delete(id);
         self.request_admin_op(AdminOp::Delete(id));
         self.request_admin_op(AdminOp::Create(new));
     }
 
     /// Deletes this many quarters of the transient topic's readable records.
-    pub fn trim(&mut self, quarters: u64) {
+    pub fn delete_records(&mut self, quarters: u64) {
         let Some(topic) = self.topic_id(TRANSIENT_TOPIC) else {
             return;
         };
         let all = self.partitions().into_iter();
-        let passing = all.filter(|(id, ..)| id.topic_id == topic);
-        for (id, name, partition) in passing {
+        let transient = all.filter(|(id, ..)| id.topic_id == topic);
+        for (id, name, partition) in transient {
             let leader = usize::try_from(partition.leader - 1).ok();
             let live = leader.and_then(|leader| self.nodes[leader].live.as_ref());
             let Some(hosted) = live.and_then(|live| live.broker.partitions.hosted(id)) else {
@@ -58,7 +58,7 @@ impl World {
         }
     }
 
-    pub fn grow(&mut self) {
+    pub fn add_partition(&mut self) {
         let first = topic_name(0);
         let all = self.partitions();
         let count = all.iter().filter(|(_, name, _)| *name == first).count();

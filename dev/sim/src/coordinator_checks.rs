@@ -5,7 +5,7 @@
 use milena_base::{Epoch, Offset, TopicIdPartition};
 
 use crate::node::Node;
-use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::partition_checks::{Check, PartitionChecks, violation};
 
 /// A partition of an internal topic, as its coordinator sees it.
 pub struct CoordinatedPartition {
@@ -33,12 +33,12 @@ pub fn commits_own_records(node: &Node, checks: &PartitionChecks) -> Check {
         let last = coordinated.committed.0 - 1;
         let written_in = id.and_then(|id| checks.partitions.get(&id)?.epoch_at(last));
         if let Some(epoch) = written_in.filter(|epoch| *epoch > coordinated.epoch) {
-            let (topic, index, own) = (coordinated.topic, coordinated.index, coordinated.epoch);
-            let how = format!(
-                "{topic}-{index} on {}: the coordinator of epoch {own} committed offset {last}, which is from epoch {epoch}",
+            let (topic, index, coordinator_epoch) = (coordinated.topic, coordinated.index, coordinated.epoch);
+            let details = format!(
+                "{topic}-{index} on {}: the coordinator of epoch {coordinator_epoch} committed offset {last}, which is from epoch {epoch}",
                 node.name()
             );
-            return broken("coordinators-commit-their-own-records", how);
+            return violation("coordinators-commit-their-own-records", details);
         }
     }
     Ok(())

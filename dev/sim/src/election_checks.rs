@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use milena_base::TopicIdPartition;
 use milena_metadata::{Image, Partition};
 
-use crate::partition_checks::{Check, broken};
+use crate::partition_checks::{Check, violation};
 use crate::plan::{SECOND, Time};
 use crate::world::World;
 
@@ -37,8 +37,8 @@ impl World {
     pub fn elections_end(&mut self) -> Check {
         let before = std::mem::take(&mut self.pending_elections);
         // If a disk has lost records, the controller may wait for all replicas on purpose.
-        let are_disks_whole = self.nodes.iter().all(|node| node.whole_since == 0);
-        let controller = self.controller().filter(|_| are_disks_whole);
+        let are_disks_intact = self.nodes.iter().all(|node| node.intact_since == 0);
+        let controller = self.controller().filter(|_| are_disks_intact);
         let Some(controller) = controller.and_then(|node| self.nodes[node].live.as_ref()) else {
             return Ok(());
         };
@@ -50,8 +50,8 @@ impl World {
                 let key = (TopicIdPartition::new(topic.id, *index), epoch);
                 let since = before.get(&key).copied().unwrap_or(self.now);
                 if self.now > since + ELECTS_WITHIN {
-                    let how = format!("{}-{index} has no leader", topic.name);
-                    return broken("elections-end", how);
+                    let details = format!("{}-{index} has no leader", topic.name);
+                    return violation("elections-end", details);
                 }
                 self.pending_elections.insert(key, since);
             }

@@ -20,38 +20,38 @@ use crate::world::{Event, World};
 const FREE_BYTES: u64 = 3 * 4096;
 
 impl World {
-    pub fn fault(&mut self, at: usize) {
-        match self.plan.faults[at].on {
-            Some((sign, _)) => self.signs.wait_for(sign, at),
-            None => self.strike(at, None),
+    pub fn fault(&mut self, index: usize) {
+        match self.plan.faults[index].trigger {
+            Some((sign, _)) => self.triggers.wait_for(sign, index),
+            None => self.inject(index, None),
         }
     }
 
     /// Injects a fault, targeting the partition with this index if one is given.
-    pub fn strike(&mut self, at: usize, partition: Option<u64>) {
-        if self.signs.is_over {
+    pub fn inject(&mut self, index: usize, partition: Option<u64>) {
+        if self.triggers.is_over {
             return;
         }
-        let fault = self.plan.faults[at].clone();
-        let pick = match (fault.pick, partition) {
+        let fault = self.plan.faults[index].clone();
+        let pick = match (fault.target, partition) {
             (Target::Leader(_), Some(number)) => Target::Leader(number),
             (Target::Follower(_), Some(number)) => Target::Follower(number),
             (Target::Triggered, Some(node)) => Target::Node(node as usize),
             (pick, _) => pick,
         };
-        let Some(node) = self.picked(pick) else {
+        let Some(node) = self.resolve_target(pick) else {
             return;
         };
-        if let Some(reason) = self.refuses(node, &fault.kind) {
+        if let Some(reason) = self.skip_reason(node, &fault.kind) {
             return self.note_node(node, format!("is spared: {reason}"));
         }
         self.note_node(node, format!("FAULT {:?}", fault.kind));
-        self.figures.faults += 1;
-        self.hit(node, fault.kind);
+        self.stats.faults += 1;
+        self.apply_fault(node, fault.kind);
     }
 
     /// The newest published metadata.
-    pub fn newest(&self) -> Option<Arc<Image>> {
+    pub fn newest_image(&self) -> Option<Arc<Image>> {
         let live = self.nodes.iter().filter_map(|n| n.live.as_ref());
         live.map(|live| live.broker.view.image())
             .max_by_key(|image| image.provenance.offset)
@@ -59,7 +59,7 @@ impl World {
 
     /// Partitions of the workload's topics.
     pub fn partitions(&self) -> Vec<(TopicIdPartition, String, Arc<Partition>)> {
-        let Some(image) = self.newest() else {
+        let Some(image) = self.newest_image() else {
             return Vec::new();
         };
         let mut all = Vec::new();
@@ -72,7 +72,7 @@ impl World {
         all
     }
 
-    fn picked(&self, pick: Target) -> Option<usize> {
+    fn resolve_target(&self, pick: Target) -> Option<usize> {
         let chosen = |number: u64| {
             let all = self.partitions();
             let index = number.checked_rem(all.len() as u64)?;
@@ -88,8 +88,8 @@ impl World {
             Target::Node(node) => (node < self.nodes.len()).then_some(node),
             Target::Controller => self.controller(),
             Target::Triggered => None,
-            Target::LeaderOf(topic) => self.picked(Target::Leader(first_of(topic)?)),
-            Target::FollowerOf(topic) => self.picked(Target::Follower(first_of(topic)?)),
+            Target::LeaderOf(topic) => self.resolve_target(Target::Leader(first_of(topic)?)),
+            Target::FollowerOf(topic) => self.resolve_target(Target::Follower(first_of(topic)?)),
             Target::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
             Target::Follower(number) => {
                 let partition = chosen(number)?;
@@ -98,8 +98,8 @@ impl World {
                     .iter()
                     .filter(|r| **r != partition.leader);
                 let others: Vec<i32> = others.copied().collect();
-                let which = number as usize / 7 % others.len().max(1);
-                others.get(which).map(|id| *id as usize - 1)
+                let selector = number as usize / 7 % others.len().max(1);
+                others.get(selector).map(|id| *id as usize - 1)
             }
         }
     }
@@ -115,14 +115,14 @@ impl World {
     }
 
     /// Returns the reason if a fault would exceed what the protocol tolerates.
-    fn refuses(&self, node: usize, kind: &Kind) -> Option<&'static str> {
-        let at = &self.nodes[node];
+    fn skip_reason(&self, node: usize, kind: &Kind) -> Option<&'static str> {
+        let target = &self.nodes[node];
         let others = || self.nodes.iter().filter(|n| n.index != node);
         let loses = |n: &Node| {
             let armed = matches!(n.armed, Some((ExitKind::PowerLoss, _)));
-            armed || n.loses_logs || n.unrecovered && n.ended == ExitKind::PowerLoss
+            armed || n.loses_logs || n.unrecovered && n.last_exit == ExitKind::PowerLoss
         };
-        if matches!(kind, Kind::BadDir { .. } | Kind::Move { .. }) && at.config.log_dirs().len() < 2
+        if matches!(kind, Kind::BadDir { .. } | Kind::Move { .. }) && target.config.log_dirs().len() < 2
         {
             return Some("it has one log directory");
         }
@@ -145,15 +145,15 @@ impl World {
                 | Kind::Elect
                 | Kind::Reorder { .. }
         );
-        if needs_process && at.live.is_none() {
+        if needs_process && target.live.is_none() {
             return Some("it is down");
         }
         if matches!(kind, Kind::Blackout { .. }) {
-            return (!self.is_held_elsewhere(node))
+            return (!self.is_replicated_elsewhere(node))
                 .then_some("it holds the only copy of some data");
         }
-        let sound = self.nodes.iter().all(|n| n.rot == Corruption::Intact);
-        let durable = self.plan.shape.flushed && sound;
+        let is_uncorrupted = self.nodes.iter().all(|n| n.corruption == Corruption::Intact);
+        let durable = self.plan.shape.flushed && is_uncorrupted;
         let risks_all = matches!(
             kind,
             Kind::Replace { .. } | Kind::NoSpace { .. } | Kind::Corrupt { .. } | Kind::LyingDisk { .. }
@@ -170,11 +170,11 @@ impl World {
             | Kind::NoSpace { .. }
             | Kind::Corrupt { .. } => {
                 // Corruption targets only data that another replica has.
-                let rots = matches!(kind, Kind::Corrupt { .. });
-                let short = |n: &Node| n.is_out_of_space || n.is_full();
-                let dies = |n: &Node| n.armed.is_some() || short(n) || n.loses_logs && !rots;
+                let corrupts = matches!(kind, Kind::Corrupt { .. });
+                let is_short_of_space = |n: &Node| n.is_out_of_space || n.is_full();
+                let dies = |n: &Node| n.armed.is_some() || is_short_of_space(n) || n.loses_logs && !corrupts;
                 let risky = others().any(|n| n.unrecovered || dies(n));
-                (risky || at.unrecovered).then_some("another has not recovered")
+                (risky || target.unrecovered).then_some("another has not recovered")
             }
             Kind::Kill { .. }
             | Kind::LoseCheckpoint { .. }
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    fn hit(&mut self, node: usize, kind: Kind) {
+    fn apply_fault(&mut self, node: usize, kind: Kind) {
         let now = self.now;
         match kind {
             Kind::Kill {
@@ -211,8 +211,8 @@ impl World {
                 self.stop(node, down);
             }
             Kind::Pause { time } => {
-                let at = &mut self.nodes[node];
-                at.paused_until = at.paused_until.max(now + time);
+                let target = &mut self.nodes[node];
+                target.paused_until = target.paused_until.max(now + time);
             }
             Kind::Stall { mailbox, time } => self.stall(node, &[mailbox], time),
             Kind::StallFetchers { time } => self.stall(node, &[FOLLOWERS, CATCH_UP], time),
@@ -224,39 +224,39 @@ impl World {
                     Peers::Clients => nodes..nodes + self.clients.len(),
                 };
                 let others = others.filter(|host| *host != node);
-                let ways = others.flat_map(|other| ways(node, other, cut)).collect();
-                self.block(ways, time);
+                let blocked = others.flat_map(|other| directions(node, other, cut)).collect();
+                self.block(blocked, time);
             }
             Kind::CutLink { other, cut, time } => {
                 let other = other % (self.nodes.len() + self.clients.len());
-                self.block(ways(node, other, cut), time);
+                self.block(directions(node, other, cut), time);
             }
             Kind::Linger { time } => {
                 let ids = self.net.linger(node);
-                self.at(now + time, Event::ReleaseHeld(ids));
+                self.schedule_at(now + time, Event::ReleaseHeld(ids));
             }
             Kind::Reset => self.reset(node),
             Kind::Slow { factor, time } => {
                 self.net.set_slow(node, factor);
-                self.at(now + time, Event::RestoreLatency(node));
+                self.schedule_at(now + time, Event::RestoreLatency(node));
             }
             Kind::ClockJump { millis } => self.nodes[node].wall_offset = millis,
-            Kind::DiskFull { time } => self.fill(node, time),
+            Kind::DiskFull { time } => self.fill_disk(node, time),
             Kind::NoSpace { file } => self.fail_next_write(node, file),
             Kind::Io { sync } => self.fail_io(node, sync),
             Kind::BadDir { time } => self.break_dir(node, time),
-            Kind::Corrupt { which, time } => self.rot(node, which, time),
+            Kind::Corrupt { selector, time } => self.corrupt_segment(node, selector, time),
             Kind::Move { partition } => self.move_replica(node, partition),
             Kind::Voter => self.change_voters(node),
             Kind::Elect => self.request_admin_op(AdminOp::Elect),
             Kind::Permit { may_see } => self.request_admin_op(AdminOp::Permit { may_see }),
             Kind::Reorder { partition, rotation } => self.reorder(partition, rotation),
-            kind => self.take_or_change(node, kind),
+            kind => self.apply_other_fault(node, kind),
         }
     }
 
     /// Injects losses of data, faults of the object store and admin changes to topics.
-    fn take_or_change(&mut self, node: usize, kind: Kind) {
+    fn apply_other_fault(&mut self, node: usize, kind: Kind) {
         match kind {
             Kind::Scale(scale) => self.scale(node, scale),
             Kind::Store {
@@ -264,8 +264,8 @@ impl World {
                 is_everywhere,
                 time,
             } => self.break_store((!is_everywhere).then_some(node), fault, time),
-            Kind::CorruptSnapshots => self.rot_snapshots(node),
-            Kind::Damage { which, time } => self.damage_objects(which, time),
+            Kind::CorruptSnapshots => self.corrupt_snapshots(node),
+            Kind::Damage { selector, time } => self.damage_objects(selector, time),
             Kind::Copy => self.copy_disk(node),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),
             Kind::Blackout {
@@ -277,11 +277,11 @@ impl World {
                 checkpoint,
                 is_older,
                 down,
-            } => self.forget(node, checkpoint, is_older, down),
-            Kind::Recreate { topic } => self.remake(topic),
-            Kind::DeleteRecords { quarters } => self.trim(quarters),
+            } => self.lose_checkpoint(node, checkpoint, is_older, down),
+            Kind::Recreate { topic } => self.recreate_topic(topic),
+            Kind::DeleteRecords { quarters } => self.delete_records(quarters),
             Kind::Configure { topic, key, value } => self.configure(topic, key, value),
-            Kind::AddPartition => self.grow(),
+            Kind::AddPartition => self.add_partition(),
             _ => unreachable!("it was dealt with"),
         }
     }
@@ -304,10 +304,10 @@ impl World {
 
     /// Fails the next write to a file with this suffix, even if the reserve is released for it.
     fn fail_next_write(&mut self, node: usize, file: &str) {
-        let at = &mut self.nodes[node];
-        at.disk_failed = true;
-        at.is_out_of_space = true;
-        at.disk.fail(Op::Write, file, ErrorKind::StorageFull, 2);
+        let target = &mut self.nodes[node];
+        target.disk_failed = true;
+        target.is_out_of_space = true;
+        target.disk.fail(Op::Write, file, ErrorKind::StorageFull, 2);
     }
 
     /// The administrator is the first client.
@@ -316,45 +316,45 @@ impl World {
     }
 
     fn arm(&mut self, node: usize, ended: ExitKind, down: Time, call: u64) {
-        let at = &mut self.nodes[node];
-        at.armed = Some((ended, down));
-        at.disk.crash_at(call);
+        let target = &mut self.nodes[node];
+        target.armed = Some((ended, down));
+        target.disk.crash_at(call);
     }
 
-    fn block(&mut self, ways: Vec<(Host, Host)>, time: Time) {
-        for (from, to) in &ways {
+    fn block(&mut self, blocked: Vec<(Host, Host)>, time: Time) {
+        for (from, to) in &blocked {
             self.net.block(*from, *to);
         }
-        self.at(self.now + time, Event::Unblock(ways));
+        self.schedule_at(self.now + time, Event::Unblock(blocked));
     }
 
     /// Resets every connection of a node. In-flight data is lost, and both ends notice after a delay.
     fn reset(&mut self, node: usize) {
-        for id in self.net.of_host(node) {
+        for id in self.net.connections_of(node) {
             let Some(conn) = self.net.get(id) else {
                 continue;
             };
-            let (opener, open) = (conn.opener, conn.open);
-            self.net.forget(id);
+            let (initiator, open) = (conn.initiator, conn.open);
+            self.net.remove(id);
             if open {
                 let at = self.now + self.net.delay(node, node);
-                self.at(at, Event::Lost { opener, conn: id });
+                self.schedule_at(at, Event::Lost { initiator, conn: id });
             }
         }
     }
 
-    fn fill(&mut self, node: usize, time: Time) {
-        let at = &mut self.nodes[node];
-        let space = at
+    fn fill_disk(&mut self, node: usize, time: Time) {
+        let target = &mut self.nodes[node];
+        let space = target
             .disk
             .space(Path::new("/"))
             .expect("a disk tells its space");
-        at.disk.set_quota(Some(space.total - space.free + FREE_BYTES));
-        at.disk_failed = true;
-        self.at(self.now + time, Event::FreeDisk(node));
+        target.disk.set_quota(Some(space.total - space.free + FREE_BYTES));
+        target.disk_failed = true;
+        self.schedule_at(self.now + time, Event::FreeDisk(node));
     }
 
-    pub fn unfill(&mut self, node: usize) {
+    pub fn free_disk(&mut self, node: usize) {
         self.nodes[node].disk.set_quota(None);
         self.note_node(node, "has room again");
     }
@@ -362,11 +362,11 @@ impl World {
     /// Fails one directory while the node continues with the other. Unsynced data in the failed one is unreliable.
     fn break_dir(&mut self, node: usize, time: Time) {
         let until = self.now + time;
-        let at = &mut self.nodes[node];
-        at.bad_dir_until = until;
-        at.unrecovered = true;
-        at.fail_second_dir();
-        self.at(until, Event::Repair(node));
+        let target = &mut self.nodes[node];
+        target.bad_dir_until = until;
+        target.unrecovered = true;
+        target.fail_second_dir();
+        self.schedule_at(until, Event::Repair(node));
     }
 
     fn move_replica(&mut self, node: usize, number: u64) {
@@ -385,17 +385,17 @@ impl World {
     }
 
     fn fail_io(&mut self, node: usize, sync: bool) {
-        let at = &mut self.nodes[node];
+        let target = &mut self.nodes[node];
         let op = if sync { Op::Sync } else { Op::Write };
-        at.disk_failed = true;
-        at.disk.fail(op, "/data/t", ErrorKind::Other, 1);
+        target.disk_failed = true;
+        target.disk.fail(op, "/data/t", ErrorKind::Other, 1);
         // A node with another directory survives, without this directory's data.
-        at.unrecovered |= at.config.log_dirs().len() > 1;
+        target.unrecovered |= target.config.log_dirs().len() > 1;
         if sync {
             // The data of the failed fsync is only in the cache, so reboot the machine with the process.
-            at.armed = Some((ExitKind::PowerLoss, SECOND));
-            let life = at.life;
-            self.at(self.now + 2 * SECOND, Event::Fail { node, life });
+            target.armed = Some((ExitKind::PowerLoss, SECOND));
+            let incarnation = target.incarnation;
+            self.schedule_at(self.now + 2 * SECOND, Event::Fail { node, incarnation });
         }
     }
 
@@ -435,7 +435,7 @@ impl World {
     /// Ends all faults.
     pub fn heal(&mut self) {
         self.note("---", "everything heals");
-        self.signs.forget();
+        self.triggers.cancel_all();
         let hosts = self.nodes.len() + self.clients.len();
         let all = (0..hosts).flat_map(|a| (0..hosts).map(move |b| (a, b)));
         let all: Vec<(Host, Host)> = all.collect();
@@ -447,12 +447,12 @@ impl World {
         for node in 0..self.nodes.len() {
             self.net.set_slow(node, 1);
             self.set_store_fault(node, None);
-            let at = &mut self.nodes[node];
-            at.disk.set_quota(None);
-            at.disk.heal();
-            at.disk.disarm();
-            at.armed = None;
-            if at.live.as_ref().is_some_and(Live::has_lost_dir) {
+            let target = &mut self.nodes[node];
+            target.disk.set_quota(None);
+            target.disk.heal();
+            target.disk.disarm();
+            target.armed = None;
+            if target.live.as_ref().is_some_and(Live::has_lost_dir) {
                 self.stop(node, MILLI);
             }
         }
@@ -460,7 +460,7 @@ impl World {
 }
 
 /// The directions that a network partition between two hosts blocks.
-fn ways(node: Host, other: Host, cut: Cut) -> Vec<(Host, Host)> {
+fn directions(node: Host, other: Host, cut: Cut) -> Vec<(Host, Host)> {
     match cut {
         Cut::Both => vec![(node, other), (other, node)],
         Cut::Out => vec![(node, other)],

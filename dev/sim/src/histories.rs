@@ -22,9 +22,9 @@ use crate::backup_checks::{BackupChecks, Command, wall_clock};
 use crate::bucket::Bucket;
 use crate::clients::Client;
 use crate::clients::history_writer::{COMPACTED_TOPIC, HistoryWriter, TIERED_TOPIC};
-use crate::life::{CLUSTER, machines};
+use crate::lifecycle::{CLUSTER, machines};
 use crate::node::Node;
-use crate::partition_checks::{Check, broken};
+use crate::partition_checks::{Check, violation};
 use crate::plan::{MILLI, Mistake, Plan, SECOND, StoreFault, Time};
 use crate::world::{Event, Failure, Stats, World};
 use crate::{Outcome, Transcript};
@@ -52,7 +52,7 @@ struct Run {
     template: Node,
     checks: BackupChecks,
     histories: u64,
-    figures: Stats,
+    stats: Stats,
     digest: Digest,
     transcript: Transcript,
 }
@@ -67,11 +67,11 @@ pub fn run(plan: &Plan, mistake: Mistake, transcript: Transcript) -> Outcome {
         template: machines(plan).expect("the settings are valid").remove(0),
         checks: BackupChecks::default(),
         histories: 0,
-        figures: Stats::default(),
+        stats: Stats::default(),
         digest: Digest::default(),
         transcript,
     };
-    let result = run.found().and_then(|()| match mistake {
+    let result = run.create_cluster().and_then(|()| match mistake {
         Mistake::Reformat => run.reformat(),
         Mistake::RunningCopy => run.running_copy(),
         Mistake::Drill => run.drill(),
@@ -81,15 +81,15 @@ pub fn run(plan: &Plan, mistake: Mistake, transcript: Transcript) -> Outcome {
     });
     let result = result.and_then(|()| run.no_false_alarm(mistake));
     run.lose_all();
-    (run.figures.acked, run.figures.read) = (run.checks.count(), run.checks.count());
+    (run.stats.acked, run.stats.read) = (run.checks.count(), run.checks.count());
     Outcome {
         digest: run.digest.value(),
         failure: result.err().map(|broken| Failure {
-            broken,
+            violation: broken,
             at: run.now,
         }),
-        figures: run.figures,
-        ended: run.now,
+        stats: run.stats,
+        ended_at: run.now,
         lines: run.transcript.into_lines(),
         reached: take_reached(),
     }
@@ -99,7 +99,7 @@ pub fn run(plan: &Plan, mistake: Mistake, transcript: Transcript) -> Outcome {
 impl Run {
     fn reformat(&mut self) -> Check {
         self.lose_all();
-        self.found()?;
+        self.create_cluster()?;
         // The new cluster's metadata overtakes the old one's, and it writes more backups than are kept.
         for bytes in 0..60 {
             self.configure(
@@ -113,7 +113,7 @@ impl Run {
         let backups = Command::start(&self.bucket, self.now).list();
         match choose(&backups, None, None) {
             Err(_) => Ok(()),
-            Ok(_) => broken(
+            Ok(_) => violation(
                 "doubt-is-reported",
                 "a restore chooses between two histories",
             ),
@@ -125,7 +125,7 @@ impl Run {
         let delay = self.prng.below(4 * SECOND);
         self.advance(delay)?;
         self.start(copy)?;
-        self.checks.rivals = Some([self.histories - 1, self.histories]);
+        self.checks.diverged = Some([self.histories - 1, self.histories]);
         self.work()?;
         self.require_backup_of(self.histories - 1)?;
         self.require_backup_of(self.histories)
@@ -135,10 +135,10 @@ impl Run {
         let (copy, is_read_only) = (self.copy_disks(), self.prng.chance(1, 3));
         self.recover(&copy, is_read_only);
         self.start(copy)?;
-        self.checks.rivals = Some([self.histories - 1, self.histories]);
+        self.checks.diverged = Some([self.histories - 1, self.histories]);
         self.work()?;
         if self.checks.has_restored(self.histories) == is_read_only {
-            return broken("copies-are-read-only", format!("read-only: {is_read_only}"));
+            return violation("copies-are-read-only", format!("read-only: {is_read_only}"));
         }
         self.lose(1);
         self.work()?;
@@ -191,7 +191,7 @@ impl Run {
         self.lose_all();
         let nodes = self.restore(|_| {})?;
         if self.restore(|_| {}).is_ok() {
-            return broken("one-restore", "a generation was restored twice");
+            return violation("one-restore", "a generation was restored twice");
         }
         self.start(nodes)?;
         self.configure("", REMOTE_DELETION, "true");
@@ -209,7 +209,7 @@ impl Run {
         let mut origins = backups.iter().map(|backup| backup.generation.origin);
         match origins.find(|it| matches!(it, Origin::SecondWriter | Origin::Truncated)) {
             Some(origin) if mistake != Mistake::RunningCopy => {
-                broken("no-false-alarm", format!("a generation is {origin:?}"))
+                violation("no-false-alarm", format!("a generation is {origin:?}"))
             }
             _ => Ok(()),
         }
@@ -219,14 +219,14 @@ impl Run {
         if self.checks.has_restored(history) {
             return Ok(());
         }
-        broken("backups-are-written", format!("history {history} has none"))
+        violation("backups-are-written", format!("history {history} has none"))
     }
 }
 
 /// The operator's commands.
 impl Run {
     /// Formats and starts a cluster, creates its topics, and lets it work.
-    fn found(&mut self) -> Check {
+    fn create_cluster(&mut self) -> Check {
         let nodes = self.new_machines();
         let replication_factor = nodes.len() as i16;
         self.start(nodes)?;
@@ -314,7 +314,7 @@ impl Run {
         let (backups, first) = (command.list(), (&nodes[0].disk, &nodes[0].config));
         let backup = choose(&backups, None, None);
         if let Err(error) = backup.and_then(|backup| command.restore(backup, first, adjust)) {
-            broken("backups-restore", error.to_string())?;
+            violation("backups-restore", error.to_string())?;
         }
         // The command has waited for heartbeats.
         self.now += 5 * SECOND;
@@ -346,7 +346,7 @@ impl Run {
     }
 
     fn request(&mut self, request: impl Into<ControllerRequest>) {
-        let event = ToControllerEvent::Call(Box::new(ControllerCall::own(request, None)));
+        let event = ToControllerEvent::Call(Box::new(ControllerCall::internal(request, None)));
         self.clusters[0].world.post(0, event.into());
     }
 }
@@ -369,7 +369,7 @@ impl Run {
                 history.clone(),
             )),
             prng: self.prng.fork(),
-            lines: Default::default(),
+            links: Default::default(),
             timer: Time::MAX,
         };
         let mut world = World::new(
@@ -380,7 +380,7 @@ impl Run {
         );
         world.now = self.now;
         world.bucket.as_mut().expect("it has a bucket").store = self.bucket.store.clone();
-        (0..count).for_each(|node| world.at(self.now, Event::Boot { node }));
+        (0..count).for_each(|node| world.schedule_at(self.now, Event::Boot { node }));
         world.schedule_client(0);
         self.clusters.push(Cluster { world, history });
         let deadline = self.now + STARTS_WITHIN;
@@ -395,7 +395,7 @@ impl Run {
             }
             self.advance(STEP)?;
         }
-        broken("it-begins", "not all nodes serve")
+        violation("it-begins", "not all nodes serve")
     }
 
     /// Each cluster suffers a fault and recovers from it. Then the invariants are checked.
@@ -410,7 +410,7 @@ impl Run {
                 2 => world.break_store(None, StoreFault::LosesResponses, time),
                 _ => world.break_store(Some(node), StoreFault::Overloaded, time),
             }
-            self.figures.faults += 1;
+            self.stats.faults += 1;
         }
         self.advance(5 * SECOND + SETTLES_WITHIN)?;
         self.check()
@@ -431,7 +431,7 @@ impl Run {
                 world.run_until(self.now);
                 std::mem::swap(&mut world.transcript, &mut self.transcript);
                 if let Some(failure) = world.failure.take() {
-                    return Err(failure.broken);
+                    return Err(failure.violation);
                 }
             }
         }
@@ -447,7 +447,7 @@ impl Run {
             format!("history {} is lost", history.get()),
         );
         self.digest.word(world.digest.value());
-        self.figures.events += world.figures.events;
+        self.stats.events += world.stats.events;
     }
 
     fn lose_all(&mut self) {

@@ -45,22 +45,22 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
         if is_over() {
             return HuntResult::GivenUp(seed - 1);
         }
-        let sound = if BACKUPS.contains(&plant) {
+        let baseline = if BACKUPS.contains(&plant) {
             Plan::with_backups(seed)
         } else {
             Plan::of_seed(seed)
         };
-        if TIERED.contains(&plant) && sound.shape.tiered.is_none() {
+        if TIERED.contains(&plant) && baseline.shape.tiered.is_none() {
             continue;
         }
         let planted = Plan {
             plant: Some(plant),
-            ..sound.clone()
+            ..baseline.clone()
         };
         let Some(failure) = run(&planted, Transcript::default()).failure else {
             continue;
         };
-        if run(&sound, Transcript::default()).failure.is_none() {
+        if run(&baseline, Transcript::default()).failure.is_none() {
             return HuntResult::Found(seed, failure);
         }
     }

@@ -10,7 +10,7 @@ const BATCHES_MAX: usize = 12;
 
 impl World {
     /// Adds the end of every partition's logs to the transcript.
-    pub fn last_batches(&mut self) {
+    pub fn log_last_batches(&mut self) {
         if !self.transcript.is_on() {
             return;
         }

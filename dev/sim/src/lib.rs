@@ -19,13 +19,13 @@ mod calls;
 mod changes;
 mod clients;
 mod coordinator_checks;
-mod course;
+mod phases;
 mod election_checks;
 mod faults;
 mod histories;
 pub mod hunt;
 mod last_batches;
-mod life;
+mod lifecycle;
 mod link;
 mod logins;
 mod losses;
@@ -35,11 +35,11 @@ pub mod partition_checks;
 pub mod plan;
 mod producers;
 pub mod quorum_checks;
-mod rot;
+mod corruption;
 mod scaling;
 mod serve;
 pub mod shrink;
-pub mod signs;
+pub mod triggers;
 mod steps;
 mod table;
 mod tier_checks;
@@ -63,12 +63,12 @@ use clients::producer::{Producer, Writes};
 use clients::rereader::Rereader;
 use clients::scanner::Scanner;
 use clients::share_member::ShareMember;
-use clients::stories::DeliveryHistory;
+use clients::delivery_history::DeliveryHistory;
 use clients::transactor::Transactor;
 use clients::unclean_writer::UncleanWriter;
 use clients::{Actor, Client};
 use logins::GUEST;
-use partition_checks::broken;
+use partition_checks::violation;
 use plan::{KEYED_TOPIC, MILLI, TRANSIENT_TOPIC, Plan, Time};
 pub use transcript::Transcript;
 use world::{Event, Failure, Stats, World};
@@ -79,9 +79,9 @@ pub struct Outcome {
     /// A digest of every effect, message and written byte.
     pub digest: u64,
     pub failure: Option<Failure>,
-    pub figures: Stats,
+    pub stats: Stats,
     /// Virtual time at the end.
-    pub ended: Time,
+    pub ended_at: Time,
     pub lines: Vec<String>,
     /// The rare branches that it took.
     pub reached: BTreeSet<&'static str>,
@@ -93,17 +93,17 @@ pub fn run(plan: &Plan, transcript: Transcript) -> Outcome {
     assert!(can_plant, "only a build with the feature `plants` can");
     take_reached(); // left from the previous run
     if transcript.is_on() {
-        transcript::listening(|| run_it(plan, transcript))
+        transcript::capture_logs(|| run_plan(plan, transcript))
     } else {
-        run_it(plan, transcript)
+        run_plan(plan, transcript)
     }
 }
 
-fn run_it(plan: &Plan, transcript: Transcript) -> Outcome {
+fn run_plan(plan: &Plan, transcript: Transcript) -> Outcome {
     if let Some(mistake) = plan.shape.mistake {
         return histories::run(plan, mistake, transcript);
     }
-    let (nodes, reason) = match life::machines(plan) {
+    let (nodes, reason) = match lifecycle::machines(plan) {
         Ok(nodes) => (nodes, None),
         Err(reason) => (Vec::new(), Some(reason)),
     };
@@ -111,23 +111,23 @@ fn run_it(plan: &Plan, transcript: Transcript) -> Outcome {
     let shape = format!("{:?}", plan.shape);
     world.note("---", format!("seed {}: {shape}", plan.seed));
     if let Some(reason) = reason {
-        world.check(broken("it-begins", reason));
+        world.check(violation("it-begins", reason));
     }
     for node in (0..world.nodes.len()).filter(|node| !plan.joins_later(*node)) {
         let at = world.prng.below(200 * MILLI);
-        world.at(at, Event::Boot { node });
+        world.schedule_at(at, Event::Boot { node });
     }
-    world.at(0, Event::Check);
+    world.schedule_at(0, Event::Check);
     if world.failure.is_none() {
         world.run();
     }
-    let ended = world.now;
-    world.note("---", world.figures);
+    let ended_at = world.now;
+    world.note("---", world.stats);
     Outcome {
         digest: world.digest.value(),
         failure: world.failure,
-        figures: world.figures,
-        ended,
+        stats: world.stats,
+        ended_at,
         lines: world.transcript.into_lines(),
         reached: take_reached(),
     }
@@ -144,7 +144,7 @@ fn clients(plan: &Plan) -> Vec<Client> {
         name,
         actor,
         prng: prng.fork(),
-        lines: Default::default(),
+        links: Default::default(),
         timer: Time::MAX,
     };
     let mut clients = vec![client(
@@ -161,10 +161,10 @@ fn clients(plan: &Plan) -> Vec<Client> {
         clients.push(client(format!("producer{at}"), Box::new(producer)));
     }
     for at in 0..plan.shape.transactors {
-        let world = (brokers.clone(), topics.clone());
+        let targets = (brokers.clone(), topics.clone());
         let shape = &plan.shape;
         let first = first_value(shape.producers + at);
-        let transactor = Transactor::new(at, world, shape, plan.batches / 5, first);
+        let transactor = Transactor::new(at, targets, shape, plan.batches / 5, first);
         clients.push(client(format!("transactor{at}"), Box::new(transactor)));
     }
     let groups = [
@@ -174,8 +174,8 @@ fn clients(plan: &Plan) -> Vec<Client> {
     for (kind, members, is_classic) in groups {
         let ledger = Rc::new(RefCell::new(Ledger::default()));
         for at in 0..members {
-            let world = (brokers.clone(), topics.clone());
-            let member = Member::new(at, world, ledger.clone(), is_classic);
+            let targets = (brokers.clone(), topics.clone());
+            let member = Member::new(at, targets, ledger.clone(), is_classic);
             clients.push(client(format!("{kind}{at}"), Box::new(member)));
         }
     }
@@ -183,8 +183,8 @@ fn clients(plan: &Plan) -> Vec<Client> {
         clients.push(client(format!("sharer{at}"), member));
     }
     let first =
-        [0, 1].map(|more| first_value(plan.shape.producers + plan.shape.transactors + more));
-    for (name, actor) in of_special_topics(plan, &brokers, first) {
+        [0, 1].map(|index| first_value(plan.shape.producers + plan.shape.transactors + index));
+    for (name, actor) in special_clients(plan, &brokers, first) {
         clients.push(client(name.into(), actor));
     }
     if plan.shape.transactors > 0 {
@@ -201,17 +201,17 @@ fn share_members(
     brokers: &[usize],
     topics: &[String],
 ) -> Vec<(usize, Box<dyn Actor>)> {
-    let stories = Rc::new(RefCell::new(DeliveryHistory::new(plan.shape.delays_jobs)));
+    let histories = Rc::new(RefCell::new(DeliveryHistory::new(plan.shape.delays_jobs)));
     let member = |at| {
-        let world = (brokers.to_vec(), topics.to_vec());
-        let member = ShareMember::new(at, world, stories.clone());
+        let targets = (brokers.to_vec(), topics.to_vec());
+        let member = ShareMember::new(at, targets, histories.clone());
         (at, Box::new(member) as Box<dyn Actor>)
     };
     (0..plan.shape.share_members).map(member).collect()
 }
 
 /// The clients of the keyed topic, of the topic that is deleted and recreated, and of the bucket, if the plan has those.
-fn of_special_topics(
+fn special_clients(
     plan: &Plan,
     brokers: &[usize],
     [first_key, first_value]: [u64; 2],
@@ -231,7 +231,7 @@ fn of_special_topics(
         let guest = Guest::new(brokers.to_vec(), topic_name(0));
         clients.push((GUEST, Box::new(guest)));
     }
-    if plan.shape.has_passing_topic {
+    if plan.shape.has_transient_topic {
         let reader = Consumer::new(brokers.to_vec(), vec![TRANSIENT_TOPIC.to_owned()], false);
         let writer = writer(Writes::Values, TRANSIENT_TOPIC, first_value);
         clients.push(("passer", Box::new(writer)));

@@ -53,11 +53,11 @@ impl ClientLink {
         }
     }
 
-    fn take(&mut self, parcel: Packet, now: Instant) {
-        match parcel {
+    fn receive(&mut self, packet: Packet, now: Instant) {
+        match packet {
             Packet::Opened => self.link.connected(now),
-            Packet::Refused => self.link.ended(CallError::Refused, now),
-            Packet::Closed => self.link.ended(CallError::Unreachable, now),
+            Packet::Refused => self.link.disconnected(CallError::Refused, now),
+            Packet::Closed => self.link.disconnected(CallError::Unreachable, now),
             Packet::Frame(bytes) => {
                 self.link.buffer().extend_from_slice(&bytes);
                 self.link.received(now);
@@ -75,7 +75,7 @@ pub struct Links {
 
 impl Links {
     /// The link to a target, created if necessary.
-    fn to(
+    fn get_or_create(
         &mut self,
         (host, port, lane): (String, u16, PeerChannel),
         node: BrokerId,
@@ -97,76 +97,76 @@ impl World {
     /// Sends a request from one node to another.
     pub fn call(&mut self, node: usize, call: PeerCall) {
         let now = self.nodes[node].clock(self.now);
-        let (id, life) = (BrokerId(self.nodes[node].id()), self.nodes[node].life);
+        let (id, incarnation) = (BrokerId(self.nodes[node].id()), self.nodes[node].incarnation);
         let live = self.nodes[node].live.as_mut().expect("it called");
         let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
-            let action = call.end(Err(CallError::Unknown)).into_action();
+            let action = call.complete(Err(CallError::Unknown)).into_action();
             return self.post(node, action);
         };
-        let (view, target) = (&live.broker.view, (host.clone(), port, call.lane));
-        let login = || view.login_to(&host, call.lane, now);
-        let link = live.links.to(target, id, login);
-        let opener = Initiator::Link { node, life, link };
-        let line = self.line(opener).expect("it was just made");
+        let (view, target) = (&live.broker.view, (host.clone(), port, call.channel));
+        let login = || view.login_to(&host, call.channel, now);
+        let link = live.links.get_or_create(target, id, login);
+        let initiator = Initiator::Link { node, incarnation, link };
+        let client_link = self.client_link(initiator).expect("it was just made");
         let call = call.into_call();
-        line.link.call(
+        client_link.link.call(
             milena_connection::Call {
                 request: call.request,
                 version_max: call.version_max,
                 deadline: call.deadline,
-                waits: call.waits.map(|by| Waiter::Mailbox(node, by)),
+                waiter: call.waiter.map(|requester| Waiter::Mailbox(node, requester)),
             },
             now.mono,
         );
-        self.drive(opener);
+        self.drive(initiator);
     }
 
     /// Returns `None` if the link belongs to an earlier incarnation of its node.
-    fn line(&mut self, opener: Initiator) -> Option<&mut ClientLink> {
-        match opener {
-            Initiator::Link { node, life, link } => {
+    fn client_link(&mut self, initiator: Initiator) -> Option<&mut ClientLink> {
+        match initiator {
+            Initiator::Link { node, incarnation, link } => {
                 let node = &mut self.nodes[node];
-                let live = node.live.as_mut().filter(|_| node.life == life)?;
+                let live = node.live.as_mut().filter(|_| node.incarnation == incarnation)?;
                 live.links.all.get_mut(&link)
             }
-            Initiator::Client { index, node } => self.clients[index].lines.get_mut(&node),
+            Initiator::Client { index, node } => self.clients[index].links.get_mut(&node),
         }
     }
 
-    fn clock_of(&self, opener: Initiator) -> Instant {
-        match opener {
+    fn clock_of(&self, initiator: Initiator) -> Instant {
+        match initiator {
             Initiator::Link { node, .. } => self.nodes[node].clock(self.now).mono,
             Initiator::Client { .. } => Instant(self.now),
         }
     }
 
     /// Delivers a message to the client end of a connection.
-    pub fn deliver_to_initiator(&mut self, opener: Initiator, id: ConnId, parcel: Packet) {
-        let now = self.clock_of(opener);
-        let Some(line) = self.line(opener).filter(|line| line.conn == Some(id)) else {
+    pub fn deliver_to_initiator(&mut self, initiator: Initiator, id: ConnId, packet: Packet) {
+        let now = self.clock_of(initiator);
+        let Some(client_link) = self.client_link(initiator).filter(|client_link| client_link.conn == Some(id)) else {
             return;
         };
-        let has_ended = matches!(parcel, Packet::Refused | Packet::Closed);
-        line.take(parcel, now);
+        let has_ended = matches!(packet, Packet::Refused | Packet::Closed);
+        client_link.receive(packet, now);
         if has_ended {
-            self.hang_up(opener);
+            self.disconnect(initiator);
         }
-        self.drive(opener);
+        self.drive(initiator);
     }
 
-    pub fn line_due(&mut self, opener: Initiator) {
-        if let Some(line) = self.line(opener) {
-            line.timer = Time::MAX;
-            self.drive(opener);
+    pub fn on_link_timer(&mut self, initiator: Initiator) {
+        if let Some(client_link) = self.client_link(initiator) {
+            client_link.timer = Time::MAX;
+            self.drive(initiator);
         }
     }
 
     /// Executes a link's effects and sends its pending data.
-    pub fn drive(&mut self, opener: Initiator) {
-        let now = self.clock_of(opener);
-        while let Some(next) = self.line(opener).and_then(|line| line.link.poll(now)) {
+    pub fn drive(&mut self, initiator: Initiator) {
+        let now = self.clock_of(initiator);
+        while let Some(next) = self.client_link(initiator).and_then(|client_link| client_link.link.poll(now)) {
             match next {
-                Action::Connect => self.open(opener),
+                Action::Connect => self.open(initiator),
                 Action::Opened(_) => {}
                 Action::LogIn(_) => unreachable!("a password is known at once"),
                 Action::Close(reason) => {
@@ -174,10 +174,10 @@ impl World {
                         !matches!(reason, Closed::Login(_)),
                         "all have passwords: {reason}"
                     );
-                    self.hang_up(opener);
+                    self.disconnect(initiator);
                 }
-                Action::Response(Waiter::Mailbox(node, by), result) => {
-                    let action = by.into_response(result).into_action();
+                Action::Response(Waiter::Mailbox(node, requester), result) => {
+                    let action = requester.into_response(result).into_action();
                     self.digest_action(node, &action);
                     self.post(node, action);
                 }
@@ -188,40 +188,40 @@ impl World {
                 }
             }
         }
-        while let Some((conn, frame)) = self.line(opener).and_then(next_frame) {
-            self.send_up(opener, conn, frame);
+        while let Some((conn, frame)) = self.client_link(initiator).and_then(next_frame) {
+            self.send_to_server(initiator, conn, frame);
         }
-        self.schedule_line(opener);
+        self.schedule_link(initiator);
     }
 
-    fn schedule_line(&mut self, opener: Initiator) {
+    fn schedule_link(&mut self, initiator: Initiator) {
         let now = self.now;
-        let Some(deadline) = self.line(opener).map(|line| line.link.deadline()) else {
+        let Some(deadline) = self.client_link(initiator).map(|client_link| client_link.link.deadline()) else {
             return;
         };
-        let at = match opener {
+        let at = match initiator {
             Initiator::Link { node, .. } => self.nodes[node].time_of(deadline),
             Initiator::Client { .. } => deadline.0,
         };
         let at = at.max(now + MICRO);
-        let line = self.line(opener).expect("it was there");
-        if at < line.timer {
-            line.timer = at;
-            self.at(at, Event::LinkTimer(opener));
+        let client_link = self.client_link(initiator).expect("it was there");
+        if at < client_link.timer {
+            client_link.timer = at;
+            self.schedule_at(at, Event::LinkTimer(initiator));
         }
     }
 
-    fn open(&mut self, opener: Initiator) {
-        let line = self.line(opener).expect("it connects");
-        let (server, port) = (line.server, line.port);
+    fn open(&mut self, initiator: Initiator) {
+        let client_link = self.client_link(initiator).expect("it connects");
+        let (server, port) = (client_link.server, client_link.port);
         let listener = self.nodes[server].listener_of(port);
-        let conn = self.connect(opener, server, listener);
-        let line = self.line(opener).expect("it connects");
-        line.conn = Some(conn);
+        let conn = self.connect(initiator, server, listener);
+        let client_link = self.client_link(initiator).expect("it connects");
+        client_link.conn = Some(conn);
     }
 
-    fn hang_up(&mut self, opener: Initiator) {
-        let used = self.line(opener).and_then(|line| line.conn.take());
+    fn disconnect(&mut self, initiator: Initiator) {
+        let used = self.client_link(initiator).and_then(|client_link| client_link.conn.take());
         let Some((id, conn)) = used.and_then(|id| Some((id, self.net.get(id)?))) else {
             return;
         };
@@ -232,11 +232,11 @@ impl World {
 
     /// Sends a frame, occasionally followed by a request that closes the connection. Earlier requests must still be
     /// executed and get responses.
-    fn send_up(&mut self, opener: Initiator, id: ConnId, mut frame: Bytes) {
-        if let Initiator::Client { .. } = opener
+    fn send_to_server(&mut self, initiator: Initiator, id: ConnId, mut frame: Bytes) {
+        if let Initiator::Client { .. } = initiator
             && self.prng.chance(1, CLOSES_ONE_IN)
         {
-            frame = Bytes::from([&frame[..], &unserved()].concat());
+            frame = Bytes::from([&frame[..], &invalid_request()].concat());
         }
         self.digest.bytes(&frame);
         let departure = self.net.send(id, true, Packet::Frame(frame), self.now);
@@ -244,12 +244,12 @@ impl World {
     }
 }
 
-fn next_frame(line: &mut ClientLink) -> Option<(ConnId, Bytes)> {
-    Some((line.conn?, line.link.poll_transmit()?))
+fn next_frame(client_link: &mut ClientLink) -> Option<(ConnId, Bytes)> {
+    Some((client_link.conn?, client_link.link.poll_transmit()?))
 }
 
 /// An acks=0 produce to a nonexistent topic, which Kafka can reject only by closing the connection.
-fn unserved() -> Bytes {
+fn invalid_request() -> Bytes {
     let request = ProduceRequest {
         topic_data: vec![TopicProduceData {
             name: "nowhere".into(),

@@ -31,8 +31,8 @@ pub const KEYS: &[(&str, &str)] = &[
 ];
 
 /// How a client logs in to a node of this configuration.
-pub fn of_client(name: &str, config: &NodeConfig, now: Now) -> Option<Box<dyn Login>> {
-    if !config.takes_logins(config.inter_broker_listener()) {
+pub fn client_login(name: &str, config: &NodeConfig, now: Now) -> Option<Box<dyn Login>> {
+    if !config.uses_sasl(config.inter_broker_listener()) {
         return None;
     }
     let keys = |key: &str| match key {

@@ -23,7 +23,7 @@ const REPLACED_AFTER: Time = 5 * SECOND;
 pub struct DiskCopy {
     files: BTreeMap<String, Vec<u8>>,
     /// The number of topics that had been recreated by then.
-    remade: usize,
+    recreated_topics: usize,
 }
 
 /// A checkpoint that a node loses at startup.
@@ -36,31 +36,31 @@ pub struct LostCheckpoint {
 
 impl World {
     /// Whether everything that was ever readable on a node is also safely stored elsewhere.
-    pub fn is_held_elsewhere(&self, node: usize) -> bool {
+    pub fn is_replicated_elsewhere(&self, node: usize) -> bool {
         let mut all = self.partitions().into_iter();
-        all.all(|(id, ..)| self.has_another(node, id))
+        all.all(|(id, ..)| self.has_other_replica(node, id))
     }
 
     pub fn copy_disk(&mut self, node: usize) {
-        let remade = self.remade;
-        let at = &mut self.nodes[node];
-        let files = at.disk.files(Path::new(DATA));
-        at.copied = Some(DiskCopy { files, remade });
+        let recreated_topics = self.recreated_topics;
+        let target = &mut self.nodes[node];
+        let files = target.disk.files(Path::new(DATA));
+        target.disk_copy = Some(DiskCopy { files, recreated_topics });
     }
 
     /// The disk ignores fsync from now on, and the power fails after `time`. Any file may be damaged then, even below
     /// the recovery point, so the disk counts as rotten. The node runs on it for a while, and then it is replaced.
     pub fn lie_about_sync(&mut self, node: usize, time: Time) {
-        let at = &mut self.nodes[node];
-        at.disk.lie_about_sync();
-        at.armed = Some((ExitKind::PowerLoss, SECOND));
-        at.has_lied = true;
-        at.rot = Corruption::Corrupt;
-        at.unrecovered = true;
-        self.has_rotted = true;
-        let life = at.life;
-        self.at(self.now + time + REPLACED_AFTER, Event::Repair(node));
-        self.at(self.now + time, Event::Fail { node, life });
+        let target = &mut self.nodes[node];
+        target.disk.lie_about_sync();
+        target.armed = Some((ExitKind::PowerLoss, SECOND));
+        target.has_ignored_fsync = true;
+        target.corruption = Corruption::Corrupt;
+        target.unrecovered = true;
+        self.has_corruption = true;
+        let incarnation = target.incarnation;
+        self.schedule_at(self.now + time + REPLACED_AFTER, Event::Repair(node));
+        self.schedule_at(self.now + time, Event::Fail { node, incarnation });
     }
 
     /// Stops all nodes, and makes this one lose data.
@@ -78,22 +78,22 @@ impl World {
                 self.kill(other, down)
             }
         }
-        let at = &mut self.nodes[node];
+        let target = &mut self.nodes[node];
         if loss != Loss::Unsynced {
-            at.loses_logs = true;
-            at.ended = ExitKind::PowerLoss;
+            target.loses_logs = true;
+            target.last_exit = ExitKind::PowerLoss;
         }
-        at.restores = loss == Loss::Older;
+        target.restores = loss == Loss::Older;
     }
 
     /// Kills a node and removes a checkpoint or replaces it with an older one.
-    pub fn forget(&mut self, node: usize, checkpoint: &'static str, is_older: bool, down: Time) {
+    pub fn lose_checkpoint(&mut self, node: usize, checkpoint: &'static str, is_older: bool, down: Time) {
         self.kill(node, down);
-        let at = &mut self.nodes[node];
+        let target = &mut self.nodes[node];
         // A checkpoint names topics, so an old one would wrongly apply to recreated topics.
-        let copied = at.copied.as_ref().filter(|copy| copy.remade == self.remade);
-        let older = copied.and_then(|copy| copy.files.get(checkpoint)).cloned();
-        at.forgets = Some(LostCheckpoint {
+        let disk_copy = target.disk_copy.as_ref().filter(|copy| copy.recreated_topics == self.recreated_topics);
+        let older = disk_copy.and_then(|copy| copy.files.get(checkpoint)).cloned();
+        target.lost_checkpoint = Some(LostCheckpoint {
             checkpoint,
             older: older.filter(|_| is_older),
         });
@@ -103,22 +103,22 @@ impl World {
 impl Node {
     /// Restores the topics' logs and their checkpoints from the backup.
     pub fn restore(&self) {
-        let Some(copied) = &self.copied else {
+        let Some(disk_copy) = &self.disk_copy else {
             return;
         };
-        let is_kept = |path: &&String| {
-            let own = ["__cluster_metadata-0/", "meta.properties", ".lock"];
-            own.iter().any(|name| path.starts_with(name))
+        let is_excluded = |path: &&String| {
+            let excluded = ["__cluster_metadata-0/", "meta.properties", ".lock"];
+            excluded.iter().any(|name| path.starts_with(name))
         };
-        for (path, bytes) in copied.files.iter().filter(|(path, _)| !is_kept(path)) {
+        for (path, bytes) in disk_copy.files.iter().filter(|(path, _)| !is_excluded(path)) {
             self.write(path, bytes);
         }
         self.sync();
     }
 
     /// Starts without a checkpoint, or with an older one.
-    pub fn forget(&self, forgotten: &LostCheckpoint) {
-        let path = Path::new(DATA).join(forgotten.checkpoint);
+    pub fn lose_checkpoint(&self, lost: &LostCheckpoint) {
+        let path = Path::new(DATA).join(lost.checkpoint);
         if self
             .disk
             .stat(&path)
@@ -127,8 +127,8 @@ impl Node {
         {
             self.disk.remove_file(&path).expect("it is there");
         }
-        if let Some(bytes) = &forgotten.older {
-            self.write(forgotten.checkpoint, bytes);
+        if let Some(bytes) = &lost.older {
+            self.write(lost.checkpoint, bytes);
         }
         self.sync();
     }
@@ -136,8 +136,8 @@ impl Node {
     fn write(&self, path: &str, bytes: &[u8]) {
         let path = Path::new(DATA).join(path);
         let parent = path.parent().expect("it is in a directory");
-        let made = self.disk.create_dir_all(parent);
-        let file = made.and_then(|()| self.disk.open(&path, OpenMode::Create));
+        let created = self.disk.create_dir_all(parent);
+        let file = created.and_then(|()| self.disk.open(&path, OpenMode::Create));
         let written = file.and_then(|file| file.write_all_at(&[bytes], 0));
         written.expect("a disk that is well");
     }

@@ -70,7 +70,7 @@ impl Options {
     }
 
     /// Whether another seed is to be run.
-    fn goes_on(&self, seed: u64, seeds: &Range<u64>, deadline: Option<Instant>) -> bool {
+    fn should_run(&self, seed: u64, seeds: &Range<u64>, deadline: Option<Instant>) -> bool {
         let has_time = deadline.is_none_or(|at| Instant::now() < at);
         seeds.contains(&seed) && (has_time || seed - seeds.start < SEEDS_MIN)
     }
@@ -85,10 +85,10 @@ fn main() -> ExitCode {
         }
     };
     let passed = match (options.seed, options.seeds.clone()) {
-        (Some(seed), _) => one(seed, &options),
-        (None, Some(seeds)) => many(seeds, &options),
+        (Some(seed), _) => run_one(seed, &options),
+        (None, Some(seeds)) => run_many(seeds, &options),
         (None, None) if !options.plants.is_empty() => true,
-        (None, None) if options.minutes.is_some() => many(1..u64::MAX, &options),
+        (None, None) if options.minutes.is_some() => run_many(1..u64::MAX, &options),
         (None, None) => {
             eprint!("{HELP}");
             return ExitCode::from(2);
@@ -137,52 +137,52 @@ fn plant_of(name: &str) -> Result<Plant, String> {
     found.ok_or_else(|| format!("{name} is none of {:?}", Plant::ALL.map(Plant::name)))
 }
 
-fn plants_of(which: &str) -> Result<Vec<Plant>, String> {
-    match which.parse() {
-        _ if which == "all" => Ok(Plant::ALL.to_vec()),
+fn plants_of(selection: &str) -> Result<Vec<Plant>, String> {
+    match selection.parse() {
+        _ if selection == "all" => Ok(Plant::ALL.to_vec()),
         Ok(first) if first <= Plant::ALL.len() => Ok(Plant::ALL[..first].to_vec()),
         Ok(_) => Err(format!("there are {} plants", Plant::ALL.len())),
-        Err(_) => which.split(',').map(plant_of).collect(),
+        Err(_) => selection.split(',').map(plant_of).collect(),
     }
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
-    let wrong = || format!("{text}: seeds are given as A..B");
-    let (from, to) = text.split_once("..").ok_or_else(wrong)?;
-    let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
+    let invalid = || format!("{text}: seeds are given as A..B");
+    let (from, to) = text.split_once("..").ok_or_else(invalid)?;
+    let number = |text: &str| text.parse::<u64>().map_err(|_| invalid());
     Ok(number(from)?..number(to)?)
 }
 
-fn one(seed: u64, options: &Options) -> bool {
+fn run_one(seed: u64, options: &Options) -> bool {
     let plan = options.plan(seed);
     let outcome = run(&plan, Transcript::printed());
     println!("{}", summary(seed, &outcome));
     if options.shrink {
-        smaller(&plan, &outcome);
+        shrink_and_print(&plan, &outcome);
     }
     outcome.failure.is_none()
 }
 
 /// A one-line summary of a run.
 fn summary(seed: u64, outcome: &Outcome) -> String {
-    let seconds = outcome.ended / SECOND;
+    let seconds = outcome.ended_at / SECOND;
     match &outcome.failure {
         None => format!("seed {seed}: {:016x} after {seconds} s", outcome.digest),
         Some(failure) => {
-            let broken = &failure.broken;
+            let broken = &failure.violation;
             format!(
                 "seed {seed}: {} after {seconds} s: {}",
-                broken.promise, broken.how
+                broken.invariant, broken.details
             )
         }
     }
 }
 
-fn smaller(plan: &Plan, outcome: &Outcome) {
+fn shrink_and_print(plan: &Plan, outcome: &Outcome) {
     let Some(failure) = &outcome.failure else {
         return;
     };
-    let (small, runs) = shrink(plan, failure.broken.promise, SHRINK_RUNS_MAX);
+    let (small, runs) = shrink(plan, failure.violation.invariant, SHRINK_RUNS_MAX);
     println!(
         "\nmade smaller in {runs} runs, from {} faults to {}:",
         plan.faults.len(),
@@ -195,8 +195,8 @@ fn smaller(plan: &Plan, outcome: &Outcome) {
     run(&small, Transcript::printed());
 }
 
-fn many(seeds: Range<u64>, options: &Options) -> bool {
-    let begun = Instant::now();
+fn run_many(seeds: Range<u64>, options: &Options) -> bool {
+    let started_at = Instant::now();
     let next = AtomicU64::new(seeds.start);
     let (sender, outcomes) = channel();
     let twice = seeds.start..seeds.start + options.twice;
@@ -207,7 +207,7 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if !options.goes_on(seed, seeds, deadline) {
+                    if !options.should_run(seed, seeds, deadline) {
                         return;
                     }
                     let plan = options.plan(seed);
@@ -217,7 +217,7 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
                     let outcome = run(&plan, Transcript::default());
                     let again = twice
                         .contains(&seed)
-                        .then(|| run(&plan, Transcript::kept()));
+                        .then(|| run(&plan, Transcript::recorded()));
                     if sender.send((seed, outcome, again)).is_err() {
                         return;
                     }
@@ -225,17 +225,17 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
             });
         }
         drop(sender);
-        let mut sum = Totals::default();
+        let mut totals = Totals::default();
         for (seed, outcome, again) in outcomes {
-            sum.add(seed, &outcome, again.as_ref());
+            totals.add(seed, &outcome, again.as_ref());
         }
-        sum.print(begun.elapsed().as_secs());
-        if let (Some(seed), true) = (sum.failed.iter().min(), options.shrink) {
+        totals.print(started_at.elapsed().as_secs());
+        if let (Some(seed), true) = (totals.failed.iter().min(), options.shrink) {
             let plan = options.plan(*seed);
             let outcome = run(&plan, Transcript::default());
-            smaller(&plan, &outcome);
+            shrink_and_print(&plan, &outcome);
         }
-        sum.failed.is_empty()
+        totals.failed.is_empty()
     })
 }
 
@@ -246,22 +246,22 @@ fn hunt_all(options: &Options) -> bool {
     let hunt_some = || {
         let mut none_escaped = true;
         while let Some(plant) = options.plants.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let begun = Instant::now();
-            let hunted = hunt(*plant, is_over);
-            let summary = match &hunted {
-                HuntResult::Found(seed, failure) => format!("seed {seed}: {}", failure.broken.promise),
+            let started_at = Instant::now();
+            let result = hunt(*plant, is_over);
+            let summary = match &result {
+                HuntResult::Found(seed, failure) => format!("seed {seed}: {}", failure.violation.invariant),
                 HuntResult::Escaped => format!("not found in {SEEDS_MAX} seeds"),
                 HuntResult::GivenUp(seeds) => format!("given up after {seeds} seeds: no time is left"),
             };
-            println!("{}: {summary} ({} s)", plant.name(), begun.elapsed().as_secs());
-            none_escaped &= !matches!(hunted, HuntResult::Escaped);
+            println!("{}: {summary} ({} s)", plant.name(), started_at.elapsed().as_secs());
+            none_escaped &= !matches!(result, HuntResult::Escaped);
         }
         none_escaped
     };
     std::thread::scope(|scope| {
         let jobs = 0..options.jobs.max(1);
-        let hunters: Vec<_> = jobs.map(|_| scope.spawn(hunt_some)).collect();
-        let mut done = hunters.into_iter().map(|hunter| hunter.join());
+        let workers: Vec<_> = jobs.map(|_| scope.spawn(hunt_some)).collect();
+        let mut done = workers.into_iter().map(|worker| worker.join());
         done.all(|found| found.unwrap_or(false))
     })
 }
@@ -280,9 +280,9 @@ struct Totals {
 impl Totals {
     fn add(&mut self, seed: u64, outcome: &Outcome, again: Option<&Outcome>) {
         self.runs += 1;
-        self.faults += outcome.figures.faults;
-        self.acked += outcome.figures.acked;
-        self.events += outcome.figures.events;
+        self.faults += outcome.stats.faults;
+        self.acked += outcome.stats.acked;
+        self.events += outcome.stats.events;
         self.reached.extend(&outcome.reached);
         if outcome.failure.is_some() {
             println!("{}", summary(seed, outcome));
@@ -311,8 +311,8 @@ impl Totals {
             self.failed.len()
         );
         match unreached(&self.reached) {
-            Ok(left) if left.is_empty() => {}
-            Ok(left) => println!("no seed reached:\n  {}", left.join("\n  ")),
+            Ok(branches) if branches.is_empty() => {}
+            Ok(branches) => println!("no seed reached:\n  {}", branches.join("\n  ")),
             Err(reason) => println!("the source can't be read, which names the rare branches: {reason}"),
         }
     }

@@ -18,7 +18,7 @@ pub type ConnId = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Initiator {
     /// A link from one incarnation of a node to another node.
-    Link { node: usize, life: u32, link: u64 },
+    Link { node: usize, incarnation: u32, link: u64 },
     /// A client's link to one node.
     Client { index: usize, node: usize },
 }
@@ -38,7 +38,7 @@ pub enum Packet {
 #[derive(Debug, Default)]
 struct Direction {
     /// The arrival time of the last parcel in transit.
-    last: Time,
+    last_arrival: Time,
     held: VecDeque<Packet>,
     /// Whether data is held back on this connection.
     lingers: bool,
@@ -46,11 +46,11 @@ struct Direction {
 
 /// Both ends of one connection.
 pub struct Conn {
-    pub opener: Initiator,
+    pub initiator: Initiator,
     from: Host,
     /// The destination node and its incarnation.
     pub server: usize,
-    pub server_life: u32,
+    pub server_incarnation: u32,
     /// Index into the server's listeners.
     pub listener: usize,
     /// The server's end, while that is open.
@@ -81,7 +81,7 @@ pub struct Departure {
     pub at: Time,
     pub conn: ConnId,
     pub to_server: bool,
-    pub parcel: Packet,
+    pub packet: Packet,
 }
 
 impl Net {
@@ -102,16 +102,16 @@ impl Net {
         self.conns.get_mut(&id)
     }
 
-    pub fn add(&mut self, opener: Initiator, from: Host, server: usize, listener: usize) -> ConnId {
+    pub fn add(&mut self, initiator: Initiator, from: Host, server: usize, listener: usize) -> ConnId {
         let id = self.next;
         self.next += 1;
         self.conns.insert(
             id,
             Conn {
-                opener,
+                initiator,
                 from,
                 server,
-                server_life: 0,
+                server_incarnation: 0,
                 listener,
                 end: None,
                 client: None,
@@ -123,12 +123,12 @@ impl Net {
         id
     }
 
-    pub fn forget(&mut self, id: ConnId) {
+    pub fn remove(&mut self, id: ConnId) {
         self.conns.remove(&id);
     }
 
     /// Removes a connection once both ends are closed.
-    pub fn forget_if_closed(&mut self, id: ConnId) {
+    pub fn remove_if_closed(&mut self, id: ConnId) {
         if self
             .conns
             .get(&id)
@@ -151,7 +151,7 @@ impl Net {
     }
 
     /// Whether a connection can be opened between the two.
-    pub fn meets(&self, a: Host, b: Host) -> bool {
+    pub fn can_connect(&self, a: Host, b: Host) -> bool {
         !self.is_blocked(a, b) && !self.is_blocked(b, a)
     }
 
@@ -170,7 +170,7 @@ impl Net {
         &mut self,
         id: ConnId,
         to_server: bool,
-        parcel: Packet,
+        packet: Packet,
         now: Time,
     ) -> Option<Departure> {
         let conn = self.conns.get(&id)?;
@@ -182,30 +182,30 @@ impl Net {
         let delay = self.delay(from, to);
         let blocked = self.is_blocked(from, to);
         let conn = self.conns.get_mut(&id)?;
-        let way = if to_server {
+        let direction = if to_server {
             &mut conn.up
         } else {
             &mut conn.down
         };
         self.sent += 1;
-        if blocked || way.lingers || !way.held.is_empty() {
-            way.held.push_back(parcel);
+        if blocked || direction.lingers || !direction.held.is_empty() {
+            direction.held.push_back(packet);
             return None;
         }
-        let at = (now + delay).max(way.last + 1);
-        way.last = at;
+        let at = (now + delay).max(direction.last_arrival + 1);
+        direction.last_arrival = at;
         Some(Departure {
             at,
             conn: id,
             to_server,
-            parcel,
+            packet,
         })
     }
 
     /// Unblocks these directions and releases the held parcels.
-    pub fn unblock(&mut self, ways: &[(Host, Host)], now: Time) -> Vec<Departure> {
-        for way in ways {
-            self.blocked.remove(way);
+    pub fn unblock(&mut self, directions: &[(Host, Host)], now: Time) -> Vec<Departure> {
+        for direction in directions {
+            self.blocked.remove(direction);
         }
         let ids: Vec<ConnId> = self.conns.keys().copied().collect();
         let mut departures = Vec::new();
@@ -220,7 +220,7 @@ impl Net {
     /// Holds the data that clients send to a host on their current connections, and returns those connections.
     pub fn linger(&mut self, server: Host) -> Vec<ConnId> {
         let to_server = |conn: &Conn| {
-            conn.server == server && conn.open && matches!(conn.opener, Initiator::Client { .. })
+            conn.server == server && conn.open && matches!(conn.initiator, Initiator::Client { .. })
         };
         let conns = self.conns.iter_mut().filter(|(_, conn)| to_server(conn));
         conns
@@ -232,7 +232,7 @@ impl Net {
     }
 
     /// Releases the parcels held on these connections.
-    pub fn arrive(&mut self, ids: &[ConnId], now: Time) -> Vec<Departure> {
+    pub fn release_lingering(&mut self, ids: &[ConnId], now: Time) -> Vec<Departure> {
         let mut departures = Vec::new();
         for id in ids {
             if let Some(conn) = self.conns.get_mut(id) {
@@ -245,7 +245,7 @@ impl Net {
 
     fn release(&mut self, id: ConnId, to_server: bool, now: Time) -> Vec<Departure> {
         let conn = self.conns.get_mut(&id).expect("it was just listed");
-        let way = if to_server {
+        let direction = if to_server {
             &mut conn.up
         } else {
             &mut conn.down
@@ -255,18 +255,18 @@ impl Net {
         } else {
             (conn.server, conn.from)
         };
-        if way.held.is_empty() || way.lingers || self.blocked.contains(&(from, to)) {
+        if direction.held.is_empty() || direction.lingers || self.blocked.contains(&(from, to)) {
             return Vec::new();
         }
-        let held = std::mem::take(&mut way.held);
+        let held = std::mem::take(&mut direction.held);
         let sent = held
             .into_iter()
-            .filter_map(|parcel| self.send(id, to_server, parcel, now));
+            .filter_map(|packet| self.send(id, to_server, packet, now));
         sent.collect()
     }
 
     /// The connections to or from a host, oldest first.
-    pub fn of_host(&self, host: Host) -> Vec<ConnId> {
+    pub fn connections_of(&self, host: Host) -> Vec<ConnId> {
         let touching = self
             .conns
             .iter()

@@ -202,7 +202,7 @@ pub struct Live {
     /// Clients are served, as far as the controller knows.
     pub unfenced: bool,
     /// It has left the cluster: only the quorum runs on.
-    pub left: bool,
+    pub has_left: bool,
 }
 
 impl Live {
@@ -222,7 +222,7 @@ impl Live {
             links: Links::default(),
             bucket,
             unfenced: false,
-            left: false,
+            has_left: false,
         }
     }
 
@@ -263,7 +263,7 @@ impl Live {
                         index,
                         epoch: runtime.epoch(index)?,
                         committed: runtime.committed_offset(index)?,
-                        is_appending: coordinator.awaits_append(index),
+                        is_appending: coordinator.has_pending_append(index),
                     })
                 }));
             };
@@ -276,7 +276,7 @@ impl Live {
         all
     }
 
-    fn held(&mut self, slot: usize) -> &mut dyn Runs {
+    fn mailbox(&mut self, slot: usize) -> &mut dyn Runs {
         self.mailboxes.get(slot).expect("the slot is in use")
     }
 
@@ -289,12 +289,12 @@ impl Live {
     /// Runs one event or tick of a mailbox.
     pub fn run(&mut self, slot: usize, now: Now, out: &mut Outbox) {
         let (pending, due) = (
-            self.held(slot).is_pending(),
-            self.held(slot).deadline() <= now.mono,
+            self.mailbox(slot).is_pending(),
+            self.mailbox(slot).deadline() <= now.mono,
         );
-        self.held(slot).run(now, out);
-        let spins = !pending && due && self.held(slot).deadline() <= now.mono && out.is_empty();
-        let finished = self.held(slot).is_finished();
+        self.mailbox(slot).run(now, out);
+        let spins = !pending && due && self.mailbox(slot).deadline() <= now.mono && out.is_empty();
+        let finished = self.mailbox(slot).is_finished();
         let state = &mut self.slots[slot];
         state.idle_ticks = if spins { state.idle_ticks + 1 } else { 0 };
         state.is_finished |= finished;
@@ -320,8 +320,8 @@ impl Live {
         if self.slots[slot].is_finished {
             return None;
         }
-        let held = self.held(slot);
-        match (held.is_pending(), held.deadline()) {
+        let mailbox = self.mailbox(slot);
+        match (mailbox.is_pending(), mailbox.deadline()) {
             (true, _) => Some(NextStep::Soon),
             (false, Instant::NEVER) => None,
             (false, at) => Some(NextStep::At(at)),
@@ -370,20 +370,20 @@ pub struct Node {
     pub seed: u64,
     pub live: Option<Live>,
     /// The incarnation number. Events of earlier incarnations are dropped.
-    pub life: u32,
+    pub incarnation: u32,
     pub booted_at: Time,
     pub rate: u64,
     pub wall_offset: i64,
     pub paused_until: Time,
     pub slow: u64,
-    pub ended: ExitKind,
+    pub last_exit: ExitKind,
     /// Whether it has yet to rejoin every ISR after an unclean shutdown.
     pub unrecovered: bool,
     /// Its second log directory is unusable until the first restart after this time. Zero if it is usable.
     pub bad_dir_until: Time,
-    pub rot: Corruption,
+    pub corruption: Corruption,
     /// Its disk has ignored fsync and was not replaced yet. The node may refuse to start, or halt.
-    pub has_lied: bool,
+    pub has_ignored_fsync: bool,
     /// Whether a disk fault was injected, so that a halt is expected.
     pub disk_failed: bool,
     /// Whether a write fails for lack of space in this incarnation, which may crash it or fail a log directory.
@@ -395,11 +395,11 @@ pub struct Node {
     pub loses_logs: bool,
     /// Whether they are then restored from the backup.
     pub restores: bool,
-    pub copied: Option<DiskCopy>,
+    pub disk_copy: Option<DiskCopy>,
     /// The checkpoint that it loses before the next start.
-    pub forgets: Option<LostCheckpoint>,
+    pub lost_checkpoint: Option<LostCheckpoint>,
     /// The first incarnation whose writes are all still on its disk.
-    pub whole_since: u32,
+    pub intact_since: u32,
     pub starts: u32,
 }
 
@@ -413,9 +413,9 @@ impl Node {
     }
 
     pub fn clock(&self, at: Time) -> Now {
-        let run = u128::from(at - self.booted_at.min(at)) * u128::from(self.rate);
+        let elapsed = u128::from(at - self.booted_at.min(at)) * u128::from(self.rate);
         Now {
-            mono: Instant((run / u128::from(RATE_ONE)) as u64),
+            mono: Instant((elapsed / u128::from(RATE_ONE)) as u64),
             wall: Timestamp(WALL_AT_ZERO + (at / MILLI) as i64 + self.wall_offset),
         }
     }
@@ -425,8 +425,8 @@ impl Node {
         if at == Instant::NEVER {
             return Time::MAX;
         }
-        let run = u128::from(at.0) * u128::from(RATE_ONE);
-        let run = run.div_ceil(u128::from(self.rate)) as u64;
-        self.booted_at.saturating_add(run)
+        let elapsed = u128::from(at.0) * u128::from(RATE_ONE);
+        let elapsed = elapsed.div_ceil(u128::from(self.rate)) as u64;
+        self.booted_at.saturating_add(elapsed)
     }
 }

@@ -16,23 +16,23 @@ use crate::clients::jobs::DeadLetter;
 use crate::node::{Node, Corruption};
 use crate::plan::{KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
-use crate::table::{RetainedRecords, Table, kept};
+use crate::table::{RetainedRecords, Table, retained_records};
 use crate::tier_checks::TierChecks;
 
 /// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// A short name. A shrunk plan must violate the same invariant.
-    pub promise: &'static str,
-    pub how: String,
+    pub invariant: &'static str,
+    pub details: String,
 }
 
 pub type Check = Result<(), Violation>;
 
-pub fn broken<T>(promise: &'static str, how: impl Into<String>) -> Result<T, Violation> {
+pub fn violation<T>(invariant: &'static str, details: impl Into<String>) -> Result<T, Violation> {
     Err(Violation {
-        promise,
-        how: how.into(),
+        invariant,
+        details: details.into(),
     })
 }
 
@@ -64,9 +64,9 @@ pub struct CommittedPartition {
 
 impl CommittedPartition {
     /// Whether it is one of these topics' partitions.
-    pub fn is_of(&self, topics: &[String]) -> bool {
+    pub fn belongs_to(&self, topics: &[String]) -> bool {
         let topic = self.name.rsplit_once('-').map(|(topic, _)| topic);
-        topic.is_some_and(|topic| topics.iter().any(|of| of == topic))
+        topic.is_some_and(|topic| topics.iter().any(|name| name == topic))
     }
 
     /// The leader epoch of the committed batch with this offset. It is unknown if the partition is being compacted.
@@ -85,9 +85,9 @@ impl CommittedPartition {
 /// One replica in one incarnation of its node.
 #[derive(Clone, Copy, Debug)]
 struct Replica {
-    life: u32,
+    incarnation: u32,
     epoch: Epoch,
-    leads: bool,
+    is_leader: bool,
     high_watermark: Offset,
     log_start: Offset,
     /// The log has been verified up to this offset.
@@ -97,8 +97,8 @@ struct Replica {
 }
 
 impl Replica {
-    fn has_offsets(&self, at: &Offsets) -> bool {
-        self.high_watermark == at.high_watermark && self.log_start == at.log_start
+    fn has_offsets(&self, offsets: &Offsets) -> bool {
+        self.high_watermark == offsets.high_watermark && self.log_start == offsets.log_start
     }
 }
 
@@ -114,7 +114,7 @@ pub struct PartitionChecks {
     /// The highest local start offset of each partition's replicas.
     local_starts: BTreeMap<TopicIdPartition, Offset>,
     /// Where each value was committed.
-    places: BTreeMap<u64, (TopicIdPartition, i64)>,
+    locations: BTreeMap<u64, (TopicIdPartition, i64)>,
     pub leader_epochs: u64,
     pub(crate) tiers: TierChecks,
     /// Whether log compaction is enabled.
@@ -142,7 +142,7 @@ impl PartitionChecks {
     }
 
     /// Forgets a replica that was moved away and has started again, so that its new log is verified from the start.
-    fn forget_if_recreated(&mut self, key: (usize, TopicIdPartition), hosted: &Hosted) {
+    fn reset_if_recreated(&mut self, key: (usize, TopicIdPartition), hosted: &Hosted) {
         if self.moved_away.contains(&key) && hosted.partition.offsets().log_end == Offset::ZERO {
             self.replicas.remove(&key);
             self.cleaned.remove(&key);
@@ -166,7 +166,7 @@ impl PartitionChecks {
     }
 
     /// The highest valid log start offset of a partition.
-    fn may_begin_at(&self, id: TopicIdPartition, hosted: &Hosted) -> i64 {
+    fn log_start_max(&self, id: TopicIdPartition, hosted: &Hosted) -> i64 {
         if prunes_itself(hosted) {
             i64::MAX
         } else {
@@ -176,20 +176,20 @@ impl PartitionChecks {
     }
 
     /// The highest start offset of a partition's logs, which a consumer gets from its leader.
-    pub fn begins(&self, id: TopicIdPartition) -> i64 {
-        let replicas = self.replicas.iter().filter(|((_, of), _)| *of == id);
+    pub fn log_start(&self, id: TopicIdPartition) -> i64 {
+        let replicas = self.replicas.iter().filter(|((_, replica_id), _)| *replica_id == id);
         let starts = replicas.map(|(_, replica)| replica.log_start.0);
         starts.max().unwrap_or(0)
     }
 
     /// The partitions that must converge, with their committed state.
-    pub fn lasting(&self) -> impl Iterator<Item = (&TopicIdPartition, &CommittedPartition)> {
+    pub fn live_partitions(&self) -> impl Iterator<Item = (&TopicIdPartition, &CommittedPartition)> {
         let all = self.partitions.iter();
         all.filter(|(id, _)| !self.is_deleted(id.topic_id))
     }
 
     /// Checks every partition of a node.
-    pub fn look(&mut self, node: &Node, nodes: &[Node]) -> Check {
+    pub fn check_node(&mut self, node: &Node, nodes: &[Node]) -> Check {
         let Some(live) = &node.live else {
             return Ok(());
         };
@@ -197,113 +197,113 @@ impl PartitionChecks {
             if hosted.partition.name.topic == UNCLEAN_TOPIC {
                 continue; // it may lose committed records, so only `tiers` checks it
             }
-            self.forget_if_recreated((node.index, id), &hosted);
+            self.reset_if_recreated((node.index, id), &hosted);
             let role = hosted.partition.role();
-            let leads = if role.offline {
+            let is_leader = if role.offline {
                 // The same event may have committed something before the disk failed.
                 let before = self.replicas.get(&(node.index, id));
-                let Some(before) = before.filter(|replica| replica.life == node.life) else {
+                let Some(before) = before.filter(|replica| replica.incarnation == node.incarnation) else {
                     continue;
                 };
-                before.leads
+                before.is_leader
             } else {
                 // No client can reach the broker before it is unfenced, so its leadership until then is ignored.
                 role.is_leader && live.unfenced
             };
-            if let Some((_, kept)) = self.cleaned.get_mut(&(node.index, id)) {
+            if let Some((_, retained)) = self.cleaned.get_mut(&(node.index, id)) {
                 // A follower's truncation is not caused by its cleaner, and its leader may have dropped tombstones
                 // since.
-                drop(kept.split_off(&hosted.partition.offsets().log_end.0));
+                drop(retained.split_off(&hosted.partition.offsets().log_end.0));
             }
-            self.look_at(node, nodes, &live.broker, id, &hosted, leads)?;
+            self.check_replica(node, nodes, &live.broker, id, &hosted, is_leader)?;
         }
         Ok(())
     }
 
     /// Checks the tiered partitions of a node.
-    pub(crate) fn look_at_tiers(&mut self, node: &Node, bucket: &Bucket) -> Check {
-        self.tiers.look(node, bucket, &self.deleted)
+    pub(crate) fn check_tiers(&mut self, node: &Node, bucket: &Bucket) -> Check {
+        self.tiers.check_node(node, bucket, &self.deleted)
     }
 
     /// Returns the highest local start offset that any replica of the partition has had.
-    fn note_local_start(&mut self, id: TopicIdPartition, hosted: &Hosted) -> Offset {
+    fn record_local_start(&mut self, id: TopicIdPartition, hosted: &Hosted) -> Offset {
         let highest = self.local_starts.entry(id).or_default();
         *highest = hosted.partition.reader().local_start().max(*highest);
         *highest
     }
 
-    fn look_at(
+    fn check_replica(
         &mut self,
         node: &Node,
         nodes: &[Node],
         broker: &Broker,
         id: TopicIdPartition,
         hosted: &Hosted,
-        leads_here: bool,
+        is_leader: bool,
     ) -> Check {
         let partition = &hosted.partition;
-        let (role, at) = (partition.role(), partition.offsets());
-        let who = || format!("{} on n{}", partition.name, node.id());
-        in_order(&at, who)?;
+        let (role, offsets) = (partition.role(), partition.offsets());
+        let replica_name = || format!("{} on n{}", partition.name, node.id());
+        check_offset_order(&offsets, replica_name)?;
         let last = self.replicas.get(&(node.index, id)).copied();
-        let before = last.filter(|replica| replica.life == node.life);
-        let is_outrun = self.note_local_start(id, hosted) > at.log_end && !leads_here;
+        let before = last.filter(|replica| replica.incarnation == node.incarnation);
+        let is_outrun = self.record_local_start(id, hosted) > offsets.log_end && !is_leader;
         if let Some(before) = before {
-            goes_on(&before, &at, who)?;
-            let same = before.has_offsets(&at)
-                && (before.epoch, before.leads) == (role.leader_epoch, leads_here);
+            check_monotonic(&before, &offsets, replica_name)?;
+            let same = before.has_offsets(&offsets)
+                && (before.epoch, before.is_leader) == (role.leader_epoch, is_leader);
             if same && before.is_outrun == is_outrun {
                 return Ok(());
             }
-        } else if let Some(last) = last.filter(|last| last.life >= node.whole_since) {
-            outlives_the_process(&last, &at, who)?;
-        } else if at.log_end == Offset::ZERO {
-            lies_nowhere_else(node, id, hosted)?;
+        } else if let Some(last) = last.filter(|last| last.incarnation >= node.intact_since) {
+            check_survives_restart(&last, &offsets, replica_name)?;
+        } else if offsets.log_end == Offset::ZERO {
+            check_single_copy(node, id, hosted)?;
         }
-        begins_in_time(&at, self.may_begin_at(id, hosted), who)?;
+        check_log_start(&offsets, self.log_start_max(id, hosted), replica_name)?;
         let mut replica = Replica {
-            life: node.life,
+            incarnation: node.incarnation,
             epoch: role.leader_epoch,
-            leads: leads_here,
-            high_watermark: at.high_watermark,
-            log_start: at.log_start,
-            verified: before.map_or(at.log_start, |before| before.verified.max(at.log_start)),
+            is_leader,
+            high_watermark: offsets.high_watermark,
+            log_start: offsets.log_start,
+            verified: before.map_or(offsets.log_start, |before| before.verified.max(offsets.log_start)),
             is_outrun,
         };
-        let begins = leads_here && before.is_none_or(|b| !b.leads || b.epoch != role.leader_epoch);
+        let is_new_leader = is_leader && before.is_none_or(|b| !b.is_leader || b.epoch != role.leader_epoch);
         let cleaned = self.compacts && may_have_gaps(hosted);
         let known = self.partitions.entry(id).or_insert_with(|| CommittedPartition {
             name: partition.name.to_string(),
             table: cleaned.then(Table::default),
             ..CommittedPartition::default()
         });
-        if begins {
+        if is_new_leader {
             self.leader_epochs += 1;
-            leads(known, node, broker, id, hosted)?;
+            check_new_leader(known, node, broker, id, hosted)?;
         }
-        let (from, upto) = if begins {
+        let (from, upto) = if is_new_leader {
             let exposed = Offset(known.exposed_before(role.leader_epoch));
-            (at.log_start, exposed.max(at.high_watermark))
+            (offsets.log_start, exposed.max(offsets.high_watermark))
         } else {
-            (replica.verified, at.high_watermark)
+            (replica.verified, offsets.high_watermark)
         };
-        let log = (hosted, node.rot == Corruption::Corrupt);
-        compare(known, &mut self.places, id, log, from, upto, &who())?;
-        replica.verified = at.high_watermark;
-        if leads_here && !role.offline && at.high_watermark.0 > known.exposed {
-            held_by_in_sync(hosted, node, nodes, id, at.high_watermark)?;
+        let log = (hosted, node.corruption == Corruption::Corrupt);
+        compare(known, &mut self.locations, id, log, from, upto, &replica_name())?;
+        replica.verified = offsets.high_watermark;
+        if is_leader && !role.offline && offsets.high_watermark.0 > known.exposed {
+            check_isr_has_records(hosted, node, nodes, id, offsets.high_watermark)?;
         }
-        known.exposed = known.exposed.max(at.high_watermark.0);
-        if leads_here {
+        known.exposed = known.exposed.max(offsets.high_watermark.0);
+        if is_leader {
             let exposed = &mut known.exposed_in;
-            exposed.insert(role.leader_epoch.0, at.high_watermark.0);
+            exposed.insert(role.leader_epoch.0, offsets.high_watermark.0);
         }
         self.replicas.insert((node.index, id), replica);
         Ok(())
     }
 
     /// Checks the result of a node's cleaner.
-    pub fn look_at_cleaned(&mut self, node: &Node) -> Check {
+    pub fn check_cleaned(&mut self, node: &Node) -> Check {
         let known = self.partitions.iter();
         for (id, table) in known.filter_map(|(id, known)| Some((*id, known.table.as_ref()?))) {
             let hosted = node
@@ -313,34 +313,34 @@ impl PartitionChecks {
             let Some(hosted) = hosted.filter(|hosted| is_keyed(hosted)) else {
                 continue;
             };
-            let now = kept(&hosted)?;
-            if let Some((life, before)) = self.cleaned.get(&(node.index, id))
-                && *life == node.life
+            let after = retained_records(&hosted)?;
+            if let Some((incarnation, before)) = self.cleaned.get(&(node.index, id))
+                && *incarnation == node.incarnation
             {
-                let who = format!("{} on n{}", hosted.partition.name, node.id());
-                table.check_cleaned(before, &now, &who)?;
+                let replica_name = format!("{} on n{}", hosted.partition.name, node.id());
+                table.check_cleaned(before, &after, &replica_name)?;
             }
-            self.cleaned.insert((node.index, id), (node.life, now));
+            self.cleaned.insert((node.index, id), (node.incarnation, after));
         }
         Ok(())
     }
 
     /// Checks a produce acknowledgement for these values, starting at offset `base`.
-    pub fn acknowledged(&self, id: TopicIdPartition, base: i64, values: &[u64]) -> Check {
+    pub fn check_acknowledged(&self, id: TopicIdPartition, base: i64, values: &[u64]) -> Check {
         let Some(known) = self.partitions.get(&id) else {
-            return broken("acked-is-committed", "an unknown partition");
+            return violation("acked-is-committed", "an unknown partition");
         };
         if let Some(table) = &known.table {
             let mut lost = (base..).zip(values).filter(|(at, n)| !table.has(*at, **n));
             return match lost.next() {
                 None => Ok(()),
-                Some(lost) => broken("acked-is-committed", format!("{}: {lost:?}", known.name)),
+                Some(lost) => violation("acked-is-committed", format!("{}: {lost:?}", known.name)),
             };
         }
         for (offset, value) in (base..).zip(values) {
             let found = known.values.get(&offset);
             if found != Some(value) {
-                return broken(
+                return violation(
                     "acked-is-committed",
                     format!(
                         "{}: {value} was acked at {offset}, where {found:?} is committed",
@@ -353,13 +353,13 @@ impl PartitionChecks {
     }
 
     /// Checks a value that a consumer read.
-    pub fn read(&self, id: TopicIdPartition, offset: i64, value: u64) -> Check {
+    pub fn check_read(&self, id: TopicIdPartition, offset: i64, value: u64) -> Check {
         let known = self.partitions.get(&id);
         let found = known.and_then(|known| known.values.get(&offset));
         if found == Some(&value) {
             Ok(())
         } else {
-            broken(
+            violation(
                 "reads-agree",
                 format!("{value} was read at {offset}, where {found:?} is committed"),
             )
@@ -367,17 +367,17 @@ impl PartitionChecks {
     }
 
     /// Where a value was committed.
-    pub fn place(&self, value: u64) -> Option<(TopicIdPartition, i64)> {
-        self.places.get(&value).copied()
+    pub fn location(&self, value: u64) -> Option<(TopicIdPartition, i64)> {
+        self.locations.get(&value).copied()
     }
 
     pub fn committed_records(&self) -> usize {
-        self.places.len()
+        self.locations.len()
     }
 
     /// [13]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
     /// agree on the records that compaction may not remove.
-    pub fn all_equal(&mut self, nodes: &[Node]) -> Check {
+    pub fn check_replicas_equal(&mut self, nodes: &[Node]) -> Check {
         for (id, known) in &mut self.partitions {
             let mut first: Option<(usize, u64)> = None;
             for node in nodes {
@@ -388,16 +388,16 @@ impl PartitionChecks {
                 else {
                     continue;
                 };
-                let who = format!("{} on n{}", known.name, node.id());
+                let replica_name = format!("{} on n{}", known.name, node.id());
                 if let Some(table) = &mut known.table {
-                    table.check_replica(&hosted, &who)?;
+                    table.check_replica(&hosted, &replica_name)?;
                     continue;
                 }
                 if self.trimmed.contains_key(&id.topic_id) || prunes_itself(&hosted) {
                     continue; // each starts at its last recorded start offset
                 }
                 let tiered = self.tiers.logs.get(id);
-                producers::check(&hosted, tiered, &who)?;
+                producers::check(&hosted, tiered, &replica_name)?;
                 if tiered.is_some() {
                     continue; // each has another local part, which `compare` has checked
                 }
@@ -411,7 +411,7 @@ impl PartitionChecks {
                     None => first = Some((node.index, digest.value())),
                     Some((_, value)) if value == digest.value() => {}
                     Some((other, _)) => {
-                        return broken(
+                        return violation(
                             "replicas-are-equal",
                             format!("{} on n{} and n{}", known.name, other + 1, node.id()),
                         );
@@ -424,11 +424,11 @@ impl PartitionChecks {
 }
 
 /// [4] and [14]: no topic that is checked here allows unclean elections.
-fn goes_on(before: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
-    if at.high_watermark < before.high_watermark || at.log_start < before.log_start {
-        broken(
+fn check_monotonic(before: &Replica, offsets: &Offsets, replica_name: impl Fn() -> String) -> Check {
+    if offsets.high_watermark < before.high_watermark || offsets.log_start < before.log_start {
+        violation(
             "high-watermark-goes-on",
-            format!("{}: {at:?} after {before:?}", who()),
+            format!("{}: {offsets:?} after {before:?}", replica_name()),
         )
     } else {
         Ok(())
@@ -440,11 +440,11 @@ fn goes_on(before: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
 /// An outrun follower deletes its log in order to continue at the leader's local start offset, so a crash may leave any
 /// prefix. Its records are all in remote storage or below the log start offset. It already lacked committed records, so
 /// it is neither in sync nor eligible, and `leads` fails if it is elected.
-fn outlives_the_process(last: &Replica, at: &Offsets, who: impl Fn() -> String) -> Check {
-    if at.log_end < last.high_watermark && !last.is_outrun {
-        broken(
+fn check_survives_restart(last: &Replica, offsets: &Offsets, replica_name: impl Fn() -> String) -> Check {
+    if offsets.log_end < last.high_watermark && !last.is_outrun {
+        violation(
             "a-log-outlives-its-process",
-            format!("{}: {at:?} after {last:?}", who()),
+            format!("{}: {offsets:?} after {last:?}", replica_name()),
         )
     } else {
         Ok(())
@@ -452,11 +452,11 @@ fn outlives_the_process(last: &Replica, at: &Offsets, who: impl Fn() -> String) 
 }
 
 /// A log's start offset is no higher than the requested deletion offset.
-fn begins_in_time(at: &Offsets, trimmed: i64, who: impl Fn() -> String) -> Check {
-    if at.log_start.0 > trimmed {
-        broken(
+fn check_log_start(offsets: &Offsets, trimmed: i64, replica_name: impl Fn() -> String) -> Check {
+    if offsets.log_start.0 > trimmed {
+        violation(
             "nothing-goes-unasked",
-            format!("{}: {at:?}, and it was trimmed to {trimmed}", who()),
+            format!("{}: {offsets:?}, and it was trimmed to {trimmed}", replica_name()),
         )
     } else {
         Ok(())
@@ -464,17 +464,17 @@ fn begins_in_time(at: &Offsets, trimmed: i64, who: impl Fn() -> String) -> Check
 }
 
 /// [3]: the offsets of a log are in order.
-fn in_order(at: &Offsets, who: impl Fn() -> String) -> Check {
-    let ordered = [at.log_start, at.last_stable, at.high_watermark, at.log_end];
+fn check_offset_order(offsets: &Offsets, replica_name: impl Fn() -> String) -> Check {
+    let ordered = [offsets.log_start, offsets.last_stable, offsets.high_watermark, offsets.log_end];
     if ordered.is_sorted() {
         Ok(())
     } else {
-        broken("offsets-ordered", format!("{}: {at:?}", who()))
+        violation("offsets-ordered", format!("{}: {offsets:?}", replica_name()))
     }
 }
 
 /// A replica in an unusable directory must not be recreated in another one.
-fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
+fn check_single_copy(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
     let name = &hosted.partition.name;
     let topic = id.topic_id.to_string();
     for (index, dir) in node.config.log_dirs().iter().enumerate() {
@@ -483,9 +483,9 @@ fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Chec
             |(file, bytes): (&String, &Vec<u8>)| file.ends_with(".log") && !bytes.is_empty();
         // A topic that was deleted while the directory was offline has left its log there, under the same name.
         let stored_metadata = files.get("partition.metadata");
-        let is_of_another = stored_metadata.is_some_and(|text| !text.ends_with(topic.as_bytes()));
-        if index != hosted.dir() && !is_of_another && files.iter().any(is_log) {
-            return broken(
+        let is_other_topic = stored_metadata.is_some_and(|text| !text.ends_with(topic.as_bytes()));
+        if index != hosted.dir() && !is_other_topic && files.iter().any(is_log) {
+            return violation(
                 "a-replica-lies-once",
                 format!(
                     "{name} on n{} is recreated, but exists in {}",
@@ -499,7 +499,7 @@ fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Chec
 }
 
 /// [10] and [11]: a new leader is named by committed metadata, is unique in its epoch, and has all exposed records.
-fn leads(
+fn check_new_leader(
     known: &mut CommittedPartition,
     node: &Node,
     broker: &Broker,
@@ -512,7 +512,7 @@ fn leads(
     if let Some(other) = known.leaders.insert(epoch, node.index)
         && other != node.index
     {
-        return broken(
+        return violation(
             "one-leader-an-epoch",
             format!("{name}: n{} and n{} in epoch {epoch}", other + 1, node.id()),
         );
@@ -521,7 +521,7 @@ fn leads(
     if let Some(partition) = image.topics.partition(id.topic_id, id.partition)
         && (partition.leader_epoch < epoch || partition.leader_epoch == epoch && partition.leader != node.id())
     {
-        return broken(
+        return violation(
             "leads-by-metadata",
             format!("{name}: n{} leads epoch {epoch}, {partition:?}", node.id()),
         );
@@ -529,7 +529,7 @@ fn leads(
     let end = hosted.partition.reader().log_end();
     let exposed = known.exposed_before(role.leader_epoch);
     if end.0 < exposed {
-        return broken(
+        return violation(
             "leader-is-complete",
             format!(
                 "{name}: n{} leads epoch {epoch} and ends at {end}, {} was exposed",
@@ -545,27 +545,27 @@ fn leads(
 /// corruption.
 fn compare(
     known: &mut CommittedPartition,
-    places: &mut BTreeMap<u64, (TopicIdPartition, i64)>,
+    locations: &mut BTreeMap<u64, (TopicIdPartition, i64)>,
     id: TopicIdPartition,
-    (hosted, rots): (&Hosted, bool),
+    (hosted, is_corrupt): (&Hosted, bool),
     from: Offset,
     upto: Offset,
-    who: &str,
+    replica_name: &str,
 ) -> Check {
     let mut epoch = i32::MIN;
     let from = from.max(hosted.partition.reader().local_start());
     let compared = walk(hosted, from, upto, |batch| {
         let header = batch.header();
         let (base, last) = (header.base_offset().0, header.last_offset().0);
-        if rots && batch.check_crc().is_err() {
+        if is_corrupt && batch.check_crc().is_err() {
             return Ok(());
         }
         if batch.check_crc().is_err() || header.leader_epoch().0 < epoch {
-            return broken("batches-are-valid", format!("{who}: the batch at {base}"));
+            return violation("batches-are-valid", format!("{replica_name}: the batch at {base}"));
         }
         epoch = header.leader_epoch().0;
         if let Some(table) = &mut known.table {
-            return table.take(batch, who);
+            return table.add_batch(batch, replica_name);
         }
         let mut digest = Digest::default();
         digest.bytes(batch.bytes());
@@ -577,9 +577,9 @@ fn compare(
         match known.batches.get(&base) {
             Some(committed) if *committed == found => return Ok(()),
             Some(committed) => {
-                return broken(
+                return violation(
                     "committed-is-for-good",
-                    format!("{who}: {found:?} at {base}, where {committed:?} was committed"),
+                    format!("{replica_name}: {found:?} at {base}, where {committed:?} was committed"),
                 );
             }
             None => {}
@@ -589,17 +589,17 @@ fn compare(
             .last_key_value()
             .map(|(_, batch)| batch.last + 1);
         if end.is_some_and(|end| end != base) {
-            return broken(
+            return violation(
                 "committed-is-for-good",
-                format!("{who}: a batch at {base}, where {end:?} was the end"),
+                format!("{replica_name}: a batch at {base}, where {end:?} was the end"),
             );
         }
         known.batches.insert(base, found);
-        note_values(known, places, id, batch)
+        record_values(known, locations, id, batch)
     });
     match compared {
         // A batch's length may also be corrupted.
-        Err(broken) if rots && broken.promise == "log-is-readable" => Ok(()),
+        Err(error) if is_corrupt && error.invariant == "log-is-readable" => Ok(()),
         compared => compared,
     }
 }
@@ -609,9 +609,9 @@ pub fn value_of(bytes: Option<&Bytes>) -> Option<u64> {
     Some(u64::from_be_bytes(bytes?.as_ref().try_into().ok()?))
 }
 
-fn note_values(
+fn record_values(
     known: &mut CommittedPartition,
-    places: &mut BTreeMap<u64, (TopicIdPartition, i64)>,
+    locations: &mut BTreeMap<u64, (TopicIdPartition, i64)>,
     id: TopicIdPartition,
     batch: &Batch,
 ) -> Check {
@@ -620,12 +620,12 @@ fn note_values(
     }
     for record in batch.records(Limits::default()) {
         let Ok(record) = record else {
-            return broken(
+            return violation(
                 "batches-are-valid",
                 format!("{}: a record can't be read", known.name),
             );
         };
-        if let Some(letter) = DeadLetter::of(&record) {
+        if let Some(letter) = DeadLetter::from_record(&record) {
             known.dead_letters.push(letter);
             continue;
         }
@@ -633,8 +633,8 @@ fn note_values(
             continue;
         };
         known.values.insert(record.offset.0, value);
-        if let Some(other) = places.insert(value, (id, record.offset.0)) {
-            return broken(
+        if let Some(other) = locations.insert(value, (id, record.offset.0)) {
+            return violation(
                 "no-duplicates",
                 format!(
                     "{}: {value} at {} and at {}",
@@ -648,7 +648,7 @@ fn note_values(
 
 /// [8] and [9]: a high watermark is exposed only if enough replicas are in sync and have its records. Data lost to a
 /// power failure is exempt.
-fn held_by_in_sync(
+fn check_isr_has_records(
     hosted: &Hosted,
     leader: &Node,
     nodes: &[Node],
@@ -663,7 +663,7 @@ fn held_by_in_sync(
     };
     let members: Vec<&Node> = nodes.iter().filter(in_sync).collect();
     if members.len() < MIN_IN_SYNC {
-        return broken(
+        return violation(
             "enough-in-sync",
             format!(
                 "{name}: {high_watermark} was exposed by n{} with {} in sync",
@@ -682,7 +682,7 @@ fn held_by_in_sync(
         };
         let end = replica.partition.reader().log_end();
         if end < high_watermark && !member.unrecovered && !replica.partition.role().offline {
-            return broken(
+            return violation(
                 "held-by-in-sync",
                 format!(
                     "{name}: {high_watermark} was exposed by n{}, n{} ends at {end}",
@@ -722,45 +722,45 @@ pub fn walk(
     mut body: impl FnMut(&Batch) -> Check,
 ) -> Check {
     let reader = hosted.partition.reader();
-    let mut at = from;
-    while at < upto {
-        let unread = |error: String| {
-            broken(
+    let mut offset = from;
+    while offset < upto {
+        let unreadable = |error: String| {
+            violation(
                 "log-is-readable",
                 format!("{}: {error}", hosted.partition.name),
             )
         };
-        let slice = match reader.read(at, READ_BYTES, upto, true) {
+        let slice = match reader.read(offset, READ_BYTES, upto, true) {
             Ok(slice) => slice,
-            Err(error) => return unread(format!("{error:?}")),
+            Err(error) => return unreadable(format!("{error:?}")),
         };
         let Some(file) = slice.file else {
             if may_have_gaps(hosted) {
                 return Ok(()); // all remaining records were compacted away
             }
-            return unread(format!("nothing at {at} below {upto}"));
+            return unreadable(format!("nothing at {offset} below {upto}"));
         };
         let bytes = match file.read() {
             Ok(bytes) => bytes,
-            Err(error) => return unread(error.to_string()),
+            Err(error) => return unreadable(error.to_string()),
         };
-        let before = at;
+        let before = offset;
         for batch in batches(Bytes::from(bytes)) {
             let batch = match batch {
                 Ok(batch) => batch,
-                Err(error) => return unread(format!("{error:?}")),
+                Err(error) => return unreadable(format!("{error:?}")),
             };
             let (base, last) = (batch.header().base_offset(), batch.header().last_offset());
             if last >= upto {
                 return Ok(());
             }
-            at = last + 1;
+            offset = last + 1;
             if base >= from {
                 body(&batch)?;
             }
         }
-        if at == before {
-            return unread(format!("no batch at {at}"));
+        if offset == before {
+            return unreadable(format!("no batch at {offset}"));
         }
     }
     Ok(())

@@ -63,7 +63,7 @@ pub struct Shape {
     /// A metadata snapshot after every few records instead of 20 MiB.
     pub small_snapshots: bool,
     /// The number of nodes, counted from the last, that fetch one batch at a time instead of ten megabytes.
-    pub slow_copiers: usize,
+    pub slow_fetchers: usize,
     /// The network latency, without spikes.
     pub delay: Time,
     /// One in this many messages takes up to a hundred times as long. Zero disables spikes.
@@ -80,7 +80,7 @@ pub struct Shape {
     /// They speak the protocol in which brokers add partitions to transactions (KIP-890).
     pub adds_implicitly: bool,
     /// Their transactions follow one another closely, and half of them are aborted.
-    pub is_hasty: bool,
+    pub has_fast_transactions: bool,
     /// The size of the consumer group.
     pub members: usize,
     /// The size of the classic group.
@@ -94,9 +94,9 @@ pub struct Shape {
     /// Compacted logs have small segments, and are cleaned all the time; a topic with keys is written and read.
     pub compacts: bool,
     /// Tombstones expire quickly (`delete.retention.ms`), so a replica that was down for longer may keep the key.
-    pub forgets_deletes: bool,
+    pub expires_tombstones: bool,
     /// Whether a transient topic is trimmed, deleted and recreated while in use.
-    pub has_passing_topic: bool,
+    pub has_transient_topic: bool,
     /// Retention runs from the start of a node, without `log.initial.task.delay.ms`.
     pub expires_early: bool,
     /// Whether nodes and clients authenticate and re-authenticate. One client needs ACLs.
@@ -236,7 +236,7 @@ pub enum Kind {
     /// Its disk confirms every fsync without storing anything. After `time`, the power fails.
     LyingDisk { time: Time },
     /// A bit flips in a closed segment. The disk is replaced after a while.
-    Corrupt { which: u64, time: Time },
+    Corrupt { selector: u64, time: Time },
     /// A bit flips in each producer snapshot that a tiered log can rebuild from its local segments.
     CorruptSnapshots,
     /// The object store misbehaves, for this node or for all.
@@ -246,7 +246,7 @@ pub enum Kind {
         time: Time,
     },
     /// Objects in the bucket have a flipped bit or are truncated. They are restored after a while.
-    Damage { which: u64, time: Time },
+    Damage { selector: u64, time: Time },
     /// The node's replica with this index moves to its other log directory.
     Move { partition: u64 },
     /// The node is removed from the quorum's voters, or added back (KIP-853).
@@ -294,14 +294,14 @@ pub struct Fault {
     /// The time since the workload started.
     pub at: Time,
     /// The trigger to wait for, and the delay after it. With `None`, the fault starts on time.
-    pub on: Option<(Trigger, Time)>,
-    pub pick: Target,
+    pub trigger: Option<(Trigger, Time)>,
+    pub target: Target,
     pub kind: Kind,
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} of {:?}", self.kind, self.pick)
+        write!(f, "{:?} of {:?}", self.kind, self.target)
     }
 }
 
@@ -341,7 +341,7 @@ impl Plan {
             Vec::new()
         };
         let more = if faults.is_empty() { 10 } else { 3 };
-        faults.extend(some_faults(more, &shape, &mut prng));
+        faults.extend(random_faults(more, &shape, &mut prng));
         extras::draw(&mut shape, &mut faults, seed);
         faults.sort_by_key(|fault| fault.at);
         let batches = 20 + prng.below(100);
@@ -356,11 +356,11 @@ impl Plan {
 
     /// When the last fault is over: everything is healed then.
     pub fn heals_at(&self) -> Time {
-        let waits = |f: &Fault| if f.on.is_some() { TRIGGER_WITHIN } else { 0 };
+        let waits = |f: &Fault| if f.trigger.is_some() { TRIGGER_WITHIN } else { 0 };
         let end = |f: &Fault| match f.kind {
             // A failed directory may have to outlast the controller's wait for its replicas.
             Kind::BadDir { time } => f.at + waits(f) + time,
-            _ => (f.at + waits(f) + f.kind.time()).min(FAULT_WINDOW + 15 * SECOND),
+            _ => (f.at + waits(f) + f.kind.duration()).min(FAULT_WINDOW + 15 * SECOND),
         };
         self.faults.iter().map(end).max().unwrap_or(0) + 2 * SECOND
     }
@@ -368,7 +368,7 @@ impl Plan {
 
 impl Kind {
     /// How long it lasts.
-    pub fn time(&self) -> Time {
+    pub fn duration(&self) -> Time {
         match self {
             Kind::Kill { down, .. }
             | Kind::Power { down, .. }
@@ -410,18 +410,18 @@ impl Kind {
 }
 
 fn shape(prng: &mut Prng) -> Shape {
-    let both = Roles {
+    let combined = Roles {
         controller: true,
         broker: true,
     };
-    let alone = |controller| Roles {
+    let single_role = |controller| Roles {
         controller,
         broker: !controller,
     };
     let nodes = match prng.below(10) {
-        0..7 => vec![both; 3],
-        7 => vec![both, both, both, alone(false)],
-        _ => [true, true, true, false, false, false].map(alone).to_vec(),
+        0..7 => vec![combined; 3],
+        7 => vec![combined, combined, combined, single_role(false)],
+        _ => [true, true, true, false, false, false].map(single_role).to_vec(),
     };
     let delays = [100 * MICRO, 300 * MICRO, 2 * MILLI, 20 * MILLI];
     Shape {
@@ -433,7 +433,7 @@ fn shape(prng: &mut Prng) -> Shape {
         flushed: prng.chance(1, 4),
         small_segments: prng.chance(1, 2),
         small_snapshots: prng.chance(1, 2),
-        slow_copiers: prng.below(3) as usize,
+        slow_fetchers: prng.below(3) as usize,
         delay: delays[prng.below(4) as usize],
         spikes: [0, 50, 500][prng.below(3) as usize],
         skew: [0, 0, 10, 50][prng.below(4) as usize],
@@ -442,15 +442,15 @@ fn shape(prng: &mut Prng) -> Shape {
         bursts: prng.chance(1, 2),
         transactors: prng.below(3) as usize,
         adds_implicitly: prng.chance(1, 2),
-        is_hasty: false,
+        has_fast_transactions: false,
         members: prng.below(4) as usize,
         classic_members: 0,
         share_members: 0,
         delays_jobs: false,
         second_dirs: 0,
         compacts: false,
-        forgets_deletes: false,
-        has_passing_topic: false,
+        expires_tombstones: false,
+        has_transient_topic: false,
         expires_early: false,
         logs_in: false,
         threads: Vec::new(),
@@ -460,7 +460,7 @@ fn shape(prng: &mut Prng) -> Shape {
 }
 
 /// Picks some kinds of faults, then generates several faults of those kinds.
-fn some_faults(count_max: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
+fn random_faults(count_max: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
     let mut kinds: Vec<u64> = (0..KINDS).collect();
     prng.shuffle(&mut kinds);
     kinds.truncate(1 + prng.below(5) as usize);
@@ -470,26 +470,26 @@ fn some_faults(count_max: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
             let kind = kinds[prng.below(kinds.len() as u64) as usize];
             Fault {
                 at: prng.below(FAULT_WINDOW),
-                on: None,
-                pick: pick(shape, prng),
-                kind: draw(kind, shape, prng),
+                trigger: None,
+                target: random_target(shape, prng),
+                kind: random_kind(kind, shape, prng),
             }
         })
         .collect()
 }
 
-fn pick(shape: &Shape, prng: &mut Prng) -> Target {
-    let which = prng.next_u64();
+fn random_target(shape: &Shape, prng: &mut Prng) -> Target {
+    let selector = prng.next_u64();
     match prng.below(6) {
         0 => Target::Controller,
-        1 | 2 => Target::Leader(which),
-        3 => Target::Follower(which),
-        _ => Target::Node((which % shape.nodes.len() as u64) as usize),
+        1 | 2 => Target::Leader(selector),
+        3 => Target::Follower(selector),
+        _ => Target::Node((selector % shape.nodes.len() as u64) as usize),
     }
 }
 
 /// A short, medium or long duration.
-fn lasting(prng: &mut Prng) -> Time {
+fn random_duration(prng: &mut Prng) -> Time {
     match prng.below(3) {
         0 => prng.below(500 * MILLI),
         1 => prng.below(4 * SECOND),
@@ -505,8 +505,8 @@ const KINDS: u64 = 14;
 /// The maximum wall clock error in milliseconds. Brokers reject records from more than an hour in the future.
 const JUMP_MAX: u64 = 3_000_000;
 
-fn draw(kind: u64, shape: &Shape, prng: &mut Prng) -> Kind {
-    let time = lasting(prng);
+fn random_kind(kind: u64, shape: &Shape, prng: &mut Prng) -> Kind {
+    let time = random_duration(prng);
     let cut = [Cut::Both, Cut::Out, Cut::In][prng.below(3) as usize];
     match kind {
         0 => Kind::Kill {

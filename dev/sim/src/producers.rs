@@ -7,7 +7,7 @@ use milena_base::{Offset, Timestamp};
 use milena_broker::Hosted;
 use milena_records::BatchHeader;
 
-use crate::partition_checks::{Check, broken, walk};
+use crate::partition_checks::{Check, violation, walk};
 use crate::tiered_log::TieredLog;
 
 /// One producer in one partition.
@@ -28,19 +28,19 @@ impl Producer {
         let open_since = before.as_ref().and_then(|before| before.open_since);
         let last_offset = before.filter(|before| before.epoch == epoch);
         let last_offset = last_offset.and_then(|before| before.last_offset);
-        let begun = header.is_transactional().then(|| header.base_offset());
+        let first_offset = header.is_transactional().then(|| header.base_offset());
         let is_data = !header.is_control();
         Producer {
             epoch,
             last_timestamp: header.max_timestamp(),
             last_offset: is_data.then(|| header.last_offset()).or(last_offset),
-            open_since: open_since.or(begun).filter(|_| is_data),
+            open_since: open_since.or(first_offset).filter(|_| is_data),
         }
     }
 }
 
 /// Checks that a replica's producer state matches its log, including the part that is only in the bucket.
-pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, who: &str) -> Check {
+pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, replica_name: &str) -> Check {
     let reader = hosted.partition.reader();
     let mut from_log: BTreeMap<i64, Producer> = BTreeMap::new();
     let mut add = |header: &BatchHeader| {
@@ -58,7 +58,7 @@ pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, who: &str) -> Check {
         add(batch.header());
         Ok(())
     })?;
-    let known = hosted.partition.with_log(|log| {
+    let actual = hosted.partition.with_log(|log| {
         let all = log.active_producers().map(|entry| {
             let producer = Producer {
                 epoch: entry.producer_epoch,
@@ -70,10 +70,10 @@ pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, who: &str) -> Check {
         });
         all.collect::<BTreeMap<_, _>>()
     });
-    match known {
-        Some(known) if known != from_log => broken(
+    match actual {
+        Some(actual) if actual != from_log => violation(
             "producers-follow-the-log",
-            format!("{who}: {known:?}, and its log tells of {from_log:?}"),
+            format!("{replica_name}: {actual:?}, and its log tells of {from_log:?}"),
         ),
         _ => Ok(()),
     }

@@ -10,7 +10,7 @@ use milena_metadata::Image;
 use milena_raft::{Raft, VoterSet, walk};
 
 use crate::node::Node;
-use crate::partition_checks::{Check, broken};
+use crate::partition_checks::{Check, violation};
 use crate::plan::{MILLI, Time};
 
 /// `controller.quorum.fetch.timeout.ms` of every node.
@@ -29,10 +29,10 @@ struct Committed {
 
 #[derive(Clone, Copy, Debug)]
 struct Replica {
-    life: u32,
+    incarnation: u32,
     high_watermark: Offset,
     /// The epoch that it leads.
-    leads: Option<i32>,
+    leader_epoch: Option<i32>,
     image_at: Offset,
 }
 
@@ -50,7 +50,7 @@ pub struct QuorumChecks {
     /// When a node last heard from each voter: (node, voter).
     last_seen: BTreeMap<(usize, usize), Time>,
     /// Since when a node leads these voters, and where its log ended then.
-    leads_since: BTreeMap<usize, (VoterSet, Time, Offset)>,
+    leader_since: BTreeMap<usize, (VoterSet, Time, Offset)>,
     pub elections: u64,
     pub images_compared: u64,
 }
@@ -62,73 +62,73 @@ impl QuorumChecks {
     }
 
     /// Looks at a node. `idle`: its quorum has nothing to do now, so what it should have noticed, it has.
-    pub fn look(&mut self, node: &Node, nodes: &[Node], idle: bool, now: Time) -> Check {
+    pub fn check_node(&mut self, node: &Node, nodes: &[Node], idle: bool, now: Time) -> Check {
         let Some(live) = &node.live else {
             return Ok(());
         };
         let raft = live.quorum().raft();
-        let leads = (raft.role_name() == "leader").then(|| raft.leader_and_epoch().epoch.0);
+        let leader_epoch = (raft.role_name() == "leader").then(|| raft.leader_and_epoch().epoch.0);
         let image = live.broker.view.image();
         self.end_offsets.insert(node.index, raft.log().end_offset());
         let before = self.replicas.get(&node.index).copied();
-        let before = before.filter(|replica| replica.life == node.life);
+        let before = before.filter(|replica| replica.incarnation == node.incarnation);
         let image_at = image.provenance.offset;
         let known = before.map_or(Offset::ZERO, |b| b.high_watermark);
         // A new leader does not know it until a record of its own is committed.
         let high_watermark = raft.high_watermark().unwrap_or(known);
         let after = Replica {
-            life: node.life,
+            incarnation: node.incarnation,
             high_watermark,
-            leads,
+            leader_epoch,
             image_at,
         };
         self.replicas.insert(node.index, after);
         if high_watermark < known {
-            return broken(
+            return violation(
                 "quorum-watermark-goes-on",
                 format!("n{}: {high_watermark} after {known}", node.id()),
             );
         }
-        if let Some(epoch) = leads.filter(|_| before.is_none_or(|b| b.leads != leads)) {
-            self.leads_since.remove(&node.index);
-            self.elected(node, raft, epoch)?;
+        if let Some(epoch) = leader_epoch.filter(|_| before.is_none_or(|b| b.leader_epoch != leader_epoch)) {
+            self.leader_since.remove(&node.index);
+            self.check_new_leader(node, raft, epoch)?;
         }
         let same = |(voters, ..): &(VoterSet, Time, Offset)| voters == raft.voters();
-        if leads.is_some() && !self.leads_since.get(&node.index).is_some_and(same) {
+        if leader_epoch.is_some() && !self.leader_since.get(&node.index).is_some_and(same) {
             let since = (raft.voters().clone(), now, raft.log().end_offset());
-            self.leads_since.insert(node.index, since);
+            self.leader_since.insert(node.index, since);
         }
         if high_watermark > known {
             self.compare(node, raft, known, high_watermark)?;
-            if leads.is_some() && high_watermark.0 > self.committed {
-                self.held_by_majority(node, nodes, raft, high_watermark)?;
+            if leader_epoch.is_some() && high_watermark.0 > self.committed {
+                self.check_majority_has_records(node, nodes, raft, high_watermark)?;
             }
             self.committed = self.committed.max(high_watermark.0);
         }
         if before.is_none_or(|b| b.image_at != image_at) {
-            self.published(node, &image)?;
+            self.check_published(node, &image)?;
         }
-        if leads.is_some() && idle {
-            self.is_voter(node, raft, high_watermark)?;
-            self.is_followed(node, nodes, now)?;
+        if leader_epoch.is_some() && idle {
+            self.check_is_voter(node, raft, high_watermark)?;
+            self.check_is_followed(node, nodes, now)?;
         }
         Ok(())
     }
 
     /// [21], and that a leader has all that was committed.
-    fn elected(&mut self, node: &Node, raft: &Raft, epoch: i32) -> Check {
+    fn check_new_leader(&mut self, node: &Node, raft: &Raft, epoch: i32) -> Check {
         self.elections += 1;
         if let Some(other) = self.leaders.insert(epoch, node.index)
             && other != node.index
         {
-            return broken(
+            return violation(
                 "one-leader-an-epoch-of-the-quorum",
                 format!("n{} and n{} in epoch {epoch}", other + 1, node.id()),
             );
         }
         let end = raft.log().end_offset();
         if end.0 < self.committed {
-            return broken(
+            return violation(
                 "quorum-leader-is-complete",
                 format!(
                     "n{} leads epoch {epoch} and ends at {end}, {} is committed",
@@ -147,12 +147,12 @@ impl QuorumChecks {
         while at < upto {
             let bytes = match raft.log().read(at, READ_BYTES) {
                 Ok(bytes) => bytes,
-                Err(fault) => return broken("quorum-log-is-readable", fault.to_string()),
+                Err(fault) => return violation("quorum-log-is-readable", fault.to_string()),
             };
             let before = at;
             at = self.compare_batches(node, bytes, at, upto)?;
             if at == before {
-                return broken(
+                return violation(
                     "quorum-log-is-readable",
                     format!("n{}: nothing at {at} below {upto}", node.id()),
                 );
@@ -172,7 +172,7 @@ impl QuorumChecks {
         for batch in walk(bytes) {
             let batch = match batch {
                 Ok(batch) => batch,
-                Err(fault) => return broken("quorum-log-is-readable", fault.to_string()),
+                Err(fault) => return violation("quorum-log-is-readable", fault.to_string()),
             };
             if batch.last_offset >= upto {
                 return Ok(upto.max(at));
@@ -187,7 +187,7 @@ impl QuorumChecks {
             };
             let known = self.batches.entry(batch.base_offset.0).or_insert(found);
             if *known != found {
-                return broken(
+                return violation(
                     "committed-metadata-is-for-good",
                     format!(
                         "n{}: {found:?} at {}, where {known:?} was committed",
@@ -201,18 +201,18 @@ impl QuorumChecks {
     }
 
     /// [22]: each committed record is on a majority of the voters.
-    fn held_by_majority(&self, node: &Node, nodes: &[Node], raft: &Raft, upto: Offset) -> Check {
+    fn check_majority_has_records(&self, node: &Node, nodes: &[Node], raft: &Raft, upto: Offset) -> Check {
         let voters = raft.voters();
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
         let holds = |n: &&Node| self.end_offsets.get(&n.index).is_some_and(|end| *end >= upto);
-        let held = nodes.iter().filter(is_voter).filter(holds).count();
-        if held * 2 > voters.len() {
+        let holders = nodes.iter().filter(is_voter).filter(holds).count();
+        if holders * 2 > voters.len() {
             Ok(())
         } else {
-            broken(
+            violation(
                 "held-by-majority",
                 format!(
-                    "n{} committed {upto}, held by {held} of {}",
+                    "n{} committed {upto}, held by {holders} of {}",
                     node.id(),
                     voters.len()
                 ),
@@ -221,10 +221,10 @@ impl QuorumChecks {
     }
 
     /// [23] and [26]: metadata at one offset is the same on every node, and committed.
-    fn published(&mut self, node: &Node, image: &Image) -> Check {
+    fn check_published(&mut self, node: &Node, image: &Image) -> Check {
         let at = image.provenance.offset.0;
         if at >= self.committed {
-            return broken(
+            return violation(
                 "published-is-committed",
                 format!(
                     "n{} shows metadata at {at}, {} is committed",
@@ -235,12 +235,12 @@ impl QuorumChecks {
         }
         match self.images.get(&at) {
             None => {
-                in_sync_are_live(image)?;
+                check_isr_is_unfenced(image)?;
                 self.images.insert(at, image.clone());
             }
             Some(first) if first == image => self.images_compared += 1,
             Some(first) => {
-                return broken(
+                return violation(
                     "metadata-is-the-same",
                     format!("n{} at {at}: {image:?} instead of {first:?}", node.id()),
                 );
@@ -250,15 +250,15 @@ impl QuorumChecks {
     }
 
     /// [24]: a leader that was removed from the voters resigns once that is committed.
-    fn is_voter(&self, node: &Node, raft: &Raft, high_watermark: Offset) -> Check {
-        let Some((voters, _, end)) = self.leads_since.get(&node.index) else {
+    fn check_is_voter(&self, node: &Node, raft: &Raft, high_watermark: Offset) -> Check {
+        let Some((voters, _, end)) = self.leader_since.get(&node.index) else {
             return Ok(());
         };
         let is_voter = voters.iter().any(|voter| voter.key.id.0 == node.id());
         if is_voter || high_watermark < *end {
             Ok(())
         } else {
-            broken(
+            violation(
                 "a-removed-leader-resigns",
                 format!("n{} leads {}", node.id(), raft.voters().keys_text()),
             )
@@ -266,27 +266,27 @@ impl QuorumChecks {
     }
 
     /// [25]: a leader that no majority has fetched from for 1.5 fetch timeouts resigns.
-    fn is_followed(&self, node: &Node, nodes: &[Node], now: Time) -> Check {
+    fn check_is_followed(&self, node: &Node, nodes: &[Node], now: Time) -> Check {
         let live = node.live.as_ref().expect("it leads");
         let voters = live.quorum().raft().voters();
         let since = self
-            .leads_since
+            .leader_since
             .get(&node.index)
             .map_or(now, |(_, at, _)| *at);
-        let late = now.saturating_sub(FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
+        let cutoff = now.saturating_sub(FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
         let recent = |n: &&Node| {
             let last_seen_at = self.last_seen.get(&(node.index, n.index)).copied();
-            n.index == node.index || last_seen_at.unwrap_or(0).max(since) >= late
+            n.index == node.index || last_seen_at.unwrap_or(0).max(since) >= cutoff
         };
-        let followed = nodes.iter().filter(is_voter).filter(recent).count();
-        if followed * 2 > voters.len() {
+        let followers = nodes.iter().filter(is_voter).filter(recent).count();
+        if followers * 2 > voters.len() {
             Ok(())
         } else {
-            broken(
+            violation(
                 "a-leader-is-followed",
                 format!(
-                    "n{} still leads the quorum, and {followed} of {} know: leads since {since}, heard from them at {:?}",
+                    "n{} still leads the quorum, and {followers} of {} know: leads since {since}, heard from them at {:?}",
                     node.id(),
                     voters.len(),
                     self.last_seen
@@ -296,20 +296,20 @@ impl QuorumChecks {
     }
 
     /// Drops old images, which only lagging nodes need.
-    pub fn forget_images_below(&mut self, offset: i64) {
+    pub fn drop_images_below(&mut self, offset: i64) {
         self.images = self.images.split_off(&offset);
     }
 }
 
 /// [15]: a fenced broker is not in sync, except for the last one, which may come back.
-fn in_sync_are_live(image: &Image) -> Check {
+fn check_isr_is_unfenced(image: &Image) -> Check {
     let is_fenced = |id: &i32| image.cluster.broker(*id).is_none_or(|broker| broker.fenced);
     for topic in image.topics.iter() {
         for (number, partition) in &topic.partitions {
             if partition.isr.len() > 1 && partition.isr.iter().any(is_fenced) {
                 let at = image.provenance.offset;
-                let how = format!("{}-{number} at {at}: {partition:?}", topic.name);
-                return broken("in-sync-are-live", how);
+                let details = format!("{}-{number} at {at}: {partition:?}", topic.name);
+                return violation("in-sync-are-live", details);
             }
         }
     }

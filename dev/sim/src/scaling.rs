@@ -8,7 +8,7 @@ use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::Image;
 
 use crate::clients::admin::AdminOp;
-use crate::partition_checks::{Check, MIN_IN_SYNC, broken};
+use crate::partition_checks::{Check, MIN_IN_SYNC, violation};
 use crate::plan::{MILLI, Scale, Time};
 use crate::world::World;
 
@@ -56,7 +56,7 @@ impl World {
         self.scaling.plans_at = self.now + PLAN_EVERY;
         // A request is impossible while too many brokers are down.
         let Some((image, Ok(plan))) = self
-            .newest()
+            .newest_image()
             .and_then(|image| Some((image.clone(), self.planned(&image)?)))
         else {
             return;
@@ -132,8 +132,8 @@ impl World {
     }
 
     /// Describes what is left to move.
-    pub fn unmoved(&self) -> Option<String> {
-        let planned = self.planned(&*self.newest()?)?;
+    pub fn pending_moves(&self) -> Option<String> {
+        let planned = self.planned(&*self.newest_image()?)?;
         let mut partitions = self.partitions().into_iter();
         if let Some((id, name, _)) = partitions.find(|(.., partition)| partition.is_reassigning()) {
             return Some(format!("{name}-{} is being reassigned", id.partition));
@@ -157,7 +157,7 @@ impl World {
         for (id, name, partition) in &partitions {
             let replicas: BTreeSet<i32> = partition.replicas.iter().copied().collect();
             if replicas.len() != REPLICATION_FACTOR {
-                return broken(
+                return violation(
                     "scaling-completes",
                     format!("{name}-{} has the replicas {replicas:?}", id.partition),
                 );
@@ -179,7 +179,7 @@ impl World {
                 !request.rebalance || (hosted * used).abs_diff(total) <= used
             };
             if !is_expected {
-                return broken(
+                return violation(
                     "scaling-completes",
                     format!(
                         "n{} hosts {hosted} of {total} replicas after {request:?}",

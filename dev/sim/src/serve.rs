@@ -22,16 +22,16 @@ pub const BROKER_PORT: u16 = 9092;
 
 impl World {
     /// Connects to a node's listener as soon as the network allows.
-    pub fn connect(&mut self, opener: Initiator, server: usize, listener: usize) -> ConnId {
-        let from = self.host_of(opener);
-        let conn = self.net.add(opener, from, server, listener);
+    pub fn connect(&mut self, initiator: Initiator, server: usize, listener: usize) -> ConnId {
+        let from = self.host_of(initiator);
+        let conn = self.net.add(initiator, from, server, listener);
         let at = self.now + self.net.delay(from, server);
-        self.at(at, Event::Syn { conn });
+        self.schedule_at(at, Event::Syn { conn });
         conn
     }
 
-    fn host_of(&self, opener: Initiator) -> Host {
-        match opener {
+    fn host_of(&self, initiator: Initiator) -> Host {
+        match initiator {
             Initiator::Link { node, .. } => node,
             Initiator::Client { index, .. } => self.nodes.len() + index,
         }
@@ -43,87 +43,87 @@ impl World {
             return;
         };
         if !conn.open {
-            return self.net.forget(id);
+            return self.net.remove(id);
         }
-        let (server, listener, opener) = (conn.server, conn.listener, conn.opener);
-        let from = self.host_of(opener);
-        if !self.net.meets(from, server) || self.nodes[server].is_dark() {
-            return self.at(now + SYN_RETRY, Event::Syn { conn: id });
+        let (server, listener, initiator) = (conn.server, conn.listener, conn.initiator);
+        let from = self.host_of(initiator);
+        if !self.net.can_connect(from, server) || self.nodes[server].is_powered_off() {
+            return self.schedule_at(now + SYN_RETRY, Event::Syn { conn: id });
         }
-        let life = self.nodes[server].life;
+        let incarnation = self.nodes[server].incarnation;
         let live = self.nodes[server].live.as_ref();
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let client = live.map(|live| ClientConnection {
             connection: ConnectionId(id),
             host,
             port: 0,
-            arrived_at: host,
+            local_address: host,
             listener,
             session: live.broker.view.begin_session(listener, host, None),
         });
-        let accepts = live.is_some_and(|live| !live.left);
+        let accepts = live.is_some_and(|live| !live.has_left);
         if live.is_some_and(|live| !live.serves(listener)) {
             // The listener is bound but not accepting yet.
-            return self.at(now + BACKLOG_RETRY, Event::Syn { conn: id });
+            return self.schedule_at(now + BACKLOG_RETRY, Event::Syn { conn: id });
         }
         let conn = self.net.get(id).expect("it was there");
-        let parcel = if accepts {
+        let packet = if accepts {
             conn.end = Some(Connection::new(Limits::default()));
             conn.client = client;
-            conn.server_life = life;
+            conn.server_incarnation = incarnation;
             Packet::Opened
         } else {
             Packet::Refused
         };
-        let departure = self.net.send(id, false, parcel, now);
+        let departure = self.net.send(id, false, packet, now);
         self.depart(departure);
     }
 
-    pub fn arrive_at_server(&mut self, id: ConnId, parcel: Packet) {
+    pub fn arrive_at_server(&mut self, id: ConnId, packet: Packet) {
         let Some(conn) = self.net.get(id) else {
             return;
         };
         let Some(end) = &mut conn.end else {
             // Data sent to a closed end triggers a reset, unless the machine has no power.
-            if let Packet::Frame(_) = parcel {
-                let dark = self.nodes[conn.server].is_dark();
-                if !dark {
+            if let Packet::Frame(_) = packet {
+                let is_off = self.nodes[conn.server].is_powered_off();
+                if !is_off {
                     let departure = self.net.send(id, false, Packet::Closed, self.now);
                     self.depart(departure);
                 }
             }
-            return self.net.forget_if_closed(id);
+            return self.net.remove_if_closed(id);
         };
-        match parcel {
+        match packet {
             Packet::Frame(bytes) => {
                 end.read_buffer().extend_from_slice(&bytes);
                 self.digest.bytes(&bytes);
-                self.note_contact(id, &bytes);
+                self.record_contact(id, &bytes);
                 self.serve(id);
             }
             Packet::Closed | Packet::Opened | Packet::Refused => {
                 conn.end = None;
                 let (server, listener) = (conn.server, conn.listener);
-                self.net.forget_if_closed(id);
-                self.hung_up(server, id);
+                self.net.remove_if_closed(id);
+                self.on_disconnect(server, id);
                 if self.serves_controllers(server, listener) {
-                    let ended = QuorumEvent::Disconnected(ConnectionId(id));
-                    self.post(server, ended.into());
+                    let event = QuorumEvent::Disconnected(ConnectionId(id));
+                    self.post(server, event.into());
                 }
             }
         }
     }
 
     /// Records the voter requests that keep a quorum leader in office.
-    fn note_contact(&mut self, id: ConnId, frame: &[u8]) {
+    fn record_contact(&mut self, id: ConnId, frame: &[u8]) {
         let contacts = [ApiKey::Fetch, ApiKey::UpdateRaftVoter].map(|key| key.code().to_be_bytes());
-        let follows = contacts.iter().any(|key| frame.get(4..6) == Some(key));
+        let is_contact = contacts.iter().any(|key| frame.get(4..6) == Some(key));
         let now = self.now;
-        let Some(conn) = self.net.get(id).filter(|_| follows) else {
+        let Some(conn) = self.net.get(id).filter(|_| is_contact) else {
             return;
         };
-        let (server, listener, opener) = (conn.server, conn.listener, conn.opener);
-        let Initiator::Link { node, .. } = opener else {
+        let (server, listener, initiator) = (conn.server, conn.listener, conn.initiator);
+        let Initiator::Link { node, .. } = initiator else {
             return;
         };
         if self.serves_controllers(server, listener) {
@@ -139,7 +139,7 @@ impl World {
     }
 
     /// Unmutes a throttled client, unless it has been throttled again since.
-    pub fn unmuted(&mut self, id: ConnId) {
+    pub fn unmute(&mut self, id: ConnId) {
         let now = Instant(self.now);
         let end = self.net.get(id).and_then(|conn| conn.end.as_mut());
         if end.is_some_and(|end| end.muted_for(now).is_zero()) {
@@ -159,7 +159,7 @@ impl World {
             let now = self.nodes[server].clock(self.now).mono;
             let serves = |api, version| {
                 milena_broker::serves(&live.broker.view, client.listener, api, version)
-                    && client.session.takes(api, || now)
+                    && client.session.accepts(api, || now)
             };
             end.expect(client.session.expects());
             let Some(incoming) = end.next_request(serves) else {
@@ -186,19 +186,19 @@ impl World {
         let Some(end) = conn.and_then(|conn| conn.end.as_mut()) else {
             return false;
         };
-        end.settle(sequence, reply);
+        end.set_reply(sequence, reply);
         true
     }
 
     fn transmit(&mut self, id: ConnId) {
         while let Some(end) = self.net.get(id).and_then(|conn| conn.end.as_mut()) {
             let Some(frame) = end.poll_transmit() else {
-                let reason = end.refused().map(ToString::to_string);
+                let reason = end.close_reason().map(ToString::to_string);
                 return match end.next_step() {
                     Next::Wait if end.is_muted() => {
                         let pause = end.muted_for(Instant(self.now));
-                        let over = self.now + pause.as_nanos() as Time;
-                        self.at(over, Event::Unmuted { conn: id });
+                        let unmute_at = self.now + pause.as_nanos() as Time;
+                        self.schedule_at(unmute_at, Event::Unmuted { conn: id });
                     }
                     Next::Wait => {}
                     Next::Execute => self.serve(id),
@@ -219,17 +219,17 @@ impl World {
     pub fn send_deferred_response(&mut self, to: ReplyTo, reply: Reply) {
         let id = to.connection.0;
         if let Some(end) = self.net.get(id).and_then(|conn| conn.end.as_mut()) {
-            end.settle(to.sequence, reply);
+            end.set_reply(to.sequence, reply);
             self.serve(id);
         }
     }
 
-    fn hung_up(&mut self, server: usize, id: ConnId) {
+    fn on_disconnect(&mut self, server: usize, id: ConnId) {
         let Some(live) = &self.nodes[server].live else {
             return;
         };
-        live.broker.hung_up(ConnectionId(id));
-        if let Some(leave) = live.broker.shares.hung_up(ConnectionId(id)) {
+        live.broker.on_disconnect(ConnectionId(id));
+        if let Some(leave) = live.broker.shares.on_disconnect(ConnectionId(id)) {
             self.post(server, leave);
         }
     }
@@ -240,21 +240,21 @@ impl World {
         };
         conn.end = None;
         let server = conn.server;
-        self.hung_up(server, id);
+        self.on_disconnect(server, id);
         self.note_node(server, format!("closes a connection: {reason}"));
         let departure = self.net.send(id, false, Packet::Closed, self.now);
         self.depart(departure);
     }
 
-    pub fn arrive_at_opener(&mut self, id: ConnId, parcel: Packet) {
+    pub fn arrive_at_initiator(&mut self, id: ConnId, packet: Packet) {
         let Some(conn) = self.net.get(id) else {
             return;
         };
         if !conn.open {
-            return self.net.forget_if_closed(id);
+            return self.net.remove_if_closed(id);
         }
-        let opener = conn.opener;
-        self.deliver_to_initiator(opener, id, parcel);
+        let initiator = conn.initiator;
+        self.deliver_to_initiator(initiator, id, packet);
     }
 }
 

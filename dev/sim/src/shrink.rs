@@ -4,7 +4,7 @@ use crate::plan::{Plan, Roles};
 use crate::{Outcome, Transcript, run};
 
 /// Returns a smaller plan that violates the same invariant, and the number of runs used.
-pub fn shrink(plan: &Plan, promise: &'static str, runs_max: u32) -> (Plan, u32) {
+pub fn shrink(plan: &Plan, invariant: &'static str, runs_max: u32) -> (Plan, u32) {
     let mut best = plan.clone();
     let mut runs = 0;
     loop {
@@ -14,7 +14,7 @@ pub fn shrink(plan: &Plan, promise: &'static str, runs_max: u32) -> (Plan, u32) 
                 return (best, runs);
             }
             runs += 1;
-            if breaks(&run(&candidate, Transcript::default()), promise) {
+            if violates(&run(&candidate, Transcript::default()), invariant) {
                 best = candidate;
                 smaller = true;
                 break;
@@ -26,9 +26,9 @@ pub fn shrink(plan: &Plan, promise: &'static str, runs_max: u32) -> (Plan, u32) 
     }
 }
 
-fn breaks(outcome: &Outcome, promise: &str) -> bool {
+fn violates(outcome: &Outcome, invariant: &str) -> bool {
     let failure = outcome.failure.as_ref();
-    failure.is_some_and(|failure| failure.broken.promise == promise)
+    failure.is_some_and(|failure| failure.violation.invariant == invariant)
 }
 
 /// The next plans to try, largest reduction first.
@@ -67,7 +67,7 @@ fn candidates(plan: &Plan) -> Vec<Plan> {
     with(&|p| p.shape.spikes = 0);
     with(&|p| p.shape.small_segments = false);
     with(&|p| p.shape.small_snapshots = false);
-    with(&|p| p.shape.slow_copiers = 0);
+    with(&|p| p.shape.slow_fetchers = 0);
     with(&|p| p.shape.in_flight_max = 1);
     with(&|p| p.shape.bursts = false);
     with(&|p| p.shape.transactors = 0);
@@ -75,7 +75,7 @@ fn candidates(plan: &Plan) -> Vec<Plan> {
     with(&|p| p.shape.classic_members = 0);
     with(&|p| (p.shape.share_members, p.shape.delays_jobs) = (0, false));
     with(&|p| p.shape.compacts = false);
-    with(&|p| p.shape.has_passing_topic = false);
+    with(&|p| p.shape.has_transient_topic = false);
     with(&|p| p.shape.logs_in = false);
     with(&|p| p.shape.second_dirs = 0);
     all
@@ -91,7 +91,7 @@ impl Plan {
             shape.skew > 0,
             shape.spikes > 0,
             shape.compacts,
-            shape.has_passing_topic,
+            shape.has_transient_topic,
             shape.logs_in,
             shape.second_dirs > 0,
         ];

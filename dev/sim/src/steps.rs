@@ -12,7 +12,7 @@ use crate::node::{
     CATCH_UP, CLEANER, ExitKind, FOLLOWERS, GROUPS, Live, METADATA, NextStep, QUORUM, SHARE_STATE,
     TRANSACTIONS, mailbox_of,
 };
-use crate::partition_checks::broken;
+use crate::partition_checks::violation;
 use crate::plan::{MICRO, SECOND, Time};
 use crate::world::{Event, World};
 
@@ -27,7 +27,7 @@ thread_local! {
 }
 
 /// Catches panics of simulated nodes without printing them.
-pub fn quiet<T>(body: impl FnOnce() -> T) -> Result<T, String> {
+pub fn catch_panic<T>(body: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: std::sync::Once = std::sync::Once::new();
     thread_local!(static CAUGHT: RefCell<bool> = const { RefCell::new(false) });
     HOOK.call_once(|| {
@@ -41,9 +41,9 @@ pub fn quiet<T>(body: impl FnOnce() -> T) -> Result<T, String> {
         }));
     });
     CAUGHT.set(true);
-    let done = catch_unwind(AssertUnwindSafe(body));
+    let result = catch_unwind(AssertUnwindSafe(body));
     CAUGHT.set(false);
-    done.map_err(|_| PANIC.take().unwrap_or_default())
+    result.map_err(|_| PANIC.take().unwrap_or_default())
 }
 
 impl World {
@@ -58,7 +58,7 @@ impl World {
         let now = self.nodes[node].clock(self.now);
         self.nodes[node].disk.set_now(now.wall);
         let mut out = Outbox::default();
-        let done = quiet(|| body(&mut live, now, &mut out));
+        let result = catch_panic(|| body(&mut live, now, &mut out));
         self.nodes[node].live = Some(live);
         if self.transcript.is_on() {
             let name = self.nodes[node].name();
@@ -68,81 +68,81 @@ impl World {
             self.crashed_at_call(node, &call);
             return None;
         }
-        let done = match done {
-            Ok(done) => done,
+        let result = match result {
+            Ok(result) => result,
             Err(panic) => {
-                let how = format!("n{}: {panic}", node + 1);
-                self.check(broken("no-panic", how));
+                let details = format!("n{}: {panic}", node + 1);
+                self.check(violation("no-panic", details));
                 return None;
             }
         };
         self.deliver(node, out);
         // These checks follow one history from its first record.
         if self.plan.shape.mistake.is_none() {
-            self.watch(node);
+            self.check_invariants(node);
         }
         self.schedule_remote(node);
-        Some(done)
+        Some(result)
     }
 
-    fn watch(&mut self, node: usize) {
+    fn check_invariants(&mut self, node: usize) {
         let Some(live) = &mut self.nodes[node].live else {
             return;
         };
         let deadline = match live.next_step(QUORUM) {
-            Some(NextStep::At(at)) => at,
+            Some(NextStep::At(target)) => target,
             Some(NextStep::Soon) | None => milena_base::Instant::ZERO,
         };
         let idle = self.nodes[node].time_of(deadline) > self.now;
-        let (at, nodes) = (&self.nodes[node], &self.nodes);
-        let bad_dir = at.bad_dir_until > 0;
+        let (target, nodes) = (&self.nodes[node], &self.nodes);
+        let bad_dir = target.bad_dir_until > 0;
         if bad_dir {
-            at.disk.heal(); // so that the checks can read it
+            target.disk.heal(); // so that the checks can read it
         }
-        let checked = self.partition_checks.look(at, nodes);
+        let checked = self.partition_checks.check_node(target, nodes);
         let checked = match &self.bucket {
-            Some(bucket) => checked.and_then(|()| self.partition_checks.look_at_tiers(at, bucket)),
+            Some(bucket) => checked.and_then(|()| self.partition_checks.check_tiers(target, bucket)),
             None => checked,
         };
-        let checked = checked.and_then(|()| self.quorum_checks.look(at, nodes, idle, self.now));
+        let checked = checked.and_then(|()| self.quorum_checks.check_node(target, nodes, idle, self.now));
         if bad_dir {
-            at.fail_second_dir();
+            target.fail_second_dir();
         }
         if self.plan.shape.logs_in
-            && let Some(live) = &at.live
+            && let Some(live) = &target.live
         {
             let image = live.broker.view.image();
-            self.acls.published(node, at.life, &image);
+            self.acls.on_published(node, target.incarnation, &image);
         }
         self.check(checked);
         for (step, node) in self.partition_checks.tiers.take_steps() {
-            self.seen_on(step, node);
+            self.trigger_on_node(step, node);
         }
     }
 
     /// One event or tick of a mailbox.
-    pub fn mail(&mut self, node: usize, slot: usize) {
+    pub fn run_mailbox(&mut self, node: usize, slot: usize) {
         let now = self.now;
-        let at = &mut self.nodes[node];
-        let live = at.live.as_mut().expect("it lives");
+        let target = &mut self.nodes[node];
+        let live = target.live.as_mut().expect("it lives");
         if live.slots[slot].next > now {
             return; // it ran meanwhile
         }
         live.slots[slot].next = Time::MAX;
         let syncs = |disk: &milena_disk::SimDisk| disk.calls(Op::Sync) + disk.calls(Op::SyncDir);
-        let before = syncs(&at.disk);
-        let changes = at.disk.mutations();
-        let ran = self.on_node(node, |live, now, out| {
+        let before = syncs(&target.disk);
+        let changes = target.disk.mutations();
+        let result = self.on_node(node, |live, now, out| {
             live.run(slot, now, out);
             live.slots[slot].idle_ticks
         });
-        let Some(idle_ticks) = ran else {
+        let Some(idle_ticks) = result else {
             return;
         };
         let duration = (syncs(&self.nodes[node].disk) - before) * self.prng.below(SYNC_MAX);
         if idle_ticks > IDLE_TICKS_MAX {
             let name = crate::node::NAMES[mailbox_of(slot)];
-            self.check(broken("nothing-spins", format!("{name} of n{}", node + 1)));
+            self.check(violation("nothing-spins", format!("{name} of n{}", node + 1)));
         }
         let wrote = self.nodes[node].disk.mutations() > changes;
         if let Some(live) = &mut self.nodes[node].live {
@@ -156,19 +156,19 @@ impl World {
         self.schedule_waiters(node);
         self.end_if_stopped(node);
         match mailbox_of(slot) {
-            METADATA => self.look_for_signs(),
+            METADATA => self.detect_triggers(),
             FOLLOWERS | CATCH_UP => {
-                self.look_who_is_ahead(node);
-                self.look_who_cuts(node);
+                self.detect_follower_ahead(node);
+                self.detect_truncation(node);
             }
             mailbox @ (GROUPS | TRANSACTIONS | SHARE_STATE) => {
                 self.check(commits_own_records(
                     &self.nodes[node],
                     &self.partition_checks,
                 ));
-                self.look_for_append(node, mailbox);
+                self.detect_append(node, mailbox);
             }
-            CLEANER if wrote => self.it_cleans(node),
+            CLEANER if wrote => self.on_cleaned(node),
             _ => {}
         }
     }
@@ -176,7 +176,7 @@ impl World {
     /// Chooses when a mailbox runs next.
     pub fn schedule(&mut self, node: usize, slot: usize) {
         let pause = MICRO + self.prng.below(100 * MICRO);
-        let life = self.nodes[node].life;
+        let incarnation = self.nodes[node].incarnation;
         let Some(live) = &mut self.nodes[node].live else {
             return;
         };
@@ -190,11 +190,11 @@ impl World {
         if at < state.next {
             let live = self.nodes[node].live.as_mut().expect("it was there");
             live.slots[slot].next = at;
-            self.at(at, Event::RunMailbox { node, life, slot });
+            self.schedule_at(at, Event::RunMailbox { node, incarnation, slot });
         }
     }
 
-    pub fn waiters(&mut self, node: usize) {
+    pub fn expire_waiters(&mut self, node: usize) {
         if let Some(live) = &mut self.nodes[node].live {
             live.waiters_at = Time::MAX;
         }
@@ -203,7 +203,7 @@ impl World {
     }
 
     pub fn schedule_waiters(&mut self, node: usize) {
-        let life = self.nodes[node].life;
+        let incarnation = self.nodes[node].incarnation;
         let Some(live) = &self.nodes[node].live else {
             return;
         };
@@ -214,25 +214,25 @@ impl World {
         let live = self.nodes[node].live.as_mut().expect("it was there");
         if at < live.waiters_at {
             live.waiters_at = at;
-            self.at(at, Event::Waiters { node, life });
+            self.schedule_at(at, Event::Waiters { node, incarnation });
         }
     }
 
     /// Executes a node's effects.
     pub fn deliver(&mut self, node: usize, out: Outbox) {
-        let life = self.nodes[node].life;
+        let incarnation = self.nodes[node].incarnation;
         for (to, reply) in out.replies {
             let has_response = matches!(reply, Reply::Now(_));
             assert!(has_response, "{:?} has no answer: {reply:?}", to.api);
             // A task on another thread handles it.
             let at = self.now + MICRO + self.prng.below(20 * MICRO);
-            self.at(
+            self.schedule_at(
                 at,
                 Event::Response {
                     to,
                     reply,
                     node,
-                    life,
+                    incarnation,
                 },
             );
         }
@@ -259,7 +259,7 @@ impl World {
         match action {
             Action::Call(call) => self.call(node, *call),
             Action::Deferred(work) => {
-                self.on_node(node, |_, now, out| work.carry_out(now, out));
+                self.on_node(node, |_, now, out| work.execute(now, out));
             }
             Action::LargeReply(response) => {
                 self.on_node(node, |_, _, out| response.send(out));
@@ -292,7 +292,7 @@ impl World {
             for slot in &mut live.slots[QUORUM + 1..] {
                 slot.is_finished = true;
             }
-            live.left = true;
+            live.has_left = true;
             live.broker.partitions.close(now);
         });
         if closed.is_some() {
@@ -300,9 +300,9 @@ impl World {
         }
     }
 
-    pub fn leave_late(&mut self, node: usize, life: u32) {
-        let waits = |live: &Live| !live.left;
-        if self.lives(node, life) && self.nodes[node].live.as_ref().is_some_and(waits) {
+    pub fn on_shutdown_timeout(&mut self, node: usize, incarnation: u32) {
+        let waits = |live: &Live| !live.has_left;
+        if self.is_running(node, incarnation) && self.nodes[node].live.as_ref().is_some_and(waits) {
             self.note_node(node, "was not let go in time");
             self.leave(node);
         }
@@ -312,16 +312,16 @@ impl World {
         let Some(live) = &self.nodes[node].live else {
             return;
         };
-        if live.left && live.slots[QUORUM].is_finished {
-            self.stopped(node);
+        if live.has_left && live.slots[QUORUM].is_finished {
+            self.on_stopped(node);
         }
     }
 
     /// Handles a node that halts itself.
     fn halt(&mut self, node: usize, reason: &str) {
         self.note_node(node, format!("halts: {reason}"));
-        if !self.nodes[node].disk_failed && !self.nodes[node].has_lied {
-            self.check(broken("no-halt", format!("n{}: {reason}", node + 1)));
+        if !self.nodes[node].disk_failed && !self.nodes[node].has_ignored_fsync {
+            self.check(violation("no-halt", format!("n{}: {reason}", node + 1)));
         }
         match self.nodes[node].armed {
             // Data that a failed fsync left only in the cache is unreliable.

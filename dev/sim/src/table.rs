@@ -8,7 +8,7 @@ use milena_base::Digest;
 use milena_broker::Hosted;
 use milena_records::{Batch, ControlType, Limits};
 
-use crate::partition_checks::{Violation, Check, broken, walk};
+use crate::partition_checks::{Violation, Check, violation, walk};
 
 /// Keys that the workload writes at a time.
 const KEYS: u64 = 4;
@@ -56,25 +56,25 @@ impl Stored {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastRecord {
     pub offset: i64,
-    pub deletes: bool,
+    pub is_tombstone: bool,
 }
 
 /// A replica's records, each with its key and whether it is a tombstone.
 pub type RetainedRecords = BTreeMap<i64, (Bytes, bool)>;
 
 /// The records currently in a replica's log.
-pub fn kept(hosted: &Hosted) -> Result<RetainedRecords, Violation> {
+pub fn retained_records(hosted: &Hosted) -> Result<RetainedRecords, Violation> {
     let reader = hosted.partition.reader();
-    let mut kept = RetainedRecords::new();
+    let mut retained = RetainedRecords::new();
     walk(hosted, reader.log_start(), reader.log_end(), |batch| {
         for record in batch.records(Limits::default()).flatten() {
             if let Some(key) = record.key.filter(|_| !batch.header().is_control()) {
-                kept.insert(record.offset.0, (key, record.value.is_none()));
+                retained.insert(record.offset.0, (key, record.value.is_none()));
             }
         }
         Ok(())
     })?;
-    Ok(kept)
+    Ok(retained)
 }
 
 /// The committed records of a compacted partition.
@@ -87,14 +87,14 @@ pub struct Table {
 
 impl Table {
     /// Adds a committed batch of any replica, cleaned or not. Each record must match a known one or extend the log.
-    pub fn take(&mut self, batch: &Batch, who: &str) -> Check {
+    pub fn add_batch(&mut self, batch: &Batch, replica_name: &str) -> Check {
         let header = batch.header();
-        let ended = header.last_offset().0 + 1;
+        let end = header.last_offset().0 + 1;
         for record in batch.records(Limits::default()) {
             let Ok(record) = record else {
-                return broken(
+                return violation(
                     "batches-are-valid",
-                    format!("{who}: a record can't be read"),
+                    format!("{replica_name}: a record can't be read"),
                 );
             };
             let key = record.key.as_ref();
@@ -109,13 +109,13 @@ impl Table {
                 self.records.insert(offset, found);
             } else if self.records.get(&offset) != Some(&found) {
                 let known = self.records.get(&offset);
-                return broken(
+                return violation(
                     "committed-is-for-good",
-                    format!("{who}: {found:?} at {offset}, where {known:?} was committed"),
+                    format!("{replica_name}: {found:?} at {offset}, where {known:?} was committed"),
                 );
             }
         }
-        self.end = self.end.max(ended);
+        self.end = self.end.max(end);
         Ok(())
     }
 
@@ -126,8 +126,8 @@ impl Table {
     }
 
     /// Records of transactions that were aborted, or are open.
-    fn undone(&self) -> BTreeSet<i64> {
-        let mut undone = BTreeSet::new();
+    fn uncommitted(&self) -> BTreeSet<i64> {
+        let mut uncommitted = BTreeSet::new();
         let mut open: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
         for (offset, record) in &self.records {
             let Some(id) = record.transaction else {
@@ -135,41 +135,41 @@ impl Table {
             };
             match record.control {
                 None => open.entry(id).or_default().push(*offset),
-                Some(ControlType::Abort) => undone.extend(open.remove(&id).unwrap_or_default()),
+                Some(ControlType::Abort) => uncommitted.extend(open.remove(&id).unwrap_or_default()),
                 Some(_) => drop(open.remove(&id)),
             }
         }
-        undone.extend(open.into_values().flatten());
-        undone
+        uncommitted.extend(open.into_values().flatten());
+        uncommitted
     }
 
     /// The last record of each key.
     pub fn last(&self) -> BTreeMap<&Bytes, LastRecord> {
-        let undone = self.undone();
+        let uncommitted = self.uncommitted();
         let decided = self
             .records
             .iter()
-            .filter(|(offset, record)| record.control.is_none() && !undone.contains(offset));
+            .filter(|(offset, record)| record.control.is_none() && !uncommitted.contains(offset));
         let last = decided.filter_map(|(offset, record)| {
-            let deletes = record.value.is_none();
+            let is_tombstone = record.value.is_none();
             let offset = *offset;
-            Some((record.key.as_ref()?, LastRecord { offset, deletes }))
+            Some((record.key.as_ref()?, LastRecord { offset, is_tombstone }))
         });
         last.collect()
     }
 
     /// [5]: a tombstone is removed only after all earlier records of its key. Otherwise the key would reappear.
-    pub fn check_cleaned(&self, before: &RetainedRecords, after: &RetainedRecords, who: &str) -> Check {
+    pub fn check_cleaned(&self, before: &RetainedRecords, after: &RetainedRecords, replica_name: &str) -> Check {
         for (key, last) in self.last() {
             let is_removed = before.contains_key(&last.offset) && !after.contains_key(&last.offset);
-            if !last.deletes || !is_removed {
+            if !last.is_tombstone || !is_removed {
                 continue;
             }
             let mut older = after.range(..last.offset);
-            if let Some((offset, _)) = older.find(|(_, (of, _))| of == key) {
-                return broken(
+            if let Some((offset, _)) = older.find(|(_, (record_key, _))| record_key == key) {
+                return violation(
                     "deleted-keys-stay-deleted",
-                    format!("{who} has {key:?} at {offset}, and no longer {last:?}"),
+                    format!("{replica_name} has {key:?} at {offset}, and no longer {last:?}"),
                 );
             }
         }
@@ -177,21 +177,21 @@ impl Table {
     }
 
     /// [5]: a replica has the last record of every key, unless that is a tombstone.
-    pub fn check_replica(&mut self, hosted: &Hosted, who: &str) -> Check {
+    pub fn check_replica(&mut self, hosted: &Hosted, replica_name: &str) -> Check {
         let reader = hosted.partition.reader();
         let mut offsets = BTreeSet::new();
         walk(hosted, reader.log_start(), reader.log_end(), |batch| {
             let records = batch.records(Limits::default()).flatten();
             offsets.extend(records.map(|record| record.offset.0));
-            self.take(batch, who)
+            self.add_batch(batch, replica_name)
         })?;
         let last = self.last().into_iter();
-        let mut missing = last.filter(|(_, last)| !last.deletes && !offsets.contains(&last.offset));
+        let mut missing = last.filter(|(_, last)| !last.is_tombstone && !offsets.contains(&last.offset));
         match missing.next() {
             None => Ok(()),
-            Some((key, last)) => broken(
+            Some((key, last)) => violation(
                 "last-values-stay",
-                format!("{who} has not {last:?}, the last record of {key:?}"),
+                format!("{replica_name} has not {last:?}, the last record of {key:?}"),
             ),
         }
     }
@@ -211,9 +211,9 @@ mod tests {
         };
         let all = RetainedRecords::from([(3, (key.clone(), false)), (7, (key.clone(), true))]);
         let only = |offset: i64| {
-            let mut left = all.clone();
-            left.retain(|at, _| *at == offset);
-            left
+            let mut remaining = all.clone();
+            remaining.retain(|at, _| *at == offset);
+            remaining
         };
         assert!(table.check_cleaned(&all, &only(3), "").is_err());
         assert!(table.check_cleaned(&all, &only(7), "").is_ok());

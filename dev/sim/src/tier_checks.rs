@@ -15,7 +15,7 @@ use milena_tiered::storage::MARKER_DIRECTORY;
 
 use crate::bucket::Bucket;
 use crate::node::{Node, Corruption};
-use crate::partition_checks::{Check, broken, walk};
+use crate::partition_checks::{Check, violation, walk};
 use crate::plan::{Trigger, UNCLEAN_TOPIC};
 use crate::tiered_log::{Run, Segment, TieredLog};
 use crate::world::World;
@@ -23,7 +23,7 @@ use crate::world::World;
 /// The state of a replica when its remote part was last checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Checked {
-    life: u32,
+    incarnation: u32,
     local_start: Offset,
     deletions: u64,
 }
@@ -43,7 +43,7 @@ pub struct TierChecks {
 
 impl TierChecks {
     /// Checks a node's tiered replicas, and the metadata records that it has newly committed.
-    pub fn look(&mut self, node: &Node, bucket: &Bucket, deleted: &BTreeSet<Uuid>) -> Check {
+    pub fn check_node(&mut self, node: &Node, bucket: &Bucket, deleted: &BTreeSet<Uuid>) -> Check {
         let Some(live) = &node.live else {
             return Ok(());
         };
@@ -52,9 +52,9 @@ impl TierChecks {
         for (id, hosted) in all.iter().filter(|(_, hosted)| is_tiered(hosted)) {
             let name = &hosted.partition.name;
             let new = || TieredLog::new(name.to_string(), name.topic == UNCLEAN_TOPIC);
-            let noted = self.logs.entry(*id).or_insert_with(new).note(hosted);
-            if node.rot != Corruption::Corrupt && !hosted.partition.role().offline {
-                noted?;
+            let result = self.logs.entry(*id).or_insert_with(new).observe(hosted);
+            if node.corruption != Corruption::Corrupt && !hosted.partition.role().offline {
+                result?;
             }
         }
         for (id, hosted) in &all {
@@ -95,7 +95,7 @@ impl TierChecks {
     ) -> Check {
         let id = record.partition();
         let Some(log) = self.logs.get_mut(&id) else {
-            return broken("uploads-are-stable", format!("no replica has {record:?}"));
+            return violation("uploads-are-stable", format!("no replica has {record:?}"));
         };
         let (state, broker) = match &record {
             MetadataRecord::Add(segment) => (segment.state, segment.broker),
@@ -105,7 +105,7 @@ impl TierChecks {
                 return Ok(());
             }
             MetadataRecord::PartitionDeleted { .. } => {
-                return broken("remote-deletion-has-a-reason", format!("{record:?}"));
+                return violation("remote-deletion-has-a-reason", format!("{record:?}"));
             }
         };
         self.steps
@@ -121,7 +121,7 @@ impl TierChecks {
     fn remote_part_exists(&mut self, node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
         let (log, reader) = (&self.logs[&id], hosted.partition.reader());
         let now = Checked {
-            life: node.life,
+            incarnation: node.incarnation,
             local_start: reader.local_start(),
             deletions: log.deletions,
         };
@@ -136,9 +136,9 @@ impl TierChecks {
         while next < now.local_start {
             let epoch = epochs.epoch_for(next);
             let Some(last) = epoch.and_then(|epoch| log.uploaded_to(epoch, next)) else {
-                let who = format!("{} on n{}", log.name, node.id());
-                let how = format!("{who}: no upload has {next} of {epoch:?}, and {now:?}");
-                return broken("offloaded-is-uploaded", how);
+                let replica_name = format!("{} on n{}", log.name, node.id());
+                let details = format!("{replica_name}: no upload has {next} of {epoch:?}, and {now:?}");
+                return violation("offloaded-is-uploaded", details);
             };
             next = last + 1;
         }
@@ -162,8 +162,8 @@ impl TierChecks {
 /// [57]: a segment is uploaded only after the last stable offset has passed it.
 fn upload_is_stable(log: &mut TieredLog, metadata: SegmentMetadata) -> Check {
     if metadata.end_offset >= log.stable {
-        let how = format!("{} is stable below {}: {metadata:?}", log.name, log.stable);
-        return broken("uploads-are-stable", how);
+        let details = format!("{} is stable below {}: {metadata:?}", log.name, log.stable);
+        return violation("uploads-are-stable", details);
     }
     let runs = Vec::new();
     let id = metadata.id.id;
@@ -194,10 +194,10 @@ fn change_state(log: &mut TieredLog, update: &SegmentUpdate, bucket: &Bucket) ->
 /// [57]: the objects of a finished upload hold exactly the committed batches of its range.
 fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -> Check {
     let metadata = &segment.metadata;
-    let wrong = |reason: String| broken("uploads-are-complete", format!("{metadata:?}: {reason}"));
+    let incomplete = |reason: String| violation("uploads-are-complete", format!("{metadata:?}: {reason}"));
     let bytes = match bucket.read(metadata) {
         Ok(bytes) => bytes,
-        Err(error) => return wrong(error.to_string()),
+        Err(error) => return incomplete(error.to_string()),
     };
     let mut next = metadata.start_offset;
     for batch in batches(bytes).flatten() {
@@ -206,13 +206,13 @@ fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -
         // A log that starts within a batch may have lost that batch before it was checked.
         let is_committed = log.find(&batch, epoch).is_some() || first < log.start;
         if header.base_offset() != first && first >= log.start || !is_committed {
-            return wrong(format!("the batch at {next} was not committed"));
+            return incomplete(format!("the batch at {next} was not committed"));
         }
         segment.runs.push(Run { epoch, first, last });
         next = last + 1;
     }
     if next <= metadata.end_offset {
-        return wrong(format!("it ends at {next}"));
+        return incomplete(format!("it ends at {next}"));
     }
     Ok(())
 }
@@ -221,9 +221,9 @@ fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -
 /// unclean election has discarded all of them, or if the deletion of its topic is recorded.
 fn deletion_has_a_reason(log: &mut TieredLog, segment: &Segment) -> Check {
     log.deletions += 1;
-    let is_spare =
+    let is_redundant =
         |run: &Run| run.last < log.start || log.uploaded_to(run.epoch, run.first).is_some();
-    if log.is_deletion_recorded || segment.runs.iter().all(is_spare) {
+    if log.is_deletion_recorded || segment.runs.iter().all(is_redundant) {
         return Ok(());
     }
     if log.is_unclean && segment.runs.iter().all(|run| log.is_discarded(run)) {
@@ -231,8 +231,8 @@ fn deletion_has_a_reason(log: &mut TieredLog, segment: &Segment) -> Check {
         return Ok(());
     }
     let (name, start) = (&log.name, log.start);
-    let how = format!("{name} starts at {start}: {:?}", segment.metadata);
-    broken("remote-deletion-has-a-reason", how)
+    let details = format!("{name} starts at {start}: {:?}", segment.metadata);
+    violation("remote-deletion-has-a-reason", details)
 }
 
 impl World {
@@ -244,7 +244,7 @@ impl World {
         let objects = bucket.store.objects();
         let mut keys = self.partition_checks.tiers.finished_keys().into_iter();
         match keys.find(|key| !objects.contains_key(key)) {
-            Some(key) => broken("finished-objects-exist", key),
+            Some(key) => violation("finished-objects-exist", key),
             None => Ok(()),
         }
     }
@@ -257,13 +257,13 @@ impl World {
         );
         for (id, log) in logs {
             let outstanding = if self.partition_checks.is_deleted(id.topic_id) {
-                let left = log.segments.values().next();
-                left.map(|left| format!("its topic is deleted, but {:?} remains", left.metadata))
+                let remaining = log.segments.values().next();
+                remaining.map(|remaining| format!("its topic is deleted, but {:?} remains", remaining.metadata))
             } else {
                 self.outstanding(*id, log)
             };
-            if let Some(what) = outstanding {
-                return Some(format!("{}: {what}", log.name));
+            if let Some(description) = outstanding {
+                return Some(format!("{}: {description}", log.name));
             }
         }
         let segments = logs.values().flat_map(|log| log.segments.values());

@@ -8,7 +8,7 @@ use milena_broker::Hosted;
 use milena_records::{Batch, BatchHeader, ControlType, Limits};
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::partition_checks::{Check, broken, walk};
+use crate::partition_checks::{Check, violation, walk};
 
 /// A batch's checksum covers the bytes from here on.
 const CHECKED_FROM: usize = 21;
@@ -84,12 +84,12 @@ impl TieredLog {
     }
 
     /// Takes the offsets and the newly committed batches of a replica.
-    pub fn note(&mut self, hosted: &Hosted) -> Check {
-        let (role, at) = (hosted.partition.role(), hosted.partition.offsets());
-        self.start = self.start.max(at.log_start);
-        self.stable = self.stable.max(at.last_stable);
+    pub fn observe(&mut self, hosted: &Hosted) -> Check {
+        let (role, offsets) = (hosted.partition.role(), hosted.partition.offsets());
+        self.start = self.start.max(offsets.log_start);
+        self.stable = self.stable.max(offsets.last_stable);
         if self.is_unclean && self.start > self.discarded_to {
-            return broken("nothing-goes-unasked", format!("{}: {at:?}", self.name));
+            return violation("nothing-goes-unasked", format!("{}: {offsets:?}", self.name));
         }
         let reader = hosted.partition.reader();
         let from = if !self.is_unclean {
@@ -99,12 +99,12 @@ impl TieredLog {
             let epochs = reader.epochs();
             let starts = epochs.entries().iter().map(|e| (e.start_offset, e.epoch));
             leader_log.epochs = starts.collect();
-            std::mem::replace(&mut leader_log.high_watermark, at.high_watermark)
+            std::mem::replace(&mut leader_log.high_watermark, offsets.high_watermark)
         } else {
             return Ok(());
         };
         let from = from.max(reader.local_start());
-        walk(hosted, from, at.high_watermark, |batch| self.add(batch))
+        walk(hosted, from, offsets.high_watermark, |batch| self.add(batch))
     }
 
     fn add(&mut self, batch: &Batch) -> Check {
@@ -117,12 +117,12 @@ impl TieredLog {
             digest: digest(batch),
             is_abort_marker: header.is_control() && marker == Some(ControlType::Abort),
         };
-        let place = (header.base_offset(), header.leader_epoch());
-        if self.batches.entry(place).or_insert(committed).digest == digest(batch) {
+        let position = (header.base_offset(), header.leader_epoch());
+        if self.batches.entry(position).or_insert(committed).digest == digest(batch) {
             Ok(())
         } else {
-            let how = format!("{}: two batches at {place:?}", self.name);
-            broken("committed-is-for-good", how)
+            let details = format!("{}: two batches at {position:?}", self.name);
+            violation("committed-is-for-good", details)
         }
     }
 
@@ -179,7 +179,7 @@ impl TieredLog {
             return Some(false);
         }
         let mut later = self.batches.range((header.next_offset(), Epoch(0))..);
-        let is_marker = |of: &BatchHeader| of.is_control() && of.producer_id() == header.producer_id();
+        let is_marker = |other: &BatchHeader| other.is_control() && other.producer_id() == header.producer_id();
         let marker = later.find(|(_, batch)| is_marker(&batch.header));
         marker.map(|(_, marker)| marker.is_abort_marker)
     }

@@ -9,13 +9,13 @@ use milena_records::Limits;
 use milena_txn::{State, Transaction, Transactions, TxnShard};
 
 use crate::node::{Node, Corruption};
-use crate::partition_checks::{Violation, Check, broken, walk};
+use crate::partition_checks::{Violation, Check, violation, walk};
 
 const TOPIC: &str = "__transaction_state";
 
 /// [42]: checks all transactions that a node coordinates.
-pub fn are_kept(node: &Node) -> Check {
-    let readable = node.rot != Corruption::Corrupt && node.bad_dir_until == 0;
+pub fn check_matches_log(node: &Node) -> Check {
+    let readable = node.corruption != Corruption::Corrupt && node.bad_dir_until == 0;
     let Some(live) = node.live.as_ref().filter(|_| readable) else {
         return Ok(());
     };
@@ -32,20 +32,20 @@ pub fn are_kept(node: &Node) -> Check {
             continue;
         };
         let role = hosted.partition.role();
-        let leads = role.is_leader && !role.offline;
-        let is_behind = live.transactions().awaits_append(index);
-        if !leads || is_behind || coordinator.epoch(index) != Some(role.leader_epoch) {
+        let is_leader = role.is_leader && !role.offline;
+        let is_behind = live.transactions().has_pending_append(index);
+        if !is_leader || is_behind || coordinator.epoch(index) != Some(role.leader_epoch) {
             continue;
         }
         let (shard, _) = coordinator.runtime().peek(index).expect("it is active");
-        let acts_on = shard.transactions().iter();
-        let acts_on: Transactions = acts_on.map(|(id, t)| (id.clone(), as_logged(t))).collect();
+        let in_memory = shard.transactions().iter();
+        let in_memory: Transactions = in_memory.map(|(id, t)| (id.clone(), as_logged(t))).collect();
         let logged = logged(&hosted)?;
-        if acts_on != logged {
-            let who = format!("{} on n{}", hosted.partition.name, node.id());
-            return broken(
+        if in_memory != logged {
+            let replica_name = format!("{} on n{}", hosted.partition.name, node.id());
+            return violation(
                 "coordinators-keep-to-their-logs",
-                format!("{who}: {acts_on:?}, where {logged:?} was written"),
+                format!("{replica_name}: {in_memory:?}, where {logged:?} was written"),
             );
         }
     }
@@ -62,7 +62,7 @@ fn logged(hosted: &Hosted) -> Result<Transactions, Violation> {
                 value: record.value,
             };
             let Ok(Some(record)) = TxnShard::decode(data) else {
-                return broken("log-is-readable", TOPIC);
+                return violation("log-is-readable", TOPIC);
             };
             let Some(transaction) = record.transaction else {
                 logged.remove(&record.transactional_id);
@@ -71,8 +71,8 @@ fn logged(hosted: &Hosted) -> Result<Transactions, Violation> {
             let before = logged.get(&record.transactional_id);
             if !may_follow(before.map(|before| before.state), transaction.state) {
                 let name = &hosted.partition.name;
-                let how = format!("{name}: {transaction:?} after {before:?}");
-                return broken("decisions-are-completed-once", how);
+                let details = format!("{name}: {transaction:?} after {before:?}");
+                return violation("decisions-are-completed-once", details);
             }
             logged.insert(record.transactional_id, transaction);
         }

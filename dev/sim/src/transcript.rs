@@ -23,7 +23,7 @@ pub struct Transcript {
 }
 
 impl Transcript {
-    pub fn kept() -> Transcript {
+    pub fn recorded() -> Transcript {
         Transcript {
             lines: Some(Vec::new()),
             printing: false,
@@ -41,12 +41,12 @@ impl Transcript {
         self.lines.is_some()
     }
 
-    pub fn line(&mut self, at: Time, who: impl fmt::Display, what: impl fmt::Display) {
+    pub fn line(&mut self, at: Time, source: impl fmt::Display, description: impl fmt::Display) {
         let Some(lines) = &mut self.lines else {
             return;
         };
         let (seconds, micros) = (at / SECOND, at % SECOND / (MILLI / 1000));
-        let line = format!("{seconds:>4}.{micros:06} {who:<4} {what}");
+        let line = format!("{seconds:>4}.{micros:06} {source:<4} {description}");
         if self.printing {
             println!("{line}");
         }
@@ -54,10 +54,10 @@ impl Transcript {
     }
 
     /// Collects the lines that a node logged since the last call.
-    pub fn node_lines(&mut self, at: Time, who: impl fmt::Display + Copy) {
+    pub fn node_lines(&mut self, at: Time, source: impl fmt::Display + Copy) {
         if self.is_on() {
             for line in LINES.take() {
-                self.line(at, who, line);
+                self.line(at, source, line);
             }
         }
     }
@@ -68,7 +68,7 @@ impl Transcript {
 }
 
 /// Runs with the nodes' log lines going to the transcript.
-pub fn listening<T>(body: impl FnOnce() -> T) -> T {
+pub fn capture_logs<T>(body: impl FnOnce() -> T) -> T {
     // While only one subscriber exists, `tracing` disables a call site for good if a thread without a subscriber
     // reaches it first. Tests run beside each other, so a second subscriber is kept.
     static SECOND_SUBSCRIBER: OnceLock<Dispatch> = OnceLock::new();

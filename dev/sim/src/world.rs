@@ -17,7 +17,7 @@ use crate::partition_checks::{Violation, Check, PartitionChecks};
 use crate::plan::{Plan, SECOND, Time};
 use crate::quorum_checks::QuorumChecks;
 use crate::scaling::Scaling;
-use crate::signs::Triggers;
+use crate::triggers::Triggers;
 use crate::transcript::Transcript;
 
 /// A scheduled event.
@@ -25,18 +25,18 @@ pub enum Event {
     /// A mailbox of a node incarnation runs.
     RunMailbox {
         node: usize,
-        life: u32,
+        incarnation: u32,
         slot: usize,
     },
     /// Parked requests may be due.
     Waiters {
         node: usize,
-        life: u32,
+        incarnation: u32,
     },
     /// The tasks that work in the object store run.
     Remote {
         node: usize,
-        life: u32,
+        incarnation: u32,
     },
     /// A link's timer.
     LinkTimer(Initiator),
@@ -45,7 +45,7 @@ pub enum Event {
         to: ReplyTo,
         reply: Reply,
         node: usize,
-        life: u32,
+        incarnation: u32,
     },
     /// A connection is being opened.
     Syn {
@@ -58,11 +58,11 @@ pub enum Event {
     Arrive {
         conn: ConnId,
         to_server: bool,
-        parcel: Packet,
+        packet: Packet,
     },
     /// The opener learns that a connection was cut.
     Lost {
-        opener: Initiator,
+        initiator: Initiator,
         conn: ConnId,
     },
     Client {
@@ -71,7 +71,7 @@ pub enum Event {
     /// A controlled shutdown times out.
     ShutdownTimeout {
         node: usize,
-        life: u32,
+        incarnation: u32,
     },
     Boot {
         node: usize,
@@ -92,7 +92,7 @@ pub enum Event {
     /// A machine whose disk failed loses its power, unless its node has halted.
     Fail {
         node: usize,
-        life: u32,
+        incarnation: u32,
     },
     /// A check of the run's progress.
     Check,
@@ -115,7 +115,7 @@ pub enum Phase {
 /// How a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    pub broken: Violation,
+    pub violation: Violation,
     pub at: Time,
 }
 
@@ -172,17 +172,17 @@ pub struct World {
     pub quorum_checks: QuorumChecks,
     pub acls: PublishedAcls,
     pub scaling: Scaling,
-    pub signs: Triggers,
+    pub triggers: Triggers,
     /// Whether a disk was corrupted, so that readers may see a bad checksum.
-    pub has_rotted: bool,
+    pub has_corruption: bool,
     /// The number of topics that were deleted and recreated.
-    pub remade: usize,
+    pub recreated_topics: usize,
     pub pending_elections: PendingElections,
     pub digest: Digest,
     pub transcript: Transcript,
     pub failure: Option<Failure>,
     pub phase: Phase,
-    pub figures: Stats,
+    pub stats: Stats,
 }
 
 /// The number of events after which a run is considered endless.
@@ -213,19 +213,19 @@ impl World {
             quorum_checks: QuorumChecks::default(),
             acls: PublishedAcls::default(),
             scaling: Scaling::default(),
-            signs: Triggers::default(),
-            has_rotted: false,
-            remade: 0,
+            triggers: Triggers::default(),
+            has_corruption: false,
+            recreated_topics: 0,
             pending_elections: PendingElections::new(),
             digest: Digest::default(),
             transcript,
             failure: None,
             phase: Phase::Starting,
-            figures: Stats::default(),
+            stats: Stats::default(),
         }
     }
 
-    pub fn at(&mut self, time: Time, event: Event) {
+    pub fn schedule_at(&mut self, time: Time, event: Event) {
         let key = (time.max(self.now), self.next);
         self.next += 1;
         self.queue.insert(key, event);
@@ -233,36 +233,36 @@ impl World {
 
     pub fn depart(&mut self, departure: Option<Departure>) {
         if let Some(d) = departure {
-            let (conn, to_server, parcel) = (d.conn, d.to_server, d.parcel);
+            let (conn, to_server, packet) = (d.conn, d.to_server, d.packet);
             let event = Event::Arrive {
                 conn,
                 to_server,
-                parcel,
+                packet,
             };
-            self.at(d.at, event);
+            self.schedule_at(d.at, event);
         }
     }
 
-    pub fn note(&mut self, who: impl fmt::Display, what: impl fmt::Display) {
-        self.transcript.line(self.now, who, what);
+    pub fn note(&mut self, source: impl fmt::Display, description: impl fmt::Display) {
+        self.transcript.line(self.now, source, description);
     }
 
     /// Adds a line about a node, if the transcript is enabled.
-    pub fn note_node(&mut self, node: usize, what: impl fmt::Display) {
+    pub fn note_node(&mut self, node: usize, description: impl fmt::Display) {
         if self.transcript.is_on() {
             let name = self.nodes[node].name();
-            self.note(name, what);
+            self.note(name, description);
         }
     }
 
     /// The first invariant violation ends the run.
     pub fn check(&mut self, check: Check) {
-        if let Err(broken) = check
+        if let Err(violation) = check
             && self.failure.is_none()
         {
-            self.note("!!!", format!("{}: {}", broken.promise, broken.how));
+            self.note("!!!", format!("{}: {}", violation.invariant, violation.details));
             let at = self.now;
-            self.failure = Some(Failure { broken, at });
+            self.failure = Some(Failure { violation, at });
         }
     }
 
@@ -277,7 +277,7 @@ impl World {
     pub fn run(&mut self) {
         while let Some(((time, number), event)) = self.queue.pop_first() {
             self.now = time;
-            self.figures.events += 1;
+            self.stats.events += 1;
             if let Some(node) = self.node_of(&event)
                 && self.nodes[node].paused_until > time
             {
@@ -291,8 +291,8 @@ impl World {
             if self.failure.is_some() || self.phase == Phase::Done {
                 break;
             }
-            if self.figures.events > EVENTS_MAX {
-                self.check(crate::partition_checks::broken(
+            if self.stats.events > EVENTS_MAX {
+                self.check(crate::partition_checks::violation(
                     "it-ends",
                     "too many events",
                 ));
@@ -306,7 +306,7 @@ impl World {
         while let Some(first) = self.queue.first_entry().filter(|it| it.key().0 < end) {
             let ((time, _), event) = first.remove_entry();
             self.now = time;
-            self.figures.events += 1;
+            self.stats.events += 1;
             self.digest.word(time);
             self.handle(event);
             if self.failure.is_some() {
@@ -318,24 +318,24 @@ impl World {
 
     fn finish(&mut self) {
         if self.failure.is_some() {
-            self.last_batches();
+            self.log_last_batches();
         }
         for node in &self.nodes {
             self.digest.word(node.disk.digest());
         }
         let done = |kind: &str| {
             let of_kind = self.clients.iter().filter(|c| c.name.starts_with(kind));
-            of_kind.map(|c| c.actor.done()).sum()
+            of_kind.map(|c| c.actor.completed()).sum()
         };
-        self.figures.acked = done("producer");
-        self.figures.read = done("consumer");
-        self.figures.transactions = done("transactor");
-        self.figures.offset_commits = done("member");
-        self.figures.shared = done("sharer");
-        self.figures.messages = self.net.sent;
-        self.figures.elections = self.quorum_checks.elections;
-        self.figures.leader_epochs = self.partition_checks.leader_epochs;
-        self.figures.images_compared = self.quorum_checks.images_compared;
+        self.stats.acked = done("producer");
+        self.stats.read = done("consumer");
+        self.stats.transactions = done("transactor");
+        self.stats.offset_commits = done("member");
+        self.stats.shared = done("sharer");
+        self.stats.messages = self.net.sent;
+        self.stats.elections = self.quorum_checks.elections;
+        self.stats.leader_epochs = self.partition_checks.leader_epochs;
+        self.stats.images_compared = self.quorum_checks.images_compared;
     }
 
     /// The node that must be running to handle an event.
@@ -350,14 +350,14 @@ impl World {
                 conn, to_server, ..
             } => {
                 let conn = self.net.get(*conn)?;
-                match (to_server, conn.opener) {
+                match (to_server, conn.initiator) {
                     (true, _) => Some(conn.server),
                     (false, Initiator::Link { node, .. }) => Some(node),
                     (false, Initiator::Client { .. }) => None,
                 }
             }
             Event::Lost {
-                opener: Initiator::Link { node, .. },
+                initiator: Initiator::Link { node, .. },
                 ..
             } => Some(*node),
             _ => None,
@@ -365,60 +365,60 @@ impl World {
     }
 
     /// Whether this incarnation of the node is current and running.
-    pub fn lives(&self, node: usize, life: u32) -> bool {
-        self.nodes[node].life == life && self.nodes[node].live.is_some()
+    pub fn is_running(&self, node: usize, incarnation: u32) -> bool {
+        self.nodes[node].incarnation == incarnation && self.nodes[node].live.is_some()
     }
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::RunMailbox { node, life, slot } if self.lives(node, life) => self.mail(node, slot),
-            Event::Waiters { node, life } if self.lives(node, life) => self.waiters(node),
-            Event::Remote { node, life } if self.lives(node, life) => self.run_remote(node),
+            Event::RunMailbox { node, incarnation, slot } if self.is_running(node, incarnation) => self.run_mailbox(node, slot),
+            Event::Waiters { node, incarnation } if self.is_running(node, incarnation) => self.expire_waiters(node),
+            Event::Remote { node, incarnation } if self.is_running(node, incarnation) => self.run_remote(node),
             Event::Remote { .. } => {}
-            Event::LinkTimer(opener) => self.line_due(opener),
+            Event::LinkTimer(initiator) => self.on_link_timer(initiator),
             Event::Response {
                 to,
                 reply,
                 node,
-                life,
-            } if self.lives(node, life) => self.send_deferred_response(to, reply),
+                incarnation,
+            } if self.is_running(node, incarnation) => self.send_deferred_response(to, reply),
             Event::RunMailbox { .. } | Event::Waiters { .. } | Event::Response { .. } => {}
             Event::Syn { conn } => self.syn(conn),
-            Event::Unmuted { conn } => self.unmuted(conn),
+            Event::Unmuted { conn } => self.unmute(conn),
             Event::Arrive {
                 conn,
                 to_server: true,
-                parcel,
-            } => self.arrive_at_server(conn, parcel),
+                packet,
+            } => self.arrive_at_server(conn, packet),
             Event::Arrive {
                 conn,
                 to_server: false,
-                parcel,
-            } => self.arrive_at_opener(conn, parcel),
-            Event::Lost { opener, conn } => self.deliver_to_initiator(opener, conn, Packet::Closed),
-            Event::Client { index } => self.client_due(index),
-            Event::ShutdownTimeout { node, life } => self.leave_late(node, life),
+                packet,
+            } => self.arrive_at_initiator(conn, packet),
+            Event::Lost { initiator, conn } => self.deliver_to_initiator(initiator, conn, Packet::Closed),
+            Event::Client { index } => self.on_client_timer(index),
+            Event::ShutdownTimeout { node, incarnation } => self.on_shutdown_timeout(node, incarnation),
             Event::Boot { node } => self.boot(node),
             Event::Fault(at) => self.fault(at),
-            Event::Inject(at, partition) => self.strike(at, partition),
-            Event::Unblock(ways) => self.unblock(&ways),
+            Event::Inject(at, partition) => self.inject(at, partition),
+            Event::Unblock(directions) => self.unblock(&directions),
             Event::ReleaseHeld(ids) => {
-                let departures = self.net.arrive(&ids, self.now);
+                let departures = self.net.release_lingering(&ids, self.now);
                 self.depart_all(departures);
             }
             Event::RestoreLatency(node) => self.net.set_slow(node, 1),
-            Event::FreeDisk(node) => self.unfill(node),
+            Event::FreeDisk(node) => self.free_disk(node),
             Event::StoreRecovers(node) => self.set_store_fault(node, None),
             Event::RepairObjects => self.repair_objects(),
             Event::Repair(node) => self.repair(node),
-            Event::Fail { node, life } if self.lives(node, life) => self.lose_power(node, SECOND),
+            Event::Fail { node, incarnation } if self.is_running(node, incarnation) => self.lose_power(node, SECOND),
             Event::Fail { .. } => {}
-            Event::Check => self.look(),
+            Event::Check => self.periodic_check(),
         }
     }
 
-    pub fn unblock(&mut self, ways: &[(Host, Host)]) {
-        let departures = self.net.unblock(ways, self.now);
+    pub fn unblock(&mut self, directions: &[(Host, Host)]) {
+        let departures = self.net.unblock(directions, self.now);
         self.depart_all(departures);
     }
 

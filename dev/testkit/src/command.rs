@@ -95,10 +95,10 @@ impl Command {
 impl Drop for Command {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            let left: Vec<String> = self.pairs.borrow().keys().cloned().collect();
+            let unused: Vec<String> = self.pairs.borrow().keys().cloned().collect();
             assert!(
-                left.is_empty(),
-                "unused arguments {left:?} in {:?}",
+                unused.is_empty(),
+                "unused arguments {unused:?} in {:?}",
                 self.line
             );
         }

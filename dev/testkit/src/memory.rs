@@ -19,7 +19,7 @@ pub fn peak_memory(work: impl FnOnce()) -> Peak {
 }
 
 /// Runs `work` and returns this thread's net allocation in bytes: allocated minus freed.
-pub fn kept_memory(work: impl FnOnce()) -> i64 {
+pub fn retained_memory(work: impl FnOnce()) -> i64 {
     allocation_counter::measure(work).bytes_current
 }
 
@@ -29,9 +29,9 @@ mod tests {
 
     #[test]
     fn retained_memory_excludes_earlier_allocations() {
-        let (before, mut kept) = (vec![0_u8; 500], Vec::new());
-        assert_eq!(kept_memory(|| kept = vec![0_u8; 3000]), 3000);
-        assert_eq!(kept_memory(|| drop((before, kept))), -3500);
+        let (before, mut retained) = (vec![0_u8; 500], Vec::new());
+        assert_eq!(retained_memory(|| retained = vec![0_u8; 3000]), 3000);
+        assert_eq!(retained_memory(|| drop((before, retained))), -3500);
     }
 
     #[test]

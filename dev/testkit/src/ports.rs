@@ -14,25 +14,25 @@ const PORT_SPACING: u16 = 5;
 
 struct PortAllocator {
     blocks: Vec<TcpListener>,
-    left: Range<u16>,
+    remaining: Range<u16>,
 }
 
 static PORT_ALLOCATOR: Mutex<PortAllocator> = Mutex::new(PortAllocator {
     blocks: Vec::new(),
-    left: 0..0,
+    remaining: 0..0,
 });
 
 /// Returns free loopback ports that no other test gets. Prefer port 0 if the node can listen on it.
 pub fn free_ports<const N: usize>() -> [u16; N] {
-    let mut claimed = PORT_ALLOCATOR.lock().expect("no panic while held");
-    [(); N].map(|()| claimed.next())
+    let mut allocator = PORT_ALLOCATOR.lock().expect("no panic while held");
+    [(); N].map(|()| allocator.next())
 }
 
 impl PortAllocator {
     fn next(&mut self) -> u16 {
         loop {
             if let Some(port) = self
-                .left
+                .remaining
                 .find(|port| port % PORT_SPACING == 0 && listen(*port).is_some())
             {
                 return port;
@@ -41,7 +41,7 @@ impl PortAllocator {
             let block = firsts.find_map(|first| Some((first, listen(first)?)));
             let (first, block) = block.expect("a block of ports is free");
             self.blocks.push(block);
-            self.left = first + 1..first + BLOCK;
+            self.remaining = first + 1..first + BLOCK;
         }
     }
 }

@@ -37,8 +37,8 @@ impl Process {
             .spawn()
             .unwrap_or_else(|e| panic!("{command:?}: {e}"));
         let output = Shared::default();
-        listen(child.stdout.take().expect("it is piped"), output.clone());
-        listen(child.stderr.take().expect("it is piped"), output.clone());
+        capture(child.stdout.take().expect("it is piped"), output.clone());
+        capture(child.stderr.take().expect("it is piped"), output.clone());
         Process { child, output }
     }
 
@@ -52,12 +52,12 @@ impl Process {
             if let Some(line) = output.lines.iter().find(|line| line.contains(text)) {
                 return line.clone();
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if output.streams_ended == 2 || left.is_zero() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if output.streams_ended == 2 || remaining.is_zero() {
                 let captured = output.lines.join("\n");
                 panic!("no line with {text:?} within {limit:?}; output:\n{captured}");
             }
-            let waited = changed.wait_timeout(output, left);
+            let waited = changed.wait_timeout(output, remaining);
             output = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -73,7 +73,7 @@ impl Process {
     }
 
     /// The exit status, or `None` while it is running.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("a child can be waited for")
     }
 
@@ -99,12 +99,12 @@ impl Process {
     pub fn wait(&mut self, limit: Duration) -> ExitStatus {
         let deadline = Instant::now() + limit;
         loop {
-            if let Some(status) = self.ended() {
+            if let Some(status) = self.exit_status() {
                 return status;
             }
-            let hangs = Instant::now() > deadline;
+            let is_timed_out = Instant::now() > deadline;
             assert!(
-                !hangs,
+                !is_timed_out,
                 "the process did not exit; output:\n{}",
                 self.output()
             );
@@ -122,7 +122,7 @@ impl Drop for Process {
     }
 }
 
-fn listen(stream: impl Read + Send + 'static, output: Shared) {
+fn capture(stream: impl Read + Send + 'static, output: Shared) {
     thread::spawn(move || {
         let (output, changed) = &*output;
         for line in BufReader::new(stream).split(b'\n') {
@@ -148,7 +148,7 @@ mod tests {
         let script = "trap 'echo bye; exit 3' TERM; echo ready >&2; while :; do sleep 0.01; done";
         let mut process = Process::start(shell.args(["-c", script]));
         assert_eq!(process.wait_for("read", LIMIT), "ready");
-        assert_eq!(process.ended(), None);
+        assert_eq!(process.exit_status(), None);
         assert_eq!(process.stop(LIMIT).code(), Some(3));
         process.wait_for("bye", LIMIT);
         assert_eq!(process.output(), "ready\nbye");

@@ -4,9 +4,9 @@ use milena_base::Prng;
 
 /// Runs `case` with seeds `0..count`, or only with `SEED` from the environment. A failing case prints its seed.
 pub fn for_each_seed(count: u64, mut case: impl FnMut(u64)) {
-    let one = std::env::var("SEED").ok();
-    let one: Option<u64> = one.map(|seed| seed.parse().expect("SEED is a number"));
-    let seeds = one.map_or(0..count, |seed| seed..seed + 1);
+    let only_seed = std::env::var("SEED").ok();
+    let only_seed: Option<u64> = only_seed.map(|seed| seed.parse().expect("SEED is a number"));
+    let seeds = only_seed.map_or(0..count, |seed| seed..seed + 1);
     for seed in seeds {
         let guard = PrintSeedOnPanic(seed);
         case(seed);

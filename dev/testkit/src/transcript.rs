@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 /// Runs `tests/transcripts/<file>` of the crate under test. `execute` receives each command without its `> ` and returns
 /// the output, one fact per line, or `""`. Panics if the output differs from the file.
 pub fn check(file: &str, execute: impl FnMut(&str) -> String) {
-    play(&transcripts().join(file), execute);
+    run_file(&transcripts().join(file), execute);
 }
 
 /// Runs every file in `tests/transcripts/<folder>`, each with a new state machine. Panics if there is none.
@@ -32,7 +32,7 @@ pub fn check_each<A: FnMut(&str) -> String>(folder: &str, mut machine: impl FnMu
     files.sort();
     assert!(!files.is_empty(), "no transcript in {}", folder.display());
     for file in files {
-        play(&file, machine());
+        run_file(&file, machine());
     }
 }
 
@@ -41,7 +41,7 @@ fn transcripts() -> PathBuf {
     Path::new(&root).join("tests/transcripts")
 }
 
-fn play(file: &Path, execute: impl FnMut(&str) -> String) {
+fn run_file(file: &Path, execute: impl FnMut(&str) -> String) {
     let expected = fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
     let actual =
         replay(&expected, execute).unwrap_or_else(|error| panic!("{}: {error}", file.display()));

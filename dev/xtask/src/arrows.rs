@@ -145,25 +145,25 @@ fn check_manifest((path, manifest): (CratePath<'_>, &str)) -> Vec<String> {
     if !manifest.lines().any(|line| line == package) {
         violations.push(format!("the manifest of {krate} must contain {package}"));
     }
-    let forbidden = arrows(manifest)
+    let forbidden = dependencies(manifest)
         .into_iter()
-        .filter(|arrow| !is_allowed(krate, arrow));
-    violations.extend(forbidden.map(|arrow| format!("{krate} may not depend on {}", arrow.to)));
+        .filter(|dependency| !is_allowed(krate, dependency));
+    violations.extend(forbidden.map(|dependency| format!("{krate} may not depend on {}", dependency.to)));
     violations
 }
 
-fn is_allowed(from: &str, arrow: &Dependency) -> bool {
+fn is_allowed(from: &str, dependency: &Dependency) -> bool {
     let Some((own_group, own_level)) = position(from) else {
         return true;
     };
-    let Some(to) = arrow.to.strip_prefix("milena-") else {
-        return arrow.dev || !is_deterministic(from) || !EDGE_DEPENDENCIES.contains(&&*arrow.to);
+    let Some(to) = dependency.to.strip_prefix("milena-") else {
+        return dependency.dev || !is_deterministic(from) || !EDGE_DEPENDENCIES.contains(&&*dependency.to);
     };
-    if arrow.dev && (to == "testkit" || to == from) {
+    if dependency.dev && (to == "testkit" || to == from) {
         return true;
     }
     // Apps are clients of a cluster. This also lets cargo build them and the broker in parallel.
-    if own_group.name == "apps" && !arrow.dev && ["broker", "node"].contains(&to) {
+    if own_group.name == "apps" && !dependency.dev && ["broker", "node"].contains(&to) {
         return false;
     }
     if is_deterministic(from) && !is_deterministic(to) {
@@ -175,9 +175,9 @@ fn is_allowed(from: &str, arrow: &Dependency) -> bool {
 }
 
 /// The dependencies of a manifest, in its order.
-fn arrows(manifest: &str) -> Vec<Dependency> {
+fn dependencies(manifest: &str) -> Vec<Dependency> {
     let mut section = "";
-    let mut arrows = Vec::new();
+    let mut dependencies = Vec::new();
     for line in manifest.lines().map(str::trim) {
         if line.starts_with('[') {
             section = line.trim_matches(['[', ']']);
@@ -187,10 +187,10 @@ fn arrows(manifest: &str) -> Vec<Dependency> {
         {
             let to = key.split('.').next().unwrap_or(key).trim().to_owned();
             let dev = section.ends_with("dev-dependencies");
-            arrows.push(Dependency { to, dev });
+            dependencies.push(Dependency { to, dev });
         }
     }
-    arrows
+    dependencies
 }
 
 #[cfg(test)]
@@ -207,7 +207,7 @@ mod tests {
     fn every_crate_that_logs_is_a_logger() {
         let loggers = files::read("crates/server/broker/src/view/loggers.rs").unwrap();
         for (path, manifest) in manifests(&files::all().unwrap()) {
-            let logs = arrows(manifest).iter().any(|a| a.to == "tracing" && !a.dev);
+            let logs = dependencies(manifest).iter().any(|a| a.to == "tracing" && !a.dev);
             let logger = format!("\"milena_{}\",", path.krate.replace('-', "_"));
             let is_exempt = ["milena", "dev"].contains(&path.group);
             assert!(!logs || is_exempt || loggers.contains(&logger), "{logger}");
@@ -218,7 +218,7 @@ mod tests {
     fn a_manifest_is_read() {
         let text = "[package]\nname = \"x\"\n[dependencies]\n# why\nbytes.workspace = true\nmilena-log = { path = \"\" }\n\
                     [dev-dependencies]\nmilena-testkit.workspace = true\n";
-        let found = arrows(text);
+        let found = dependencies(text);
         let actual: Vec<(&str, bool)> = found.iter().map(|a| (a.to.as_str(), a.dev)).collect();
         let expected = [
             ("bytes", false),
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn only_downwards() {
+    fn only_downward_dependencies_are_allowed() {
         let refused = |from, to: &str, dev| {
             let to = to.to_owned();
             !is_allowed(from, &Dependency { to, dev })

@@ -20,8 +20,8 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     match arguments.split_first() {
         Some((first, rest)) if first == "--micro" => benchmark("costs", rest),
         Some((first, rest)) if first == "--metadata" => benchmark("metadata", rest),
-        Some((first, rest)) if first == "--soak" => beside("bench/soak", rest),
-        Some((first, rest)) if first == "--growth" => beside("bench/growth", rest),
+        Some((first, rest)) if first == "--soak" => run_script("bench/soak", rest),
+        Some((first, rest)) if first == "--growth" => run_script("bench/growth", rest),
         _ => compare(arguments),
     }
 }
@@ -45,19 +45,19 @@ fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
 
 fn compare(arguments: &[String]) -> Result<(), String> {
     // A comparison with another build of Milena needs no JVM.
-    let is_own = arguments.iter().any(|argument| argument == "--against");
-    let needed = &NEEDED[..if is_own { NEEDED_WITHOUT_KAFKA } else { NEEDED.len() }];
+    let is_milena_only = arguments.iter().any(|argument| argument == "--against");
+    let needed = &NEEDED[..if is_milena_only { NEEDED_WITHOUT_KAFKA } else { NEEDED.len() }];
     if let Some((program, _)) = needed
         .iter()
         .find(|(program, flag)| !is_installed(program, flag))
     {
         return Err(format!("bench needs {program} on the path"));
     }
-    beside("bench/compare", arguments)
+    run_script("bench/compare", arguments)
 }
 
 /// Runs a script against a build with the profile of the release files.
-fn beside(script: &str, arguments: &[String]) -> Result<(), String> {
+fn run_script(script: &str, arguments: &[String]) -> Result<(), String> {
     let root = files::root();
     let built = cargo()
         .args(["build", "--profile", "dist", "--package", "milena"])
@@ -78,10 +78,10 @@ fn is_installed(program: &str, flag: &str) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-fn succeeded(what: &str, status: std::io::Result<std::process::ExitStatus>) -> Result<(), String> {
+fn succeeded(command: &str, status: std::io::Result<std::process::ExitStatus>) -> Result<(), String> {
     match status {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("{what}: {status}")),
-        Err(error) => Err(format!("{what}: {error}")),
+        Ok(status) => Err(format!("{command}: {status}")),
+        Err(error) => Err(format!("{command}: {error}")),
     }
 }

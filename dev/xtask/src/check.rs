@@ -63,8 +63,8 @@ fn succeeds(program: &str, arguments: &[&str]) -> Result<(), String> {
     match run {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => {
-            let what = arguments.first().unwrap_or(&"");
-            Err(format!("{program} {what}: {status}"))
+            let subcommand = arguments.first().unwrap_or(&"");
+            Err(format!("{program} {subcommand}: {status}"))
         }
         Err(error) => Err(format!("{program}: {error}")),
     }
@@ -89,9 +89,9 @@ mod tests {
 
     #[test]
     fn a_path_belongs_to_its_package() {
-        let of = |path| package(path).unwrap_or_default();
-        assert_eq!(of("crates/storage/log/src/lib.rs"), "milena-log");
-        assert_eq!(of("crates/milena/src/main.rs"), "milena");
-        assert_eq!(of("bench/limit/src/main.rs"), "");
+        let package_of = |path| package(path).unwrap_or_default();
+        assert_eq!(package_of("crates/storage/log/src/lib.rs"), "milena-log");
+        assert_eq!(package_of("crates/milena/src/main.rs"), "milena");
+        assert_eq!(package_of("bench/limit/src/main.rs"), "");
     }
 }

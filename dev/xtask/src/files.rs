@@ -17,8 +17,8 @@ const TEXT: &[&str] = &[
 
 /// The workspace's root.
 pub fn root() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors().nth(2).unwrap_or(here).to_path_buf()
+    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    manifest_dir.ancestors().nth(2).unwrap_or(manifest_dir).to_path_buf()
 }
 
 /// A text file's content and its `/`-separated path from the project root.
@@ -76,9 +76,9 @@ pub fn all() -> Result<Vec<TextFile>, String> {
 }
 
 fn walk(root: &Path, dir: &Path, files: &mut Vec<TextFile>) -> Result<(), String> {
-    let shown = |error| format!("{}: {error}", dir.display());
-    for entry in std::fs::read_dir(dir).map_err(shown)? {
-        let path = entry.map_err(shown)?.path();
+    let describe = |error| format!("{}: {error}", dir.display());
+    for entry in std::fs::read_dir(dir).map_err(describe)? {
+        let path = entry.map_err(describe)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if path.is_symlink() || SKIPPED.contains(&name.as_ref()) {
             continue;

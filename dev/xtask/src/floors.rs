@@ -110,10 +110,10 @@ impl Source<'_> {
     }
 
     /// The floor of a folder of this crate; 0 is the highest.
-    fn floor_of(&self, folder: &str) -> Option<usize> {
-        let (_, floors) = LAYERS.iter().find(|(krate, _)| *krate == self.krate)?;
-        let has_it = |floor: &&str| floor.split(' ').any(|name| name == folder);
-        floors.iter().position(has_it)
+    fn layer_of(&self, folder: &str) -> Option<usize> {
+        let (_, layers) = LAYERS.iter().find(|(krate, _)| *krate == self.krate)?;
+        let contains = |layer: &&str| layer.split(' ').any(|name| name == folder);
+        layers.iter().position(contains)
     }
 
     fn code(&self) -> impl Iterator<Item = &str> {
@@ -129,18 +129,18 @@ impl Source<'_> {
     }
 
     fn defines(&self, name: &str) -> bool {
-        let is_it = |line: &str| {
+        let is_definition = |line: &str| {
             let rest = line.split_once("struct ").or(line.split_once("enum "));
             rest.is_some_and(|(_, rest)| word(rest) == name)
         };
-        self.code().any(is_it)
+        self.code().any(is_definition)
     }
 
     /// The types that have an inherent `impl` block in this file.
     fn extended(&self) -> impl Iterator<Item = &str> {
         let blocks = self.code().filter_map(|line| line.strip_prefix("impl"));
-        let own = blocks.filter(|block| !block.contains(" for ") && block.ends_with('{'));
-        own.filter_map(|block| match block.strip_prefix('<') {
+        let inherent = blocks.filter(|block| !block.contains(" for ") && block.ends_with('{'));
+        inherent.filter_map(|block| match block.strip_prefix('<') {
             Some(generic) => Some(word(generic.split_once("> ")?.1)),
             None => block.strip_prefix(' ').map(word),
         })
@@ -172,72 +172,72 @@ fn sources(files: &[TextFile]) -> Vec<Source<'_>> {
 }
 
 /// Returns every dependency that does not point downwards, as `path folder` or `path impl Type`.
-fn upwards(files: &[TextFile]) -> BTreeSet<String> {
+fn upward_dependencies(files: &[TextFile]) -> BTreeSet<String> {
     let all = sources(files);
-    all.iter().flat_map(|one| upwards_of(one, &all)).collect()
+    all.iter().flat_map(|source| upward_dependencies_of(source, &all)).collect()
 }
 
-fn upwards_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String> {
-    let Some(floor) = source.floor_of(source.folder) else {
+fn upward_dependencies_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String> {
+    let Some(layer) = source.layer_of(source.folder) else {
         return Vec::new();
     };
-    let runs_up =
-        |to: &String| to != source.folder && source.floor_of(to).is_some_and(|to| to <= floor);
+    let is_upward =
+        |to: &String| to != source.folder && source.layer_of(to).is_some_and(|to| to <= layer);
     let is_foreign = |name: &&str| {
         let of_crate = all.iter().filter(|other| other.krate == source.krate);
         let defining_files: Vec<_> = of_crate.filter(|other| other.defines(name)).collect();
         defining_files.iter().all(|file| file.folder != source.folder)
             && defining_files
                 .iter()
-                .any(|file| file.floor_of(file.folder).is_some())
+                .any(|file| file.layer_of(file.folder).is_some())
     };
-    let used = source.used().into_iter().filter(runs_up);
+    let used = source.used().into_iter().filter(is_upward);
     let extended = source.extended().filter(is_foreign);
-    let wrong = used.chain(extended.map(|name| format!("impl {name}")));
+    let violations = used.chain(extended.map(|name| format!("impl {name}")));
     let path = &source.file.path;
-    wrong.map(|what| format!("{path} {what}")).collect()
+    violations.map(|violation| format!("{path} {violation}")).collect()
 }
 
 /// The folders without a floor, in crates that have several.
-fn without_floor(files: &[TextFile]) -> BTreeSet<String> {
+fn without_layer(files: &[TextFile]) -> BTreeSet<String> {
     let mut all = sources(files);
     all.retain(|source| !source.is_top_file);
-    let has_neighbour = |one: &&Source<'_>| {
-        let mut others = all.iter().filter(|other| other.folder != one.folder);
-        others.any(|other| other.krate == one.krate)
+    let has_neighbour = |source: &&Source<'_>| {
+        let mut others = all.iter().filter(|other| other.folder != source.folder);
+        others.any(|other| other.krate == source.krate)
     };
-    let unplaced = all.iter().filter(|one| one.floor_of(one.folder).is_none());
-    let named = |one: &Source<'_>| {
+    let unassigned = all.iter().filter(|source| source.layer_of(source.folder).is_none());
+    let named = |source: &Source<'_>| {
         format!(
             "{}/{} stands on no floor of floors.rs",
-            one.krate, one.folder
+            source.krate, source.folder
         )
     };
-    unplaced.filter(has_neighbour).map(named).collect()
+    unassigned.filter(has_neighbour).map(named).collect()
 }
 
 fn listed() -> Result<BTreeSet<String>, String> {
     let text = files::read(LIST)?;
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    let arrows = lines.filter(|line| !line.is_empty());
-    Ok(arrows.map(str::to_owned).collect())
+    let dependencies = lines.filter(|line| !line.is_empty());
+    Ok(dependencies.map(str::to_owned).collect())
 }
 
 /// Reports upward dependencies that are not in the list, and obsolete entries of the list.
 pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
-    let (found, listed) = (upwards(files), listed()?);
+    let (found, listed) = (upward_dependencies(files), listed()?);
     let new = found.difference(&listed);
-    let new = new.map(|arrow| {
-        format!("{arrow}: a folder uses only those below it, and has its own types' methods")
+    let new = new.map(|dependency| {
+        format!("{dependency}: a folder uses only those below it, and has its own types' methods")
     });
     let obsolete = listed.difference(&found);
-    let obsolete = obsolete.map(|arrow| format!("{arrow}: is no more; run cargo xtask arrows --update"));
-    Ok(new.chain(obsolete).chain(without_floor(files)).collect())
+    let obsolete = obsolete.map(|dependency| format!("{dependency}: is no more; run cargo xtask arrows --update"));
+    Ok(new.chain(obsolete).chain(without_layer(files)).collect())
 }
 
 /// Regenerates the list of exceptions. Review the diff afterwards.
 pub fn update(files: &[TextFile]) -> Result<(), String> {
-    let lines = upwards(files).into_iter().map(|arrow| arrow + "\n");
+    let lines = upward_dependencies(files).into_iter().map(|dependency| dependency + "\n");
     files::write(LIST, &format!("{HEADER}{}", lines.collect::<String>()))
 }
 
@@ -252,15 +252,15 @@ mod tests {
         }
     }
 
-    fn arrows(path: &str, text: &str) -> Vec<String> {
-        upwards(&[file(path, text)]).into_iter().collect()
+    fn dependencies(path: &str, text: &str) -> Vec<String> {
+        upward_dependencies(&[file(path, text)]).into_iter().collect()
     }
 
     #[test]
     fn names_within_braces_count() {
         let text = "use crate::{\n    events::{api, start},\n    metrics,\n};";
         let path = "crates/server/broker/src/view/mod.rs";
-        assert_eq!(arrows(path, text), [format!("{path} metrics")]);
+        assert_eq!(dependencies(path, text), [format!("{path} metrics")]);
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
                 "impl Debug for View<u8> {",
             ),
         ];
-        let found = Vec::from_iter(upwards(&files));
+        let found = Vec::from_iter(upward_dependencies(&files));
         assert_eq!(found, ["crates/server/broker/src/api/a.rs impl View"]);
     }
 
@@ -291,27 +291,27 @@ mod tests {
             "crates/wire/connection/src/b/mod.rs",
         ]
         .map(|path| file(path, ""));
-        assert!(without_floor(&files[..1]).is_empty());
-        assert_eq!(without_floor(&files).len(), 2);
+        assert!(without_layer(&files[..1]).is_empty());
+        assert_eq!(without_layer(&files).len(), 2);
     }
 
     #[test]
     fn a_folder_uses_only_those_below_it() {
         let text = "use crate::events::ctx::Ctx;\nuse crate::api::fetch;\n// crate::start\n";
         assert_eq!(
-            arrows("crates/server/broker/src/waiting/parked.rs", text),
+            dependencies("crates/server/broker/src/waiting/parked.rs", text),
             ["crates/server/broker/src/waiting/parked.rs api"]
         );
-        assert!(arrows("crates/server/broker/src/start/mod.rs", text).is_empty());
+        assert!(dependencies("crates/server/broker/src/start/mod.rs", text).is_empty());
     }
 
     #[test]
     fn folders_of_one_floor_do_not_use_each_other() {
         let text = "let x = crate::upkeep::housekeeping::Chore::Flush;";
         assert_eq!(
-            arrows("crates/server/broker/src/metadata/quorum.rs", text),
+            dependencies("crates/server/broker/src/metadata/quorum.rs", text),
             ["crates/server/broker/src/metadata/quorum.rs upkeep"]
         );
-        assert!(arrows("crates/server/broker/src/upkeep/cleaner.rs", text).is_empty());
+        assert!(dependencies("crates/server/broker/src/maintenance/cleaner.rs", text).is_empty());
     }
 }

@@ -35,12 +35,12 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 /// The seed, and the numbers of faults and of nodes.
 fn options(arguments: &[String]) -> Result<[u64; 3], String> {
     let mut values = [1, FAULTS, 1];
-    let mut left = arguments.iter();
-    while let Some(name) = left.next() {
+    let mut remaining = arguments.iter();
+    while let Some(name) = remaining.next() {
         let names = ["--seed", "--faults", "--nodes"];
         let at = names.iter().position(|known| known == name);
         let at = at.ok_or_else(|| format!("{name} is none of {}", names.join(", ")))?;
-        let value = left.next().and_then(|value| value.parse().ok());
+        let value = remaining.next().and_then(|value| value.parse().ok());
         values[at] = value.ok_or_else(|| format!("{name} wants a number"))?;
     }
     match values[2] {
@@ -55,12 +55,12 @@ mod tests {
 
     #[test]
     fn options_are_numbers() {
-        let of = |text: &str| {
+        let parse = |text: &str| {
             let words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
             options(&words)
         };
-        assert_eq!(of(""), Ok([1, FAULTS, 1]));
-        assert_eq!(of("--faults 3 --seed 9 --nodes 3"), Ok([9, 3, 3]));
-        assert!(of("--seed").is_err() && of("--seeds 1").is_err() && of("--nodes 2").is_err());
+        assert_eq!(parse(""), Ok([1, FAULTS, 1]));
+        assert_eq!(parse("--faults 3 --seed 9 --nodes 3"), Ok([9, 3, 3]));
+        assert!(parse("--seed").is_err() && parse("--seeds 1").is_err() && parse("--nodes 2").is_err());
     }
 }

@@ -4,17 +4,17 @@ use std::path::{Path, absolute};
 use std::process::Command;
 
 use crate::files;
-use crate::release::{Binaries, Platform, debug_binary, succeed};
+use crate::release::{Binaries, Platform, debug_binary, run_checked};
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
-    let (platforms, [output]) = Platform::named(arguments)? else {
+    let (platforms, [output]) = Platform::parse_option(arguments)? else {
         return Err("[--platform linux/amd64,linux/arm64] FILE.tar".into());
     };
     let output = absolute(output).map_err(|error| format!("{output}: {error}"))?;
     let (mut binaries, mut tools) = (Vec::new(), None);
-    for platform in platforms.unwrap_or_else(Platform::all_that_build_here) {
+    for platform in platforms.unwrap_or_else(Platform::all_buildable) {
         let binary = platform.binary()?;
-        if platform.is_own() {
+        if platform.is_host() {
             tools = Some(binary.clone());
         }
         binaries.push((platform.arch, binary));
@@ -38,5 +38,5 @@ pub fn make(binaries: &[Binaries], output: &Path) -> Result<(), String> {
             .arg(&built.binary)
             .args(["--arch", built.arch]);
     }
-    succeed(image.arg("--tools").arg(&first.tools).arg(output))
+    run_checked(image.arg("--tools").arg(&first.tools).arg(output))
 }

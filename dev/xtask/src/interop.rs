@@ -19,5 +19,5 @@ pub fn replace(arguments: &[String]) -> Result<(), String> {
 
 fn start(task: &str, arguments: &[String]) -> Result<(), String> {
     let program = release::debug_binary("milena-interop")?;
-    release::succeed(Command::new(program).arg(task).args(arguments))
+    release::run_checked(Command::new(program).arg(task).args(arguments))
 }

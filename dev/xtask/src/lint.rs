@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use milena_xtask::files;
-use milena_xtask::release::{succeed, target_dir};
+use milena_xtask::release::{run_checked, target_dir};
 
 const PYTHON_TOOLS: &[&str] = &["ruff==0.17.8", "mypy==2.5.0"];
 /// The files that are older than the checks. The list may only shrink.
@@ -21,12 +21,12 @@ pub fn run(_: &[String]) -> Result<(), String> {
         .filter(|file| is_python(&file.path, &file.text));
     lint_python(&python.map(|file| &*file.path).collect::<Vec<_>>())?;
     let harness_tests = ["-m", "unittest", "discover", "-s", "bench", "-t", "bench"];
-    succeed(Command::new("python3").args(harness_tests))?;
+    run_checked(Command::new("python3").args(harness_tests))?;
     let go = files.iter().filter(|file| file.path.ends_with(".go"));
     let packages: BTreeSet<&Path> = go
         .filter_map(|file| Path::new(&file.path).parent())
         .collect();
-    let vet = |package| succeed(Command::new("go").arg("-C").arg(package).args(["vet", "."]));
+    let vet = |package| run_checked(Command::new("go").arg("-C").arg(package).args(["vet", "."]));
     packages.into_iter().try_for_each(vet)
 }
 
@@ -45,7 +45,7 @@ fn lint_python(paths: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     let tools = install_python_tools()?;
-    succeed(
+    run_checked(
         Command::new(tools.join("ruff"))
             .args(["check", "--no-cache"])
             .args(paths),
@@ -57,7 +57,7 @@ fn lint_python(paths: &[&str]) -> Result<(), String> {
             "--ignore-missing-imports",
             "--follow-imports=silent",
         ]);
-        succeed(
+        run_checked(
             mypy.arg("--cache-dir")
                 .arg(target_dir().join("mypy"))
                 .arg(path),
@@ -70,9 +70,9 @@ fn lint_python(paths: &[&str]) -> Result<(), String> {
 fn install_python_tools() -> Result<PathBuf, String> {
     let venv = target_dir().join("lint-venv");
     if !venv.join("bin/pip").exists() {
-        succeed(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
+        run_checked(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
     }
-    succeed(
+    run_checked(
         Command::new(venv.join("bin/pip"))
             .args(["install", "--quiet"])
             .args(PYTHON_TOOLS),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::executable;
-use crate::release::{has_standard_library, succeed, target_dir, without_package_variables};
+use crate::release::{has_standard_library, run_checked, target_dir, without_package_variables};
 
 pub const PLATFORM: &str = "darwin/arm64";
 const TARGET: &str = "aarch64-apple-darwin";
@@ -69,7 +69,7 @@ fn build(profile: &str, settings: &[&str]) -> Result<PathBuf, String> {
     let dir = target_dir().join("macos");
     let frameworks = format!("framework={}", write_frameworks(&dir)?.display());
     cargo.args(["--", "-L", &frameworks]);
-    succeed(cargo.env("CARGO_TARGET_DIR", &dir))?;
+    run_checked(cargo.env("CARGO_TARGET_DIR", &dir))?;
     let binary = dir.join(TARGET).join(profile).join("milena");
     executable::check(&binary, PLATFORM)?;
     Ok(binary)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
 use crate::files;
-use crate::release::{Binaries, Platform, succeed, version};
+use crate::release::{Binaries, Platform, run_checked, version};
 
 /// Project files and their paths in the package.
 const FILES: &[(&str, &str)] = &[
@@ -54,14 +54,14 @@ cat said
 "#;
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
-    let (platforms, rest) = Platform::named(arguments)?;
+    let (platforms, rest) = Platform::parse_option(arguments)?;
     let dir = match rest {
         [] => ".",
         [dir] if !dir.starts_with('-') => dir,
         _ => return Err("[--platform linux/amd64,linux/arm64] [DIR]".into()),
     };
     let dir = absolute(dir).map_err(|error| format!("{dir}: {error}"))?;
-    for platform in platforms.unwrap_or_else(|| vec![Platform::own()]) {
+    for platform in platforms.unwrap_or_else(|| vec![Platform::host()]) {
         let package = make(&platform.build()?, "xz", &dir)?;
         let shown = package.display();
         println!("package: {shown}: apt-get install {shown}");
@@ -74,13 +74,13 @@ pub fn make(built: &Binaries, compression: &str, dir: &Path) -> Result<PathBuf, 
     let version = version()?;
     let root = files::root().join("target/package").join(built.arch);
     let _ = fs::remove_dir_all(&root);
-    put(&built.binary, &root.join("usr/bin/milena"))?;
+    copy_file(&built.binary, &root.join("usr/bin/milena"))?;
     let mut tools = Command::new(&built.tools);
-    succeed(tools.args(["install-tools", "--package"]).arg(&root))?;
+    run_checked(tools.args(["install-tools", "--package"]).arg(&root))?;
     for (from, to) in FILES {
-        put(&files::root().join(from), &root.join(to))?;
+        copy_file(&files::root().join(from), &root.join(to))?;
     }
-    put(&root.join(CONFIGURATION), &root.join(PRISTINE_CONFIGURATION))?;
+    copy_file(&root.join(CONFIGURATION), &root.join(PRISTINE_CONFIGURATION))?;
     let link = root.join(OTHER_UNIT_NAME);
     symlink("milena.service", &link).map_err(|error| format!("{}: {error}", link.display()))?;
     let control = [
@@ -101,7 +101,7 @@ pub fn make(built: &Binaries, compression: &str, dir: &Path) -> Result<PathBuf, 
     let package = dir.join(format!("milena_{version}_{}.deb", built.arch));
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "-Z", compression, "--build"]);
-    succeed(build.args([&root, &package]))?;
+    run_checked(build.args([&root, &package]))?;
     Ok(package)
 }
 
@@ -118,11 +118,11 @@ pub fn boot(package: &Path, script: &str, temp_dir: &Path) -> Result<String, Str
 }
 
 /// Copies a file and creates its parent directories.
-fn put(from: &Path, to: &Path) -> Result<(), String> {
+fn copy_file(from: &Path, to: &Path) -> Result<(), String> {
     let parent = to.parent().unwrap_or(to);
     let copied = fs::create_dir_all(parent).and_then(|()| fs::copy(from, to));
-    let wrong = |error| format!("{} to {}: {error}", from.display(), to.display());
-    copied.map(drop).map_err(wrong)
+    let describe = |error| format!("{} to {}: {error}", from.display(), to.display());
+    copied.map(drop).map_err(describe)
 }
 
 /// Fills in the placeholders of `debian/control`.

@@ -49,7 +49,7 @@ impl Platform {
     }
 
     /// Parses a leading `--platform linux/ARCH,…` or `--arch ARCH,…`.
-    pub fn named(arguments: &[String]) -> Result<ParsedPlatforms<'_>, String> {
+    pub fn parse_option(arguments: &[String]) -> Result<ParsedPlatforms<'_>, String> {
         match arguments {
             [flag, names, rest @ ..] if flag == "--platform" || flag == "--arch" => {
                 let named = names
@@ -63,16 +63,16 @@ impl Platform {
     }
 
     /// The host platform.
-    pub fn own() -> Platform {
-        let own = PLATFORMS.iter().find(|platform| platform.is_own());
-        *own.unwrap_or(&PLATFORMS[0])
+    pub fn host() -> Platform {
+        let host = PLATFORMS.iter().find(|platform| platform.is_host());
+        *host.unwrap_or(&PLATFORMS[0])
     }
 
     /// Returns the host platform, then those whose compilers are installed. Prints what is missing for the others.
-    pub fn all_that_build_here() -> Vec<Platform> {
-        let own = Platform::own();
-        let mut all = vec![own];
-        for other in PLATFORMS.iter().filter(|other| other.arch != own.arch) {
+    pub fn all_buildable() -> Vec<Platform> {
+        let host = Platform::host();
+        let mut all = vec![host];
+        for other in PLATFORMS.iter().filter(|other| other.arch != host.arch) {
             match other.check_compilers() {
                 Ok(()) => all.push(*other),
                 Err(reason) => println!("a platform is left out: {reason}"),
@@ -97,13 +97,13 @@ impl Platform {
         ))
     }
 
-    pub fn is_own(&self) -> bool {
+    pub fn is_host(&self) -> bool {
         self.target.split('-').next() == Some(std::env::consts::ARCH)
     }
 
     pub fn build(&self) -> Result<Binaries, String> {
         let binary = self.binary()?;
-        let tools = if self.is_own() {
+        let tools = if self.is_host() {
             binary.clone()
         } else {
             debug_binary("milena")?
@@ -132,7 +132,7 @@ impl Platform {
             format!("{}-gcc", self.gnu),
         );
         // Fat LTO takes minutes longer than the profile's thin LTO, but makes the binary an eighth smaller.
-        succeed(cargo.args(["--", "-C", "lto=fat"]))?;
+        run_checked(cargo.args(["--", "-C", "lto=fat"]))?;
         let built = target_dir().join(self.target).join("dist/milena");
         self.strip(&built, built.with_extension("stripped"))
     }
@@ -140,7 +140,7 @@ impl Platform {
     /// Writes a copy without symbols to `output`, and returns that path.
     pub fn strip(&self, binary: &Path, output: PathBuf) -> Result<PathBuf, String> {
         let mut strip = Command::new(format!("{}-strip", self.gnu));
-        succeed(strip.arg("-o").arg(&output).arg(binary))?;
+        run_checked(strip.arg("-o").arg(&output).arg(binary))?;
         Ok(output)
     }
 }
@@ -191,7 +191,7 @@ pub fn debug_binary(name: &str) -> Result<PathBuf, String> {
         "--bin",
         name,
     ];
-    succeed(cargo().args(build))?;
+    run_checked(cargo().args(build))?;
     Ok(target_dir().join("debug").join(name))
 }
 
@@ -201,7 +201,7 @@ pub fn target_dir() -> PathBuf {
 }
 
 /// Runs a command in the project's folder.
-pub fn succeed(command: &mut Command) -> Result<(), String> {
+pub fn run_checked(command: &mut Command) -> Result<(), String> {
     let program = command.get_program().to_string_lossy().into_owned();
     match command.current_dir(files::root()).status() {
         Ok(status) if status.success() => Ok(()),

@@ -53,7 +53,7 @@ impl Snapshot {
     ) -> Result<Snapshot, Error> {
         let (entry, cluster, metadata) = client
             .retry_within("describeCluster", timeout, async |client: &mut Client| {
-                enter(client, timeout).await
+                describe_cluster(client, timeout).await
             })
             .await?;
         let deadline = Instant::now() + timeout;
@@ -63,13 +63,13 @@ impl Snapshot {
             .iter()
             .filter_map(|topic| topic.name.clone().filter(|_| has_topic_configs))
             .collect();
-        let early = Instant::now() + timeout / 2;
+        let early_deadline = Instant::now() + timeout / 2;
         let (default_configs, topic_configs, brokers) = tokio::join!(
-            broker_configs(&entry, String::new(), early),
-            topic_configs(&entry, names, early),
-            brokers(client, cluster.brokers, early),
+            broker_configs(&entry, String::new(), early_deadline),
+            topic_configs(&entry, names, early_deadline),
+            brokers(client, cluster.brokers, early_deadline),
         );
-        let open = reopened(client, &entry, deadline).await;
+        let open = reconnect_if_closed(client, &entry, deadline).await;
         let (reassignments, quorum) =
             tokio::join!(ongoing(&open, deadline), quorum(&open, deadline));
         let features = entry.api_versions().finalized_features.iter();
@@ -93,7 +93,7 @@ fn lists_fenced_brokers(connection: &Connection) -> bool {
     connection.version(ApiKey::DescribeCluster) >= Some(FENCED_BROKERS_SINCE)
 }
 
-async fn enter(
+async fn describe_cluster(
     client: &mut Client,
     timeout: Duration,
 ) -> Result<(Arc<Connection>, DescribeClusterResponse, MetadataResponse), Error> {
@@ -111,7 +111,7 @@ async fn enter(
 }
 
 /// A request that times out closes its connection. That must not be taken for a quorum that does not respond.
-async fn reopened(
+async fn reconnect_if_closed(
     client: &mut Client,
     entry: &Arc<Connection>,
     deadline: Instant,
@@ -131,7 +131,7 @@ async fn call<R: Request>(
 ) -> Fetched<R::Response> {
     connection
         .send(request)?
-        .within(deadline - Instant::now())
+        .with_timeout(deadline - Instant::now())
         .response()
         .await
 }
@@ -181,7 +181,7 @@ async fn broker(
         address: Address::new(member.host.as_str(), member.port as u16),
         rack: member.rack.map(|rack| rack.to_string()),
         is_fenced: member.is_fenced,
-        reached: connection.map(drop),
+        connectivity: connection.map(drop),
         configs,
         remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
         backup: log_dirs.as_ref().map(backup).unwrap_or_default(),
@@ -262,8 +262,8 @@ fn configs(result: DescribeConfigsResult) -> Fetched<Configs> {
     ))
 }
 
-fn missing(what: &str) -> Error {
-    Error::NotKnown(format!("the response does not describe {what}"))
+fn missing(description: &str) -> Error {
+    Error::NotKnown(format!("the response does not describe {description}"))
 }
 
 /// The empty name stands for the cluster-wide defaults.
@@ -342,7 +342,7 @@ async fn ongoing(connection: &Connection, deadline: Instant) -> Fetched<Reassign
         timeout_ms: (deadline - Instant::now()).as_millis() as i32,
         topics: None,
     };
-    reassignments::listed(call(connection, &request, deadline).await?)
+    reassignments::from_response(call(connection, &request, deadline).await?)
 }
 
 impl Quorum {

@@ -74,23 +74,23 @@ fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
 /// The ongoing reassignments of these partitions, or of all.
 pub async fn list(
     client: &mut Client,
-    of: Option<&[TopicPartition]>,
+    filter: Option<&[TopicPartition]>,
 ) -> Result<Reassignments, Error> {
-    let topics = of.map(|partitions| {
-        let one = |(name, partition_indexes)| ListPartitionReassignmentsTopics {
+    let topics = filter.map(|partitions| {
+        let topic = |(name, partition_indexes)| ListPartitionReassignmentsTopics {
             name: Str::copy(name),
             partition_indexes,
         };
-        by_topic(partitions).into_iter().map(one).collect()
+        by_topic(partitions).into_iter().map(topic).collect()
     });
     let request = ListPartitionReassignmentsRequest {
         timeout_ms: timeout_ms(client),
         topics,
     };
-    controller::call(client, "listPartitionReassignments", &request, listed).await
+    controller::call(client, "listPartitionReassignments", &request, from_response).await
 }
 
-pub(crate) fn listed(response: ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
+pub(crate) fn from_response(response: ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
     Error::check(response.error_code, response.error_message.as_deref())?;
     let mut all = Reassignments::new();
     for topic in response.topics {
@@ -140,17 +140,17 @@ pub async fn alter(
         },
     )
     .await?;
-    let mut refused = BTreeMap::new();
+    let mut errors = BTreeMap::new();
     for topic in response.responses {
         for partition in topic.partitions {
             let message = partition.error_message.as_deref();
             if let Err(error) = Error::check(partition.error_code, message) {
                 let tp = (topic.name.to_string(), partition.partition_index);
-                refused.insert(tp, error);
+                errors.insert(tp, error);
             }
         }
     }
-    Ok(refused)
+    Ok(errors)
 }
 
 fn dir_topic((name, partitions): (&str, Vec<i32>)) -> AlterReplicaLogDirTopic {

@@ -57,7 +57,7 @@ pub struct Broker {
     /// A fenced broker is registered but does not serve. No request is sent to it.
     pub is_fenced: bool,
     /// Whether a connection to the advertised address could be opened.
-    pub reached: Fetched<()>,
+    pub connectivity: Fetched<()>,
     pub configs: Fetched<Configs>,
     pub log_dirs: Fetched<Vec<LogDir>>,
     /// A failure of tiered storage or of backups that has not ended. Apache Kafka never reports one.

@@ -38,7 +38,7 @@ pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignmen
     }
     for (tp, replicas) in proposed {
         let sources = match moves.remove(tp) {
-            Some(known) => known.sources,
+            Some(existing) => existing.sources,
             None => current.get(tp).into_iter().flatten().copied().collect(),
         };
         let new = replicas.iter().copied().filter(|r| !sources.contains(r));
@@ -54,11 +54,11 @@ pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignmen
     moves
 }
 
-/// The throttled replicas of each topic, as `partition:broker` pairs. `of` selects the sources or the targets.
-pub fn throttled(moves: &Moves, of: fn(&Move) -> &BTreeSet<i32>) -> BTreeMap<String, String> {
+/// The throttled replicas of each topic, as `partition:broker` pairs. `select` selects the sources or the targets.
+pub fn throttled(moves: &Moves, select: fn(&Move) -> &BTreeSet<i32>) -> BTreeMap<String, String> {
     let mut topics: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for ((topic, partition), one) in moves {
-        let pairs = of(one).iter().map(|broker| format!("{partition}:{broker}"));
+    for ((topic, partition), replica_move) in moves {
+        let pairs = select(replica_move).iter().map(|broker| format!("{partition}:{broker}"));
         topics.entry(topic.clone()).or_default().extend(pairs);
     }
     let text = |pairs: BTreeSet<String>| pairs.into_iter().collect::<Vec<_>>().join(",");

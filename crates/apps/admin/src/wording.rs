@@ -1,8 +1,8 @@
 //! Counts and lists of names in messages.
 
 /// `1 broker`, `2 brokers`.
-pub fn counted(count: usize, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
+pub fn pluralize(count: usize, singular: &str, plural: &str) -> String {
+    format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
 /// The first few names, and the number of the others.

@@ -39,8 +39,8 @@ impl Address {
             .filter(|part| !part.is_empty());
         let list = parts
             .map(|part| {
-                let wrong = || Error::Config(format!("Invalid url in bootstrap.servers: {part}"));
-                Address::parse(part).ok_or_else(wrong)
+                let invalid = || Error::Config(format!("Invalid url in bootstrap.servers: {part}"));
+                Address::parse(part).ok_or_else(invalid)
             })
             .collect::<Result<Vec<_>, _>>()?;
         if list.is_empty() {
@@ -77,9 +77,9 @@ mod tests {
         assert_eq!(text("a:1, b:2,").unwrap(), ["a:1", "b:2"]);
         assert_eq!(text("[::1]:9092").unwrap(), ["[::1]:9092"]);
         assert_eq!(text("PLAINTEXT://h:9").unwrap(), ["h:9"]);
-        for wrong in ["127.0.0.1", "h:", "h:70000", ":1", "::1:1"] {
-            let expected = format!("Invalid url in bootstrap.servers: {wrong}");
-            assert_eq!(text(wrong), Err(Error::Config(expected)));
+        for invalid in ["127.0.0.1", "h:", "h:70000", ":1", "::1:1"] {
+            let expected = format!("Invalid url in bootstrap.servers: {invalid}");
+            assert_eq!(text(invalid), Err(Error::Config(expected)));
         }
         assert!(text(" ,").is_err());
     }

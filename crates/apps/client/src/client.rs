@@ -55,7 +55,7 @@ pub struct Client {
     /// negative ids.
     connections: BTreeMap<(bool, i32), Arc<Connection>>,
     topics: BTreeMap<Str, Topic>,
-    notice: fn(&Error),
+    on_error: fn(&Error),
     /// Whether `security.protocol` is known to match the port, because a request succeeded or the ports were probed.
     ports_checked: bool,
     last_opened: Option<Address>,
@@ -91,22 +91,22 @@ impl Client {
             controller: -1,
             connections: BTreeMap::new(),
             topics: BTreeMap::new(),
-            notice: |_| {},
+            on_error: |_| {},
             ports_checked: false,
             last_opened: None,
         }
     }
 
-    /// Calls `notice` for each non-fatal error, such as a retry or an offset reset after OFFSET_OUT_OF_RANGE.
+    /// Calls `on_error` for each non-fatal error, such as a retry or an offset reset after OFFSET_OUT_OF_RANGE.
     #[must_use]
-    pub fn with_notice(mut self, notice: fn(&Error)) -> Client {
-        self.notice = notice;
+    pub fn with_error_listener(mut self, on_error: fn(&Error)) -> Client {
+        self.on_error = on_error;
         self
     }
 
     /// Reports a non-fatal error.
     pub(crate) fn report(&self, error: &Error) {
-        (self.notice)(error);
+        (self.on_error)(error);
     }
 
     pub fn config(&self) -> &ClientConfig {
@@ -164,12 +164,12 @@ impl Client {
 
     /// An open connection to the target.
     pub async fn connection(&mut self, target: Target) -> Result<Arc<Connection>, Error> {
-        self.remove_ended();
+        self.remove_closed();
         match target {
-            Target::Any => self.any().await,
+            Target::Any => self.any_connection().await,
             Target::Node(id) => self.node((false, id)).await,
             Target::Coordinator(id) => self.node((true, id)).await,
-            Target::Controller if !self.config.controllers => self.any().await,
+            Target::Controller if !self.config.controllers => self.any_connection().await,
             Target::Controller => {
                 if self.controller < 0 || !self.nodes.contains_key(&self.controller) {
                     self.describe_cluster(false).await?;
@@ -186,21 +186,21 @@ impl Client {
         ids: &[i32],
         deadline: Instant,
     ) -> BTreeMap<i32, Result<Arc<Connection>, Error>> {
-        self.remove_ended();
+        self.remove_closed();
         let mut opening = JoinSet::new();
         for id in ids.iter().copied() {
             let is_open = self.connections.contains_key(&(false, id));
             let Some(node) = self.nodes.get(&id).filter(|_| !is_open) else {
                 continue;
             };
-            let (address, named) = (node.address.clone(), self.name_of(id));
+            let (address, label) = (node.address.clone(), self.name_of(id));
             let config = self.config.clone();
             opening.spawn(async move {
-                let open = Connection::open(&address, (&named, true), &config);
+                let open = Connection::open(&address, (&label, true), &config);
                 let opened = timeout_at(deadline, open).await.unwrap_or_else(|_| {
                     Err(Error::Connect {
                         address: address.to_string(),
-                        named,
+                        label,
                         advertised: true,
                         reason: "no response in time".into(),
                     })
@@ -224,14 +224,14 @@ impl Client {
         all
     }
 
-    async fn any(&mut self) -> Result<Arc<Connection>, Error> {
+    async fn any_connection(&mut self) -> Result<Arc<Connection>, Error> {
         if let Some((_, connection)) = self.connections.range(..(true, i32::MIN)).next_back() {
             return Ok(connection.clone());
         }
-        let mut known: Vec<(i32, Address)> = Vec::new();
-        known.extend(self.nodes.values().map(|n| (n.id, n.address.clone())));
-        self.random.shuffle(&mut known);
-        let mut first: Vec<(i32, Address)> = self
+        let mut candidates: Vec<(i32, Address)> = Vec::new();
+        candidates.extend(self.nodes.values().map(|n| (n.id, n.address.clone())));
+        self.random.shuffle(&mut candidates);
+        let mut bootstrap: Vec<(i32, Address)> = self
             .config
             .bootstrap
             .iter()
@@ -239,17 +239,17 @@ impl Client {
             .enumerate()
             .map(|(i, address)| (-1 - i as i32, address))
             .collect();
-        self.random.shuffle(&mut first);
-        known.extend(first);
-        let mut last = None;
-        for (id, address) in known {
-            let named = self.name_of(id);
-            match self.open((false, id), &address, &named).await {
+        self.random.shuffle(&mut bootstrap);
+        candidates.extend(bootstrap);
+        let mut last_error = None;
+        for (id, address) in candidates {
+            let label = self.name_of(id);
+            match self.open((false, id), &address, &label).await {
                 Ok(connection) => return Ok(connection),
-                Err(error) => last = Some(error),
+                Err(error) => last_error = Some(error),
             }
         }
-        Err(last.expect("there is a bootstrap address"))
+        Err(last_error.expect("there is a bootstrap address"))
     }
 
     async fn node(&mut self, key: (bool, i32)) -> Result<Arc<Connection>, Error> {
@@ -262,8 +262,8 @@ impl Client {
                 "node {id} is not in the current cluster metadata"
             )));
         };
-        let named = self.name_of(id);
-        self.open(key, &node.address, &named).await
+        let label = self.name_of(id);
+        self.open(key, &node.address, &label).await
     }
 
     fn name_of(&self, id: i32) -> String {
@@ -279,12 +279,12 @@ impl Client {
         &mut self,
         key: (bool, i32),
         address: &Address,
-        named: &str,
+        label: &str,
     ) -> Result<Arc<Connection>, Error> {
-        let open = Connection::open(address, (named, key.1 >= 0), &self.config);
+        let open = Connection::open(address, (label, key.1 >= 0), &self.config);
         let connection = match open.await {
             Ok(connection) => Arc::new(connection),
-            Err(error) => return Err(self.cause(address, error).await),
+            Err(error) => return Err(self.diagnose(address, error).await),
         };
         self.last_opened = Some(address.clone());
         self.connections.insert(key, connection.clone());
@@ -293,9 +293,9 @@ impl Client {
 
     /// Checks, once, whether the connection failed because of a `security.protocol` mismatch. Otherwise returns the
     /// original error.
-    async fn cause(&mut self, address: &Address, error: Error) -> Error {
-        let ended = matches!(error, Error::Disconnected { .. } | Error::Malformed { .. });
-        if !ended || std::mem::replace(&mut self.ports_checked, true) {
+    async fn diagnose(&mut self, address: &Address, error: Error) -> Error {
+        let is_disconnect = matches!(error, Error::Disconnected { .. } | Error::Malformed { .. });
+        if !is_disconnect || std::mem::replace(&mut self.ports_checked, true) {
             return error;
         }
         let mismatch = Box::pin(mismatch(address, &self.config)).await;
@@ -304,12 +304,12 @@ impl Client {
 
     /// Removes closed connections. If a node timed out, its other connections are closed too, as are bootstrap
     /// connections, which may lead to the same node. Each of them would cost another `request.timeout.ms`.
-    fn remove_ended(&mut self) {
-        let silent = self.connections.iter().filter(|(_, c)| c.fell_silent());
-        let silent: BTreeSet<i32> = silent.map(|((_, id), _)| *id).collect();
+    fn remove_closed(&mut self) {
+        let timed_out = self.connections.iter().filter(|(_, c)| c.has_timed_out());
+        let timed_out: BTreeSet<i32> = timed_out.map(|((_, id), _)| *id).collect();
         self.connections.retain(|(_, id), connection| {
-            if silent.contains(id) || !silent.is_empty() && *id < 0 {
-                connection.end("the node did not respond on another connection");
+            if timed_out.contains(id) || !timed_out.is_empty() && *id < 0 {
+                connection.close("the node did not respond on another connection");
             }
             connection.is_open()
         });
@@ -334,20 +334,20 @@ impl Client {
         call: &'static str,
         attempt: impl AsyncFnMut(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let within = self.config.api_timeout;
-        self.retry_within(call, within, attempt).await
+        let timeout = self.config.api_timeout;
+        self.retry_within(call, timeout, attempt).await
     }
 
     /// Like [`Client::retry`], with a custom timeout.
     pub async fn retry_within<T>(
         &mut self,
         call: &'static str,
-        within: Duration,
+        timeout: Duration,
         mut attempt: impl AsyncFnMut(&mut Client) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let deadline = Instant::now() + within;
-        let mut last = None;
-        for tries in 0.. {
+        let deadline = Instant::now() + timeout;
+        let mut last_error = None;
+        for retries in 0.. {
             match timeout_at(deadline, attempt(self)).await {
                 Ok(Ok(value)) => {
                     self.ports_checked = true;
@@ -356,7 +356,7 @@ impl Client {
                 Ok(Err(error)) if error.is_retriable() => {
                     // A port that requires authentication closes the connection on the first request.
                     let error = match self.last_opened.clone() {
-                        Some(address) => self.cause(&address, error).await,
+                        Some(address) => self.diagnose(&address, error).await,
                         None => error,
                     };
                     if !error.is_retriable() {
@@ -364,38 +364,38 @@ impl Client {
                     }
                     // The controller may have changed.
                     self.controller = -1;
-                    (self.notice)(&error);
-                    last = Some(Box::new(error));
+                    (self.on_error)(&error);
+                    last_error = Some(Box::new(error));
                 }
                 Ok(Err(error)) => return Err(error),
                 Err(_) => break,
             }
-            let pause = self.jittered(self.config.backoff(tries));
-            if Instant::now() + pause >= deadline {
+            let backoff = self.jittered(self.config.backoff(retries));
+            if Instant::now() + backoff >= deadline {
                 break;
             }
-            sleep_until(Instant::now() + pause).await;
+            sleep_until(Instant::now() + backoff).await;
         }
         Err(Error::TimedOut {
             call,
-            after: within,
-            last,
+            after: timeout,
+            last: last_error,
         })
     }
 
-    /// Like [`Client::retry`], for a non-idempotent change. If an earlier response was lost, the error `made` is
+    /// Like [`Client::retry`], for a non-idempotent change. If an earlier response was lost, the error `already_applied` is
     /// treated as success. For example, a retried topic creation fails because the first attempt created the topic.
     pub async fn change(
         &mut self,
         call: &'static str,
-        made: ErrorCode,
+        already_applied: ErrorCode,
         mut attempt: impl AsyncFnMut(&mut Client) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut response_lost = false;
         let attempt = async |client: &mut Client| match attempt(client).await {
-            Err(error) if response_lost && error.code() == Some(made) => Ok(()),
+            Err(error) if response_lost && error.code() == Some(already_applied) => Ok(()),
             result => {
-                response_lost |= result.as_ref().is_err_and(Error::may_be_done);
+                response_lost |= result.as_ref().is_err_and(Error::may_have_executed);
                 result
             }
         };
@@ -403,9 +403,9 @@ impl Client {
     }
 
     /// Adds up to 20% jitter to a backoff, as Kafka does.
-    pub(crate) fn jittered(&mut self, pause: Duration) -> Duration {
+    pub(crate) fn jittered(&mut self, backoff: Duration) -> Duration {
         let thousandths = 800 + self.random.below(401) as u32;
-        pause * thousandths / 1000
+        backoff * thousandths / 1000
     }
 
     /// Requests metadata of these topics, or of all (`None`), and of the brokers. It does not retry.
@@ -437,7 +437,7 @@ impl Client {
         }
         for topic in &response.topics {
             if let Some(name) = &topic.name {
-                self.topics.insert(name.detached(), view(topic));
+                self.topics.insert(name.detached(), topic_from(topic));
             }
         }
         Ok(response)
@@ -465,7 +465,7 @@ impl Client {
             include_fenced_brokers: include_fenced,
             ..Default::default()
         };
-        let response = self.any().await?.call(&request).await?;
+        let response = self.any_connection().await?.call(&request).await?;
         Error::check(response.error_code, response.error_message.as_deref())?;
         let nodes = response.brokers.iter();
         self.nodes = nodes
@@ -517,7 +517,7 @@ impl Client {
     }
 }
 
-fn view(topic: &MetadataResponseTopic) -> Topic {
+fn topic_from(topic: &MetadataResponseTopic) -> Topic {
     let partitions = topic.partitions.iter().map(|p| {
         let (node, epoch) = (p.leader_id, p.leader_epoch);
         (p.partition_index, Leader { node, epoch })

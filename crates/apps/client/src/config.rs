@@ -9,7 +9,7 @@ use bytes::Bytes;
 use milena_protocol::Str;
 use tokio::net::TcpStream;
 
-use crate::reach::reach;
+use crate::connect::connect;
 use crate::security::Security;
 use crate::{Address, Error};
 
@@ -45,7 +45,7 @@ pub struct ClientConfig {
     pub metadata_age_max: Duration,
     /// Addresses to connect to in place of others, for example inside a container with a published port. Certificates
     /// are still verified against the original address.
-    pub detours: BTreeMap<Address, Address>,
+    pub address_overrides: BTreeMap<Address, Address>,
     /// Set by the console only.
     pub forwarding: Option<Forwarding>,
     /// `security.protocol`, `ssl.*` and `sasl.*`.
@@ -73,7 +73,7 @@ impl ClientConfig {
                 .millis("socket.connection.setup.timeout.ms", 10_000)?
                 .min(read.millis("socket.connection.setup.timeout.max.ms", 30_000)?),
             metadata_age_max: read.millis("metadata.max.age.ms", 300_000)?,
-            detours: BTreeMap::new(),
+            address_overrides: BTreeMap::new(),
             forwarding: None,
             security: Security::new(properties)?,
         })
@@ -88,10 +88,10 @@ impl ClientConfig {
         self.security.current_tls = Some(std::sync::Arc::new(load));
     }
 
-    /// Connects to an address, or to its replacement in `detours`.
-    pub(crate) async fn reach(&self, address: &Address) -> Result<TcpStream, String> {
-        let at = self.detours.get(address).unwrap_or(address);
-        reach(&at.host, at.port, self.connect_timeout).await
+    /// Connects to an address, or to its replacement in `address_overrides`.
+    pub(crate) async fn connect(&self, address: &Address) -> Result<TcpStream, String> {
+        let target = self.address_overrides.get(address).unwrap_or(address);
+        connect(&target.host, target.port, self.connect_timeout).await
     }
 
     /// The backoff before a retry, with `attempt` starting at 0. As in Kafka, it doubles up to `retry.backoff.max.ms`.
@@ -166,7 +166,7 @@ impl Properties<'_> {
 /// Parses a duration such as `P1DT2H3M4.5S` to milliseconds, like Java's `Duration`. Each part is optional and may be
 /// signed.
 pub fn duration_ms(text: &str) -> Option<i64> {
-    let (below, text) = sign(text);
+    let (is_negative, text) = sign(text);
     let text = text.strip_prefix(['P', 'p'])?;
     let (days, time) = text.split_once(['T', 't']).unwrap_or((text, "0S"));
     if text.is_empty() || time.is_empty() {
@@ -188,12 +188,12 @@ pub fn duration_ms(text: &str) -> Option<i64> {
             return None;
         }
     }
-    Some(if below { -sum } else { sum })
+    Some(if is_negative { -sum } else { sum })
 }
 
 /// Milliseconds of one part. Only seconds may have a fraction.
 fn part_ms(number: &str, unit_ms: i64) -> Option<i64> {
-    let (below, number) = sign(number);
+    let (is_negative, number) = sign(number);
     let (whole, fraction) = match number.split_once(['.', ',']) {
         Some((whole, fraction)) if unit_ms == 1000 && fraction.len() <= 9 => (whole, fraction),
         Some(_) => return None,
@@ -206,7 +206,7 @@ fn part_ms(number: &str, unit_ms: i64) -> Option<i64> {
     let thousandths: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
     let ms = whole.parse::<i64>().ok()?.checked_mul(unit_ms)?;
     let ms = ms.checked_add(thousandths)?;
-    Some(if below { -ms } else { ms })
+    Some(if is_negative { -ms } else { ms })
 }
 
 fn sign(text: &str) -> (bool, &str) {
@@ -235,19 +235,19 @@ mod tests {
 
     #[test]
     fn invalid_values_are_reported() {
-        let wrong = |key, value| config(&[(key, value)]).unwrap_err().to_string();
+        let error_of = |key, value| config(&[(key, value)]).unwrap_err().to_string();
         assert_eq!(
-            wrong("request.timeout.ms", "soon"),
+            error_of("request.timeout.ms", "soon"),
             "Invalid value soon for configuration request.timeout.ms: Not a number of type LONG"
         );
-        assert!(wrong("retry.backoff.ms", "-1").ends_with("Value must be at least 0"));
-        assert!(wrong("security.protocol", "TLS").contains("must be one of: PLAINTEXT, SSL"));
+        assert!(error_of("retry.backoff.ms", "-1").ends_with("Value must be at least 0"));
+        assert!(error_of("security.protocol", "TLS").contains("must be one of: PLAINTEXT, SSL"));
     }
 
     #[test]
     fn the_backoff_doubles_up_to_its_maximum() {
         let config = config(&[]).unwrap();
-        let pauses: Vec<u128> = (0..6).map(|n| config.backoff(n).as_millis()).collect();
-        assert_eq!(pauses, [100, 200, 400, 800, 1000, 1000]);
+        let backoffs: Vec<u128> = (0..6).map(|n| config.backoff(n).as_millis()).collect();
+        assert_eq!(backoffs, [100, 200, 400, 800, 1000, 1000]);
     }
 }

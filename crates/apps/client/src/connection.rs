@@ -36,15 +36,15 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     link: Link<oneshot::Sender<RawResponse>>,
-    logs_in: bool,
+    has_login: bool,
     /// Blocking authentication work that has not been handed to a thread yet.
     login_work: Option<LoginWork>,
     /// Notified once requests can be sent.
     opened: Option<oneshot::Sender<Arc<Versions>>>,
     /// The reason why the connection was closed.
-    ended: Option<Error>,
+    close_reason: Option<Error>,
     /// Whether the connection was closed because of a request timeout.
-    silent: bool,
+    timed_out: bool,
     /// The connection's tasks. Two of them each own half of the socket, which an unresponsive peer would keep open.
     tasks: Vec<AbortHandle>,
 }
@@ -66,11 +66,11 @@ impl Shared {
     }
 
     /// Performs the link's pending actions.
-    fn carry_out(&self, state: &mut State) {
-        while let Some(next) = state.link.poll(self.now()) {
-            match next {
+    fn run_actions(&self, state: &mut State) {
+        while let Some(action) = state.link.poll(self.now()) {
+            match action {
                 // The caller may have stopped waiting.
-                Action::Response(waits, Ok(response)) => drop(waits.send(response)),
+                Action::Response(waiter, Ok(response)) => drop(waiter.send(response)),
                 // The caller looks up why the connection closed.
                 Action::Response(_, Err(_)) | Action::Connect => {}
                 Action::LogIn(work) => state.login_work = Some(work),
@@ -85,7 +85,7 @@ impl Shared {
 
     /// Records the reason and closes the socket.
     fn close(&self, state: &mut State, reason: Error) {
-        state.ended.get_or_insert(reason);
+        state.close_reason.get_or_insert(reason);
         state.opened = None;
         for task in state.tasks.drain(..) {
             task.abort();
@@ -93,42 +93,42 @@ impl Shared {
     }
 
     /// Closes the connection and fails all pending requests.
-    fn end(&self, reason: String) {
-        self.end_with(self.disconnected(reason));
+    fn disconnect(&self, reason: String) {
+        self.close_with(self.disconnected(reason));
     }
 
     /// Closes the connection after a socket error.
     fn fail(&self, error: &std::io::Error) {
         let peer = self.peer.clone();
-        self.end_with(match tls_cause(error) {
+        self.close_with(match tls_cause(error) {
             Some(reason) => Error::Tls { peer, reason },
             None => self.disconnected(error.to_string()),
         });
     }
 
-    fn end_with(&self, reason: Error) {
+    fn close_with(&self, reason: Error) {
         let mut state = self.lock();
         self.close(&mut state, reason);
-        state.link.ended(CallError::Unreachable, self.now());
-        self.carry_out(&mut state);
+        state.link.disconnected(CallError::Unreachable, self.now());
+        self.run_actions(&mut state);
     }
 
     /// Closes the connection after a request timeout.
-    fn fall_silent(&self, api: ApiKey, after: Duration) -> Error {
+    fn time_out(&self, api: ApiKey, after: Duration) -> Error {
         let error = Error::NoResponse {
             peer: self.peer.clone(),
             api: api.name(),
             after,
         };
-        self.lock().silent = true;
-        self.end(error.to_string());
+        self.lock().timed_out = true;
+        self.disconnect(error.to_string());
         error
     }
 
     /// The error for requests on a closed connection.
-    fn ended(&self) -> Error {
-        let ended = self.lock().ended.clone();
-        ended.unwrap_or_else(|| self.disconnected("the connection is closed".into()))
+    fn closed_error(&self) -> Error {
+        let reason = self.lock().close_reason.clone();
+        reason.unwrap_or_else(|| self.disconnected("the connection is closed".into()))
     }
 
     fn disconnected(&self, reason: String) -> Error {
@@ -139,7 +139,7 @@ impl Shared {
     fn malformed(&self, api: ApiKey, reason: &str) -> Error {
         Error::Malformed {
             peer: self.peer.clone(),
-            what: format!("a malformed {api} response: {reason}"),
+            description: format!("a malformed {api} response: {reason}"),
         }
     }
 
@@ -170,37 +170,37 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, authenticates and requests the API versions. `named` describes the peer in errors
+    /// Connects, authenticates and requests the API versions. `label` describes the peer in errors
     /// (`bootstrap server`), and `advertised` is true if the address comes from the cluster's metadata.
     pub async fn open(
         address: &Address,
-        named: (&str, bool),
+        label: (&str, bool),
         config: &ClientConfig,
     ) -> Result<Connection, Error> {
-        Connection::open_by(address, named, config, &config.security).await
+        Connection::open_with(address, label, config, &config.security).await
     }
 
     /// Like `open`, with other security settings than the configured ones.
-    pub(crate) async fn open_by(
+    pub(crate) async fn open_with(
         address: &Address,
-        (named, advertised): (&str, bool),
+        (label, advertised): (&str, bool),
         config: &ClientConfig,
         security: &Security,
     ) -> Result<Connection, Error> {
         let failed = |reason: String| Error::Connect {
             address: address.to_string(),
-            named: named.to_string(),
+            label: label.to_string(),
             advertised,
             reason,
         };
         security.ready().await?;
-        let peer = format!("{named} {address}");
-        let (connecting, request_timeout) = (config.connect_timeout, config.request_timeout);
-        let stream = config.reach(address).await;
+        let peer = format!("{label} {address}");
+        let (connect_timeout, request_timeout) = (config.connect_timeout, config.request_timeout);
+        let stream = config.connect(address).await;
         let stream = stream.map_err(failed)?;
         stream.set_nodelay(true).ok();
-        let secured = security.secure(stream, &address.host, connecting).await;
-        let (reading, writing) = secured.map_err(|reason| match reason {
+        let secured = security.secure(stream, &address.host, connect_timeout).await;
+        let (reader, writer) = secured.map_err(|reason| match reason {
             HandshakeError::Refused(reason) => Error::Tls {
                 peer: peer.clone(),
                 reason,
@@ -217,23 +217,23 @@ impl Connection {
             started: tokio::time::Instant::now(),
             state: Mutex::new(State {
                 link,
-                logs_in: security.has_login(),
+                has_login: security.has_login(),
                 login_work: None,
                 opened: Some(opened),
-                ended: None,
-                silent: false,
+                close_reason: None,
+                timed_out: false,
                 tasks: Vec::new(),
             }),
         });
-        let (wake, woken) = mpsc::channel(1);
+        let (wake, wakeups) = mpsc::channel(1);
         let tasks = [
-            tokio::spawn(write(writing, woken, shared.clone())),
-            tokio::spawn(read(reading, wake.downgrade(), shared.clone())),
+            tokio::spawn(write(writer, wakeups, shared.clone())),
+            tokio::spawn(read(reader, wake.downgrade(), shared.clone())),
         ];
-        let keeper = security
+        let renewal_task = security
             .renewals()
-            .map(|renewals| tokio::spawn(renewals.clone().keep()));
-        let tasks = tasks.into_iter().chain(keeper);
+            .map(|renewals| tokio::spawn(renewals.clone().run()));
+        let tasks = tasks.into_iter().chain(renewal_task);
         shared.lock().tasks = tasks.map(|task| task.abort_handle()).collect();
         match timeout(request_timeout, opening).await {
             Ok(Ok(versions)) => Ok(Connection {
@@ -242,8 +242,8 @@ impl Connection {
                 wake,
                 versions,
             }),
-            Ok(Err(_)) => Err(shared.ended()),
-            Err(_) => Err(shared.fall_silent(ApiVersionsRequest::API_KEY, request_timeout)),
+            Ok(Err(_)) => Err(shared.closed_error()),
+            Err(_) => Err(shared.time_out(ApiVersionsRequest::API_KEY, request_timeout)),
         }
     }
 
@@ -258,22 +258,22 @@ impl Connection {
     }
 
     pub fn is_open(&self) -> bool {
-        !self.wake.is_closed() && self.shared.lock().ended.is_none()
+        !self.wake.is_closed() && self.shared.lock().close_reason.is_none()
     }
 
     /// Whether the connection was closed because of a request timeout.
-    pub fn fell_silent(&self) -> bool {
-        self.shared.lock().silent
+    pub fn has_timed_out(&self) -> bool {
+        self.shared.lock().timed_out
     }
 
     /// Closes the connection for all handles.
-    pub(crate) fn end(&self, reason: &str) {
-        self.shared.end(reason.to_string());
+    pub(crate) fn close(&self, reason: &str) {
+        self.shared.disconnect(reason.to_string());
     }
 
     /// The highest version of an API that both sides support, if any.
     pub fn version(&self, api: ApiKey) -> Option<i16> {
-        self.versions.common(api, i16::MAX)
+        self.versions.negotiate(api, i16::MAX)
     }
 
     /// Sends a request in the highest common version, at most `version_max`.
@@ -284,7 +284,7 @@ impl Connection {
     ) -> Result<Pending<R>, Error> {
         let (sender, receiver) = oneshot::channel();
         Ok(Pending {
-            version: self.put(request, version_max, Some(sender))?,
+            version: self.enqueue(request, version_max, Some(sender))?,
             shared: self.shared.clone(),
             receiver,
             timeout: self.request_timeout,
@@ -303,12 +303,12 @@ impl Connection {
 
     /// Sends a request that has no response (Produce with acks=0).
     pub fn send_one_way<R: Request>(&self, request: &R) -> Result<(), Error> {
-        self.put(request, i16::MAX, None).map(|_| ())
+        self.enqueue(request, i16::MAX, None).map(|_| ())
     }
 
     /// Queues a request and returns its version. The timeout starts when the caller awaits the response, so the link
     /// has none.
-    fn put<R: Request>(
+    fn enqueue<R: Request>(
         &self,
         request: &R,
         version_max: i16,
@@ -318,19 +318,19 @@ impl Connection {
         let mut state = self.shared.lock();
         let sent = state.link.send(request, version_max, never, waiter, now);
         drop(state);
-        let what = match sent {
+        let description = match sent {
             Ok(version) => {
                 // If the writer has already been woken, it also finds this frame.
                 self.wake.try_send(()).ok();
                 return Ok(version);
             }
-            Err(SendError::Closed) => return Err(self.shared.ended()),
+            Err(SendError::Closed) => return Err(self.shared.closed_error()),
             Err(SendError::Unsupported) => format!("the API {}", R::API_KEY),
             Err(SendError::Encode(error)) => format!("{} as requested: {error}", R::API_KEY),
         };
         Err(Error::Unsupported {
             peer: self.shared.peer.clone(),
-            what,
+            description,
         })
     }
 }
@@ -342,7 +342,7 @@ fn connected_link<W>(config: &ClientConfig, security: &Security, host: &str) -> 
         ..LinkOptions::default()
     };
     let mut link = Link::new(options, security.login(host));
-    link.forward(config.forwarding.as_ref().map(|sign| sign.0()));
+    link.set_forwarded_client(config.forwarding.as_ref().map(|sign| sign.0()));
     link.connected(Instant::ZERO);
     link
 }
@@ -365,7 +365,7 @@ impl<R: Request> Pending<R> {
 
     /// Waits at most this long instead of `request.timeout.ms`.
     #[must_use]
-    pub fn within(mut self, timeout: Duration) -> Pending<R> {
+    pub fn with_timeout(mut self, timeout: Duration) -> Pending<R> {
         self.timeout = timeout;
         self
     }
@@ -373,8 +373,8 @@ impl<R: Request> Pending<R> {
     pub async fn response(self) -> Result<R::Response, Error> {
         let RawResponse { version, frame } = match timeout(self.timeout, self.receiver).await {
             Ok(Ok(response)) => response,
-            Ok(Err(_)) => return Err(self.shared.ended()),
-            Err(_) => return Err(self.shared.fall_silent(R::API_KEY, self.timeout)),
+            Ok(Err(_)) => return Err(self.shared.closed_error()),
+            Err(_) => return Err(self.shared.time_out(R::API_KEY, self.timeout)),
         };
         let response = call::decode::<R>(frame, version);
         response.map_err(|error| self.shared.malformed(R::API_KEY, &error.to_string()))
@@ -383,7 +383,7 @@ impl<R: Request> Pending<R> {
 
 async fn write(
     mut socket: Box<dyn AsyncWrite + Send + Unpin>,
-    mut woken: mpsc::Receiver<()>,
+    mut wakeups: mpsc::Receiver<()>,
     shared: Arc<Shared>,
 ) {
     loop {
@@ -398,10 +398,10 @@ async fn write(
                     return shared.fail(&error);
                 }
             }
-            Err(pause) => match timeout(pause, woken.recv()).await {
+            Err(wait) => match timeout(wait, wakeups.recv()).await {
                 Ok(Some(())) => {}
                 Ok(None) => break,
-                Err(_) => shared.carry_out(&mut shared.lock()),
+                Err(_) => shared.run_actions(&mut shared.lock()),
             },
         }
     }
@@ -416,20 +416,20 @@ async fn read(
     loop {
         let read = poll_fn(|context| {
             let mut state = shared.lock();
-            let reading = pin!(socket.read_buf(state.link.buffer()));
-            reading.poll(context)
+            let read = pin!(socket.read_buf(state.link.buffer()));
+            read.poll(context)
         });
         match read.await {
-            Ok(0) => return shared.end("it closed the connection".to_string()),
+            Ok(0) => return shared.disconnect("it closed the connection".to_string()),
             Ok(_) => {
                 let mut state = shared.lock();
                 state.link.received(shared.now());
-                shared.carry_out(&mut state);
+                shared.run_actions(&mut state);
                 if let Some(work) = state.login_work.take() {
                     tokio::spawn(log_in(work, wake.clone(), shared.clone()));
                 }
                 // The response may have produced the next authentication message.
-                if (state.logs_in || state.opened.is_some())
+                if (state.has_login || state.opened.is_some())
                     && let Some(wake) = wake.upgrade()
                 {
                     wake.try_send(()).ok();
@@ -442,17 +442,17 @@ async fn read(
 
 /// Continues authentication once an external server, such as a KDC, has responded. The thread is not joined on exit.
 async fn log_in(work: LoginWork, wake: mpsc::WeakSender<()>, shared: Arc<Shared>) {
-    let (done, receiver) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let thread = std::thread::Builder::new().name("login".into());
-    let started = thread.spawn(move || drop(done.send(work.carry_out())));
+    let started = thread.spawn(move || drop(sender.send(work.run())));
     let step = match started {
         Ok(_) => receiver.await,
         Err(error) => Ok(Err(format!("cannot start a thread: {error}"))),
     };
     let mut state = shared.lock();
     let step = step.unwrap_or_else(|_| Err("authentication violated an invariant".into()));
-    state.link.go_on(step, shared.now());
-    shared.carry_out(&mut state);
+    state.link.resume_login(step, shared.now());
+    shared.run_actions(&mut state);
     if let Some(wake) = wake.upgrade() {
         wake.try_send(()).ok();
     }

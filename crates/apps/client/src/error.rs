@@ -13,7 +13,7 @@ pub enum Error {
     /// This address can't be reached. `advertised`: it is from the cluster's metadata, not from the configuration.
     Connect {
         address: String,
-        named: String,
+        label: String,
         advertised: bool,
         reason: String,
     },
@@ -36,9 +36,9 @@ pub enum Error {
         last: Option<Box<Error>>,
     },
     /// The server does not support the API, or not in a version with the fields that are needed.
-    Unsupported { peer: String, what: String },
+    Unsupported { peer: String, description: String },
     /// The response cannot be decoded.
-    Malformed { peer: String, what: String },
+    Malformed { peer: String, description: String },
     /// The server returned an error code.
     Refused {
         code: ErrorCode,
@@ -86,7 +86,7 @@ impl Error {
     }
 
     /// Whether the server may have executed the request despite the error.
-    pub fn may_be_done(&self) -> bool {
+    pub fn may_have_executed(&self) -> bool {
         match self {
             Error::Disconnected { .. } | Error::NoResponse { .. } => true,
             Error::Refused { code, .. } => *code == ErrorCode::RequestTimedOut,
@@ -113,25 +113,25 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::Config(what) | Error::NotKnown(what) => f.write_str(what),
+            Error::Config(description) | Error::NotKnown(description) => f.write_str(description),
             Error::Connect {
                 address,
-                named,
+                label,
                 advertised: true,
                 reason,
             } => write!(
                 f,
-                "{named} advertises the address {address}, which cannot be reached from here ({reason}): either the \
+                "{label} advertises the address {address}, which cannot be reached from here ({reason}): either the \
                  node is down, or its advertised.listeners must be set to a reachable address"
             ),
             Error::Connect {
                 address,
-                named,
+                label,
                 advertised: false,
                 reason,
             } => write!(
                 f,
-                "{named} {address} cannot be reached ({reason}): check the address and that the server is running"
+                "{label} {address} cannot be reached ({reason}): check the address and that the server is running"
             ),
             Error::Disconnected { peer, reason } => {
                 write!(f, "{peer} closed the connection: {reason}")
@@ -156,13 +156,13 @@ impl fmt::Display for Error {
                 }
                 _ => write!(f, "Timed out waiting for a node assignment. Call: {call}"),
             },
-            Error::Unsupported { peer, what } => write!(f, "{peer} does not support {what}"),
-            Error::Malformed { peer, what } => write!(f, "{peer} sent {what}"),
+            Error::Unsupported { peer, description } => write!(f, "{peer} does not support {description}"),
+            Error::Malformed { peer, description } => write!(f, "{peer} sent {description}"),
             Error::Refused {
                 message: Some(message),
                 ..
             } => f.write_str(message),
-            Error::Refused { code, .. } => f.write_str(sentence(*code)),
+            Error::Refused { code, .. } => f.write_str(default_message(*code)),
         }
     }
 }
@@ -170,7 +170,7 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// Kafka's message for an error code. Only codes that appear in the tools' output are covered.
-fn sentence(code: ErrorCode) -> &'static str {
+fn default_message(code: ErrorCode) -> &'static str {
     use ErrorCode as E;
     match code {
         E::UnknownServerError => {
@@ -195,7 +195,7 @@ fn sentence(code: ErrorCode) -> &'static str {
         E::InvalidGroupId => "The group id is invalid.",
         E::UnknownMemberId => "The coordinator is not aware of this member.",
         E::RebalanceInProgress => "The group is rebalancing, so a rejoin is needed.",
-        _ if let Some(text) = milena_protocol::denial(code) => text,
+        _ if let Some(text) = milena_protocol::authorization_message(code) => text,
         E::UnsupportedVersion => "The version of API is not supported.",
         E::TopicAlreadyExists => "Topic with this name already exists.",
         E::NotController => "This is not the correct controller for this cluster.",

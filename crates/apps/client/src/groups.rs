@@ -65,14 +65,14 @@ pub async fn list(
     states: &[String],
     types: &[String],
 ) -> Result<Vec<GroupListing>, Error> {
-    let takes =
-        |filter: &[String], value: &str| filter.is_empty() || filter.iter().any(|one| one == value);
-    let known = |group: &GroupListing| {
+    let accepts =
+        |filter: &[String], value: &str| filter.is_empty() || filter.iter().any(|item| item == value);
+    let is_consumer_group = |group: &GroupListing| {
         matches!(&group.group_type[..], "" | "Classic" | "Consumer")
             && matches!(&group.protocol[..], "" | "consumer")
     };
     let groups = list_all(client).await?.into_iter().filter(|group| {
-        known(group) && takes(states, &group.state) && takes(types, &group.group_type)
+        is_consumer_group(group) && accepts(states, &group.state) && accepts(types, &group.group_type)
     });
     Ok(groups.collect())
 }
@@ -131,18 +131,18 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
         async |client: &mut Client, node: &Node| {
             let connection = client.connection(Target::Node(node.id)).await?;
             if connection.version(ApiKey::ConsumerGroupDescribe).is_some() {
-                match of_consumer_protocol(client, id, node).await {
-                    Err(error) if is_other(&error) => {}
-                    done => return done,
+                match describe_consumer_group(client, id, node).await {
+                    Err(error) if is_other_protocol(&error) => {}
+                    result => return result,
                 }
             }
-            classic(client, id, node).await
+            describe_classic_group(client, id, node).await
         },
     )
     .await
 }
 
-fn is_other(error: &Error) -> bool {
+fn is_other_protocol(error: &Error) -> bool {
     matches!(
         error.code(),
         Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
@@ -153,7 +153,7 @@ pub fn coordinator(node: &Node) -> (String, u16, i32) {
     (node.address.host.clone(), node.address.port, node.id)
 }
 
-async fn of_consumer_protocol(client: &mut Client, id: &str, node: &Node) -> Result<Group, Error> {
+async fn describe_consumer_group(client: &mut Client, id: &str, node: &Node) -> Result<Group, Error> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![Str::copy(id)],
         ..Default::default()
@@ -194,7 +194,7 @@ fn consumer_member(member: &consumer_group_describe_response::Member) -> Member 
     }
 }
 
-async fn classic(client: &mut Client, id: &str, node: &Node) -> Result<Group, Error> {
+async fn describe_classic_group(client: &mut Client, id: &str, node: &Node) -> Result<Group, Error> {
     let request = DescribeGroupsRequest {
         groups: vec![Str::copy(id)],
         ..Default::default()
@@ -232,7 +232,7 @@ fn classic_member(
 ) -> Result<Member, Error> {
     let assigned = assigned(&member.member_assignment).map_err(|error| Error::Malformed {
         peer: "the coordinator".into(),
-        what: format!("a malformed assignment for {}: {error}", member.member_id),
+        description: format!("a malformed assignment for {}: {error}", member.member_id),
     })?;
     Ok(Member {
         id: member.member_id.to_string(),
@@ -250,7 +250,7 @@ pub fn missing(id: &str) -> Error {
 }
 
 /// The committed offsets with their leader epochs (−1: none).
-pub async fn committed_by(
+pub async fn committed_offsets(
     client: &mut Client,
     id: &str,
 ) -> Result<BTreeMap<TopicPartition, (i64, i32)>, Error> {
@@ -360,7 +360,7 @@ pub async fn delete_offsets(
 
 /// Adds the committed offsets, and the log end offset of each assigned or committed partition.
 pub async fn add_offsets(client: &mut Client, group: &mut Group) -> Result<(), Error> {
-    group.committed = committed_by(client, &group.id).await?;
+    group.committed = committed_offsets(client, &group.id).await?;
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
     let partitions: BTreeSet<TopicPartition> =
         assigned.chain(group.committed.keys()).cloned().collect();
@@ -401,13 +401,13 @@ pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
         let result = response.results.first().ok_or_else(|| missing(id))?;
         Error::check(result.error_code, None)
     };
-    let made = ErrorCode::GroupIdNotFound;
-    client.change("deleteConsumerGroups", made, delete).await
+    let already_applied = ErrorCode::GroupIdNotFound;
+    client.change("deleteConsumerGroups", already_applied, delete).await
 }
 
 /// Fetches the committed offsets of several groups with one request per coordinator, without retries. Groups that
 /// cannot be read are omitted.
-pub async fn committed_of(
+pub async fn committed_offsets_by_group(
     client: &mut Client,
     ids: Vec<Str>,
 ) -> Result<BTreeMap<String, BTreeMap<TopicPartition, i64>>, Error> {
@@ -437,7 +437,7 @@ pub async fn committed_of(
         let response = connection.send_capped(&request, 9)?.response().await?;
         for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let topics = group.topics.iter();
-            let own = topics.flat_map(|topic| {
+            let committed = topics.flat_map(|topic| {
                 let partitions = topic.partitions.iter().filter(|p| p.committed_offset >= 0);
                 partitions.map(|p| {
                     (
@@ -446,7 +446,7 @@ pub async fn committed_of(
                     )
                 })
             });
-            offsets.insert(group.group_id.to_string(), own.collect());
+            offsets.insert(group.group_id.to_string(), committed.collect());
         }
     }
     Ok(offsets)

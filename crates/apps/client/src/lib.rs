@@ -18,11 +18,11 @@ mod metrics;
 mod page;
 mod ports;
 pub mod producer;
-mod reach;
+mod connect;
 mod renewals;
 mod security;
 pub mod share;
-mod shown;
+mod server_certificates;
 pub mod users;
 
 use std::pin::{Pin, pin};
@@ -38,10 +38,10 @@ pub use metrics::Metric;
 pub use page::{Page, PageAccess, read_page};
 pub use ports::mismatch as port_mismatch;
 pub use producer::Producer;
-pub use reach::reach;
+pub use connect::connect;
 pub use security::{client_tls, system_properties};
 pub use share::ShareConsumer;
-pub use shown::certificates;
+pub use server_certificates::certificates;
 
 /// Milliseconds since 1970.
 pub fn now_millis() -> i64 {

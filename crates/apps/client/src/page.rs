@@ -30,7 +30,7 @@ pub async fn read_page(
     address: &Address,
     path: &str,
     access: PageAccess<'_>,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Page, Error> {
     let scheme = if access.tls.is_some() {
         "https"
@@ -41,7 +41,7 @@ pub async fn read_page(
     let url = url.map_err(|error| Error::InvalidRequest(format!("the URL {error}")))?;
     let mut request = Request::get(url)
         .header("Accept", "text/plain")
-        .timeout(within)
+        .timeout(timeout)
         .response_bytes_max(BYTES_MAX);
     if let Some(password) = access.password {
         let password = milena_config::trim(password);

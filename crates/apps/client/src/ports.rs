@@ -10,43 +10,43 @@ use crate::{Address, ClientConfig, Error};
 
 /// Returns an error with the remedy if `security.protocol` does not match the port.
 pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error> {
-    let ours = &config.security;
-    let has_tls = if ours.has_tls() {
+    let security = &config.security;
+    let has_tls = if security.has_tls() {
         !responds(address, config, &Security::none()).await
     } else {
-        let stream = config.reach(address).await;
+        let stream = config.connect(address).await;
         speaks_tls(stream.ok()?, &address.host, config.connect_timeout).await
     };
-    let port = |what: &str, remedy: String| {
+    let port_error = |description: &str, remedy: String| {
         Some(Error::Config(format!(
-            "The port {address} {what}, and security.protocol is {}: {remedy}",
-            ours.name()
+            "The port {address} {description}, and security.protocol is {}: {remedy}",
+            security.name()
         )))
     };
-    match (ours.has_tls(), has_tls) {
-        (false, true) => port(
+    match (security.has_tls(), has_tls) {
+        (false, true) => port_error(
             "uses TLS",
             format!(
                 "set it to {}, or connect to a port without TLS",
-                if ours.has_login() {
+                if security.has_login() {
                     "SASL_SSL"
                 } else {
                     "SSL or SASL_SSL"
                 }
             ),
         ),
-        (true, false) => port(
+        (true, false) => port_error(
             "does not use TLS",
             format!(
                 "connect to a port with TLS, or set it to {}",
-                if ours.has_login() {
+                if security.has_login() {
                     "SASL_PLAINTEXT"
                 } else {
                     "PLAINTEXT"
                 }
             ),
         ),
-        _ if ours.has_login() => None,
+        _ if security.has_login() => None,
         _ => {
             let mechanisms = mechanisms(address, config).await?;
             let protocol = if has_tls {
@@ -54,7 +54,7 @@ pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error>
             } else {
                 "SASL_PLAINTEXT"
             };
-            port(
+            port_error(
                 "requires SASL authentication",
                 format!("set it to {protocol}, and sasl.mechanism to one of {mechanisms}"),
             )
@@ -63,14 +63,14 @@ pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error>
 }
 
 async fn responds(address: &Address, config: &ClientConfig, security: &Security) -> bool {
-    let opened = Connection::open_by(address, ("server", false), config, security).await;
+    let opened = Connection::open_with(address, ("server", false), config, security).await;
     opened.is_ok()
 }
 
 /// The SASL mechanisms of a port that requires a login.
 async fn mechanisms(address: &Address, config: &ClientConfig) -> Option<String> {
-    let named = ("server", false);
-    let connection = Connection::open(address, named, config).await.ok()?;
+    let label = ("server", false);
+    let connection = Connection::open(address, label, config).await.ok()?;
     // There is no mechanism with this name, so the response lists the supported ones.
     let request = SaslHandshakeRequest {
         mechanism: "?".into(),

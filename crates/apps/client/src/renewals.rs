@@ -27,7 +27,7 @@ fn now(started: std::time::Instant) -> Now {
 
 impl Renewals {
     /// Returns `None` if authentication needs neither tokens nor tickets.
-    pub fn of(logins: &Logins) -> Option<Renewals> {
+    pub fn from_logins(logins: &Logins) -> Option<Renewals> {
         Some(Renewals {
             refresher: logins.refresher()?,
             source: logins.token_source().cloned(),
@@ -35,7 +35,7 @@ impl Renewals {
         })
     }
 
-    fn look(&self) {
+    fn poll(&self) {
         let started = self.started;
         milena_http_client::refresh::poll(&self.refresher, move || now(started));
     }
@@ -46,20 +46,20 @@ impl Renewals {
             return Ok(());
         };
         loop {
-            self.look();
+            self.poll();
             match source.status(now(self.started)) {
                 TokenStatus::Ready => return Ok(()),
-                TokenStatus::Pending(pause) => sleep(pause).await,
+                TokenStatus::Pending(backoff) => sleep(backoff).await,
                 TokenStatus::Failed(error) => return Err(Error::Config(error.to_string())),
             }
         }
     }
 
     /// Renews credentials for as long as it is polled, for reauthentication and for new connections.
-    pub async fn keep(self) {
+    pub async fn run(self) {
         loop {
             sleep(milena_http_client::refresh::POLL_INTERVAL).await;
-            self.look();
+            self.poll();
         }
     }
 }

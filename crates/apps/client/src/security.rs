@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_auth::jaas::{JaasFile, refuse_disallowed};
+use milena_auth::jaas::{JaasFile, reject_disallowed};
 use milena_auth::{Logins, SaslConfigError};
 use milena_base::{Instant, Now, Timestamp};
 use milena_config::{SecurityProtocol, SystemProperties};
@@ -77,22 +77,22 @@ impl Security {
             logins: None,
             renewals: None,
         };
-        let given = |key: &str| properties.get(key).cloned();
+        let value_of = |key: &str| properties.get(key).cloned();
         if security.has_tls() {
             let tls = client_tls(properties);
             security.tls = Some(Arc::new(tls.map_err(Error::Config)?));
         }
         if security.has_login() {
             let system = system_properties();
-            let line = match given(JAAS) {
+            let line = match value_of(JAAS) {
                 Some(line) => Some(line),
                 None => jaas_of_file(&system).map_err(Error::Config)?,
             };
-            refuse_disallowed(line.as_deref().unwrap_or_default(), &system)
+            reject_disallowed(line.as_deref().unwrap_or_default(), &system)
                 .map_err(|error| Error::Config(error.to_string()))?;
             let keys = |key: &str| match key {
                 JAAS => line.clone(),
-                _ => given(key),
+                _ => value_of(key),
             };
             let random = random().map_err(Error::Config)?;
             let invalid = |error: SaslConfigError| Error::Config(error.to_string());
@@ -103,7 +103,7 @@ impl Security {
                     .fetch_tokens(&keys, &system, random)
                     .map_err(invalid)?;
             }
-            security.renewals = logins.as_ref().and_then(Renewals::of);
+            security.renewals = logins.as_ref().and_then(Renewals::from_logins);
             security.logins = logins.map(Arc::new);
         }
         Ok(security)
@@ -167,11 +167,11 @@ impl Security {
         &self,
         stream: TcpStream,
         host: &str,
-        within: Duration,
+        limit: Duration,
     ) -> Result<Halves, HandshakeError> {
         let Some(tls) = &self.tls else {
-            let (reading, writing) = stream.into_split();
-            return Ok((Box::new(reading), Box::new(writing)));
+            let (reader, writer) = stream.into_split();
+            return Ok((Box::new(reader), Box::new(writer)));
         };
         let name =
             ClientTls::server_name(host).map_err(|error| HandshakeError::Refused(error.into()))?;
@@ -179,11 +179,11 @@ impl Security {
         let current = self.current_tls.as_ref().map(|load| load());
         let current = current.transpose().map_err(HandshakeError::Closed)?;
         let config = current.as_ref().unwrap_or(tls).config();
-        let shaking = TlsConnector::from(config).connect(name, stream);
-        match timeout(within, shaking).await {
+        let handshake = TlsConnector::from(config).connect(name, stream);
+        match timeout(limit, handshake).await {
             Ok(Ok(stream)) => {
-                let (reading, writing) = tokio::io::split(stream);
-                Ok((Box::new(reading), Box::new(writing)))
+                let (reader, writer) = tokio::io::split(stream);
+                Ok((Box::new(reader), Box::new(writer)))
             }
             Ok(Err(error)) => Err(match tls_cause(&error) {
                 Some(reason) => HandshakeError::Refused(reason),
@@ -195,7 +195,7 @@ impl Security {
 }
 
 /// Whether a port uses TLS, regardless of its certificate.
-pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) -> bool {
+pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, limit: Duration) -> bool {
     let keys = |_: &str| None;
     let Ok(tls) = ClientTls::new(&keys, &|path| std::fs::read(path)) else {
         return false;
@@ -207,7 +207,7 @@ pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) 
         logins: None,
         renewals: None,
     };
-    let secured = probe.secure(stream, host, within).await;
+    let secured = probe.secure(stream, host, limit).await;
     // Even an untrusted certificate proves that the port uses TLS.
     !matches!(secured, Err(HandshakeError::Closed(_)))
 }
@@ -226,11 +226,11 @@ fn jaas_of_file(system: &SystemProperties) -> Result<Option<String>, String> {
     let Some(path) = &system.login_config else {
         return Ok(None);
     };
-    let wrong = |reason: String| format!("{}: {reason}", path.display());
-    let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-    let file = JaasFile::parse(&text).map_err(|error| wrong(error.to_string()))?;
+    let with_path = |reason: String| format!("{}: {reason}", path.display());
+    let text = std::fs::read_to_string(path).map_err(|error| with_path(error.to_string()))?;
+    let file = JaasFile::parse(&text).map_err(|error| with_path(error.to_string()))?;
     let section = file.section(JAAS_SECTION).map(str::to_owned);
-    let missing = || wrong(format!("the file has no section {JAAS_SECTION}"));
+    let missing = || with_path(format!("the file has no section {JAAS_SECTION}"));
     section.ok_or_else(missing).map(Some)
 }
 
@@ -326,8 +326,8 @@ mod tests {
             presented: vec!["DnsName(\"kafka\")".into(), "IpAddress(10.0.0.1)".into()],
         };
         let message = certificate_cause(&reason);
-        let begins = "its certificate is for kafka, 10.0.0.1 and not for k1: ";
-        assert!(message.starts_with(begins), "{message}");
+        let prefix = "its certificate is for kafka, 10.0.0.1 and not for k1: ";
+        assert!(message.starts_with(prefix), "{message}");
     }
 
     #[test]

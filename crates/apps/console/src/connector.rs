@@ -45,7 +45,7 @@ impl NodeListener {
 
 /// A listener that the console can use.
 struct Route {
-    own: NodeListener,
+    node_listener: NodeListener,
     protocol: SecurityProtocol,
     /// Kafka's keys for a client, without a login or a trust store.
     properties: BTreeMap<String, String>,
@@ -53,9 +53,9 @@ struct Route {
 }
 
 impl Route {
-    fn new(config: &NodeConfig, own: &NodeListener) -> Result<Route, String> {
-        let protocol = protocol(config, own);
-        let name = &own.name;
+    fn new(config: &NodeConfig, node_listener: &NodeListener) -> Result<Route, String> {
+        let protocol = protocol(config, node_listener);
+        let name = &node_listener.name;
         if protocol.has_sasl() && !has_passwords(config, name) {
             return Err(format!(
                 "listener {name} has no password mechanism: the console needs a listener with SCRAM or PLAIN"
@@ -68,8 +68,8 @@ impl Route {
             ));
         }
         Ok(Route {
-            properties: properties(own, protocol),
-            own: own.clone(),
+            properties: properties(node_listener, protocol),
+            node_listener: node_listener.clone(),
             protocol,
             is_inter_broker: name == config.inter_broker_listener(),
         })
@@ -77,8 +77,8 @@ impl Route {
 
     fn client(&self, properties: &BTreeMap<String, String>) -> Result<ClientConfig, Error> {
         let mut config = ClientConfig::new(properties)?;
-        let (advertised, here) = (self.own.advertised.clone(), self.own.local.clone());
-        config.detours.insert(advertised, here);
+        let (advertised, local) = (self.node_listener.advertised.clone(), self.node_listener.local.clone());
+        config.address_overrides.insert(advertised, local);
         Ok(config)
     }
 }
@@ -93,18 +93,18 @@ pub struct Connector {
 }
 
 impl Connector {
-    pub fn of(
+    pub fn from_config(
         config: &NodeConfig,
-        own: &[NodeListener],
+        listeners: &[NodeListener],
         broker: Arc<dyn LocalBroker>,
     ) -> Result<Connector, String> {
         check_login_listener(config, &*broker)?;
-        let routes = candidates(config, own)?.into_iter();
-        let routes = routes.map(|own| Route::new(config, own));
+        let routes = candidates(config, listeners)?.into_iter();
+        let routes = routes.map(|listeners| Route::new(config, listeners));
         let routes: Vec<Route> = routes.collect::<Result<_, _>>()?;
-        let has_tls = own
+        let has_tls = listeners
             .iter()
-            .any(|own| protocol(config, own) == SecurityProtocol::Ssl);
+            .any(|listeners| protocol(config, listeners) == SecurityProtocol::Ssl);
         let may_change = has_tls && !routes[0].protocol.has_sasl();
         Ok(Connector {
             routes,
@@ -116,10 +116,10 @@ impl Connector {
     /// Returns the first listener that reaches every broker. Brokers come and go, so this is decided at each login.
     fn route(&self) -> &Route {
         let mut routes = self.routes.iter();
-        let reaching = routes.find(|route| {
-            route.is_inter_broker || self.broker.reaches_every_broker(&route.own.name)
+        let reachable = routes.find(|route| {
+            route.is_inter_broker || self.broker.reaches_every_broker(&route.node_listener.name)
         });
-        reaching.unwrap_or(&self.routes[0])
+        reachable.unwrap_or(&self.routes[0])
     }
 
     /// Returns the client settings for a route, with the listener's current trust store. The console presents no
@@ -136,7 +136,7 @@ impl Connector {
             {
                 let value = self
                     .broker
-                    .tls_setting(&route.own.name, key)
+                    .tls_setting(&route.node_listener.name, key)
                     .map_err(Error::Config)?;
                 properties.extend(value.map(|value| (key.to_owned(), value)));
             }
@@ -157,7 +157,7 @@ impl Connector {
 
     /// The `--bootstrap-server` value for command lines.
     pub fn address(&self) -> String {
-        self.route().own.advertised.to_string()
+        self.route().node_listener.advertised.to_string()
     }
 
     /// The client configuration if there are no users.
@@ -185,7 +185,7 @@ impl Connector {
         browser: IpAddr,
     ) -> Result<ClientConfig, Error> {
         let route = self.route();
-        let listener = &route.own.name;
+        let listener = &route.node_listener.name;
         let Some(mechanism) = self.broker.mechanism_for(listener, user, password) else {
             let reason = format!("listener {listener} no longer has SCRAM or PLAIN enabled");
             return Err(Error::Config(reason));
@@ -214,22 +214,22 @@ impl Connector {
     pub fn tls_listener(&self) -> &str {
         let mut routes = self.routes.iter();
         let has_tls = |route: &&Route| route.protocol == SecurityProtocol::SaslSsl;
-        &routes.find(has_tls).unwrap_or(&self.routes[0]).own.name
+        &routes.find(has_tls).unwrap_or(&self.routes[0]).node_listener.name
     }
 
     /// The certificate presented to browsers: the console's own, or that of the listener.
     pub fn certificate(&self, config: &NodeConfig) -> Result<CurrentTls, String> {
-        let has_own = |key: &&str| {
-            let own = format!("listener.name.{CONSOLE}.{key}");
-            config.originals().contains_key(&own)
+        let has_console_key = |key: &&str| {
+            let prefixed = format!("listener.name.{CONSOLE}.{key}");
+            config.originals().contains_key(&prefixed)
         };
-        let listener = if TLS_STORES.iter().any(has_own) {
+        let listener = if TLS_STORES.iter().any(has_console_key) {
             CONSOLE
         } else {
             self.tls_listener()
         };
         let (broker, listener) = (self.broker.clone(), listener.to_owned());
-        let make = move || {
+        let build = move || {
             let mut keys = BTreeMap::new();
             for key in TLS_STORES
                 .into_iter()
@@ -240,7 +240,7 @@ impl Connector {
             let key = |name: &str| keys.get(name).cloned().flatten();
             ServerTls::new(&key, &|path| std::fs::read(path)).map_err(String::from)
         };
-        milena_web::renewed(make)
+        milena_web::reloading_tls(build)
     }
 }
 
@@ -259,33 +259,33 @@ fn check_login_listener(config: &NodeConfig, broker: &dyn LocalBroker) -> Result
 
 /// Returns the listeners to use, in order of preference. Listeners with users win, so that no page shows more than a
 /// user may see. Among those the inter-broker listener is the last resort, because it often has only the nodes' users.
-fn candidates<'a>(config: &NodeConfig, own: &'a [NodeListener]) -> Result<Vec<&'a NodeListener>, String> {
-    let is_controller = |own: &&NodeListener| config.controller_listener_names().contains(&own.name);
-    let mut all = own.iter().filter(|own| !is_controller(own));
+fn candidates<'a>(config: &NodeConfig, listeners: &'a [NodeListener]) -> Result<Vec<&'a NodeListener>, String> {
+    let is_controller = |listeners: &&NodeListener| config.controller_listener_names().contains(&listeners.name);
+    let mut all = listeners.iter().filter(|listeners| !is_controller(listeners));
     let chosen = config.text(LOGIN_LISTENER).unwrap_or_default().trim();
     if !chosen.is_empty() {
-        let found = all.find(|own| own.name.eq_ignore_ascii_case(chosen));
+        let found = all.find(|listeners| listeners.name.eq_ignore_ascii_case(chosen));
         let missing = || format!("{LOGIN_LISTENER}={chosen} is not a broker listener of this node");
         return Ok(vec![found.ok_or_else(missing)?]);
     }
-    let has_users = |own: &&NodeListener| protocol(config, own).has_sasl();
-    let is_inter_broker = |own: &&NodeListener| own.name == config.inter_broker_listener();
+    let has_users = |listeners: &&NodeListener| protocol(config, listeners).has_sasl();
+    let is_inter_broker = |listeners: &&NodeListener| listeners.name == config.inter_broker_listener();
     let with_users = all.clone().filter(has_users);
     let mut usable: Vec<&NodeListener> = with_users
-        .filter(|own| has_passwords(config, &own.name))
+        .filter(|listeners| has_passwords(config, &listeners.name))
         .collect();
     if !usable.is_empty() {
         usable.sort_by_key(is_inter_broker);
         return Ok(usable);
     }
-    let is_plain = |own: &&NodeListener| protocol(config, own) == SecurityProtocol::Plaintext;
-    let best = all.max_by_key(|own| (has_users(own), is_plain(own), is_inter_broker(own)));
+    let is_plain = |listeners: &&NodeListener| protocol(config, listeners) == SecurityProtocol::Plaintext;
+    let best = all.max_by_key(|listeners| (has_users(listeners), is_plain(listeners), is_inter_broker(listeners)));
     let best = best.ok_or("the console needs a broker, but this node is only a controller")?;
     Ok(vec![best])
 }
 
-fn protocol(config: &NodeConfig, own: &NodeListener) -> SecurityProtocol {
-    let protocol = config.security_protocols().get(&own.name);
+fn protocol(config: &NodeConfig, node_listener: &NodeListener) -> SecurityProtocol {
+    let protocol = config.security_protocols().get(&node_listener.name);
     protocol.copied().unwrap_or(SecurityProtocol::Plaintext)
 }
 
@@ -296,9 +296,9 @@ fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
     enabled.any(|name| PASSWORD_MECHANISMS.contains(&name.trim()))
 }
 
-fn properties(own: &NodeListener, protocol: SecurityProtocol) -> BTreeMap<String, String> {
+fn properties(node_listener: &NodeListener, protocol: SecurityProtocol) -> BTreeMap<String, String> {
     BTreeMap::from([
-        ("bootstrap.servers".into(), own.advertised.to_string()),
+        ("bootstrap.servers".into(), node_listener.advertised.to_string()),
         ("client.id".into(), "milena-console".into()),
         ("security.protocol".into(), protocol.name().into()),
         // A user is waiting for the page.

@@ -13,7 +13,7 @@ use milena_protocol::fetch_response::PartitionData;
 use tokio::time::timeout;
 
 use crate::queries::{self, Partition, OffsetSpec};
-use crate::parts::{count, many, span};
+use crate::parts::{count, pluralize, duration};
 use crate::peek;
 
 /// The limits for reading next records. The remaining offsets get no time lag.
@@ -61,12 +61,12 @@ impl Lag {
     }
 
     pub fn time(&self) -> Markup {
-        html! { (self.age_ms.map_or("–".into(), span)) }
+        html! { (self.age_ms.map_or("–".into(), duration)) }
     }
 
     /// A sentence about the offsets that are beyond the end, if there are any.
     pub fn warning(&self, group: &str) -> Option<String> {
-        let partitions = many(self.beyond_end, "partition");
+        let partitions = pluralize(self.beyond_end, "partition");
         (self.beyond_end > 0).then(|| {
             format!("Group {group} has an offset beyond the end of {partitions}, so it can skip records.")
         })
@@ -88,7 +88,7 @@ impl Render for Lag {
 pub struct Lags {
     pub end_offsets: BTreeMap<Partition, i64>,
     /// The timestamp of the next record, or `None` if there is no record up to the end.
-    next: BTreeMap<Position, Option<i64>>,
+    next_timestamps: BTreeMap<Position, Option<i64>>,
 }
 
 /// The search for the record after one position.
@@ -127,25 +127,25 @@ impl Lags {
             .unwrap_or_default();
         let distance =
             |(partition, offset): &Position| lags.end_offsets.get(partition).map_or(0, |end| end - offset);
-        let mut behind: Vec<Position> = positions.into_iter().collect();
-        behind.retain(|position| (1..=distance_max).contains(&distance(position)));
-        behind.sort_by_key(distance);
-        behind.truncate(SEARCHES_MAX);
+        let mut lagging: Vec<Position> = positions.into_iter().collect();
+        lagging.retain(|position| (1..=distance_max).contains(&distance(position)));
+        lagging.sort_by_key(distance);
+        lagging.truncate(SEARCHES_MAX);
         // The results so far remain after a timeout.
-        let _ = timeout(SEARCH_TIMEOUT, lags.search(client, behind)).await;
+        let _ = timeout(SEARCH_TIMEOUT, lags.search(client, lagging)).await;
         lags
     }
 
     async fn search(&mut self, client: &mut Client, positions: Vec<Position>) {
         let partitions: Vec<Partition> = positions.iter().map(|it| it.0.clone()).collect();
-        let begins = queries::offsets(client, &partitions, OffsetSpec::Beginning)
+        let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning)
             .await
             .unwrap_or_default();
         let start = |position: Position| {
             let search = Search {
                 offset: position
                     .1
-                    .max(begins.get(&position.0).copied().unwrap_or(0)),
+                    .max(start_offsets.get(&position.0).copied().unwrap_or(0)),
                 is_read_committed: true,
             };
             (position, search)
@@ -155,12 +155,12 @@ impl Lags {
         while bytes < SEARCH_BYTES_MAX && std::mem::take(&mut has_progressed) {
             for is_read_committed in [true, false] {
                 // A request names a partition only once.
-                let due = searches
+                let matching = searches
                     .iter()
                     .filter(|it| it.1.is_read_committed == is_read_committed);
-                let chosen: Offsets = due.map(|(position, _)| position.clone()).collect();
+                let chosen: Offsets = matching.map(|(position, _)| position.clone()).collect();
                 let offset =
-                    |(p, at): (&Partition, &i64)| (p.clone(), searches[&(p.clone(), *at)].offset);
+                    |(p, committed): (&Partition, &i64)| (p.clone(), searches[&(p.clone(), *committed)].offset);
                 let starts = chosen.iter().map(offset).collect();
                 let mut fetched = peek::fetch(client, &starts, is_read_committed).await;
                 for position in chosen {
@@ -175,7 +175,7 @@ impl Lags {
                     has_progressed |=
                         next.is_some() || before != (search.offset, search.is_read_committed);
                     match next {
-                        Some(next) => drop(self.next.insert(position, next)),
+                        Some(next) => drop(self.next_timestamps.insert(position, next)),
                         None => drop(searches.insert(position, search)),
                     }
                 }
@@ -183,13 +183,13 @@ impl Lags {
         }
     }
 
-    pub fn of(&self, partition: &Partition, offset: i64) -> Lag {
+    pub fn for_partition(&self, partition: &Partition, offset: i64) -> Lag {
         let mut lag = Lag::default();
         match self.end_offsets.get(partition) {
             None => lag.unknown = 1,
             Some(end) if *end < offset => lag.beyond_end = 1,
             Some(end) => {
-                let next = self.next.get(&(partition.clone(), offset)).copied();
+                let next = self.next_timestamps.get(&(partition.clone(), offset)).copied();
                 lag.known = 1;
                 lag.records = if next == Some(None) { 0 } else { end - offset };
                 let timestamp = next.flatten().filter(|timestamp| *timestamp >= 0);
@@ -202,7 +202,7 @@ impl Lags {
     pub fn total(&self, offsets: &Offsets) -> Lag {
         let lags = offsets
             .iter()
-            .map(|(partition, offset)| self.of(partition, *offset));
+            .map(|(partition, offset)| self.for_partition(partition, *offset));
         lags.fold(Lag::default(), Lag::plus)
     }
 }
@@ -220,7 +220,7 @@ pub async fn backlog(
     let lags = Lags::fetch(client, [&offsets], SMALL_LAG_MAX).await;
     for position in offsets {
         if let (Some(None), Some(Some(backlog))) =
-            (lags.next.get(&position), backlogs.get_mut(&position.0))
+            (lags.next_timestamps.get(&position), backlogs.get_mut(&position.0))
         {
             backlog.ready = BacklogRecords::default();
         }

@@ -24,7 +24,7 @@ mod schemas;
 mod session;
 mod site;
 mod page_error;
-mod visit;
+mod page;
 
 use std::io;
 use std::sync::Arc;
@@ -47,10 +47,10 @@ pub struct Console {
 }
 
 impl Console {
-    /// Starts the console if `console.listener` is set. `own` holds the node's listeners, which must be serving.
+    /// Starts the console if `console.listener` is set. `listeners` holds the node's listeners, which must be serving.
     pub fn start(
         config: &NodeConfig,
-        own: &[NodeListener],
+        listeners: &[NodeListener],
         broker: Arc<dyn LocalBroker>,
         schemas: Option<SchemaSource>,
     ) -> Option<Result<Console, String>> {
@@ -58,35 +58,35 @@ impl Console {
         if listener.is_empty() {
             return None;
         }
-        let started = Console::start_at(listener, config, own, broker, schemas);
+        let started = Console::start_at(listener, config, listeners, broker, schemas);
         Some(started.map_err(|reason| format!("console.listener={listener}: {reason}")))
     }
 
     fn start_at(
         listener: &str,
         config: &NodeConfig,
-        own: &[NodeListener],
+        listeners: &[NodeListener],
         broker: Arc<dyn LocalBroker>,
         schemas: Option<SchemaSource>,
     ) -> Result<Console, String> {
         let address: Address = listener.parse()?;
-        let connector = Connector::of(config, own, broker)?;
-        let mut proxies = Proxies::of(config)?;
+        let connector = Connector::from_config(config, listeners, broker)?;
+        let mut proxies = Proxies::from_config(config)?;
         let describe = |error: io::Error| error.to_string();
         let socket = address.bind().map_err(describe)?;
         let bound = socket.local_addr().map_err(describe)?;
-        let is_open = !bound.ip().to_canonical().is_loopback();
-        proxies.is_required = is_open && connector.has_users() && !address.tls;
+        let is_public = !bound.ip().to_canonical().is_loopback();
+        proxies.is_required = is_public && connector.has_users() && !address.tls;
         if proxies.is_required && !proxies.has_trusted() {
             return Err("passwords would cross the network in plain text: use https:// or a loopback address, or set \
                         console.proxies to a proxy that terminates TLS".into());
         }
         let configured = configured_token(config, &connector);
-        let needs_token = (is_open || proxies.is_published()) && !connector.has_users();
+        let needs_token = (is_public || proxies.is_published()) && !connector.has_users();
         let generated = (needs_token && configured.is_none()).then(random::token);
         let generated = generated.transpose().map_err(describe)?;
         let mut options = Options::named("console");
-        options.hosts = [hosts(&address, own), proxies.hosts.clone()].concat();
+        options.hosts = [hosts(&address, listeners), proxies.hosts.clone()].concat();
         if address.tls {
             options.tls = Some(connector.certificate(config)?);
         }
@@ -130,7 +130,7 @@ fn configured_token<'a>(config: &'a NodeConfig, connector: &Connector) -> Option
 }
 
 /// The host names that browsers may use for this node.
-fn hosts(address: &Address, own: &[NodeListener]) -> Vec<String> {
-    let advertised = own.iter().map(|own| own.advertised.host.clone());
+fn hosts(address: &Address, listeners: &[NodeListener]) -> Vec<String> {
+    let advertised = listeners.iter().map(|listeners| listeners.advertised.host.clone());
     advertised.chain([address.host.clone()]).collect()
 }

@@ -39,7 +39,7 @@ impl Load {
         for (id, pending) in sent {
             let samples = async {
                 let response = pending?
-                    .within(deadline - Instant::now())
+                    .with_timeout(deadline - Instant::now())
                     .response()
                     .await?;
                 Error::check(response.error_code, response.error_message.as_deref())?;

@@ -19,11 +19,11 @@ impl PageError {
     }
 
     /// Invalid input.
-    pub fn wrong(message: impl Into<String>) -> PageError {
+    pub fn bad_request(message: impl Into<String>) -> PageError {
         PageError::new(400, message)
     }
 
-    pub fn not_there(message: impl Into<String>) -> PageError {
+    pub fn not_found(message: impl Into<String>) -> PageError {
         PageError::new(404, message)
     }
 }

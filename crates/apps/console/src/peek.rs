@@ -67,7 +67,7 @@ async fn call(
     let connection = client.connection(Target::Node(leader)).await?;
     let pending = connection.send_capped(request, FETCH_BY_NAME)?;
     let mut fetched = Vec::new();
-    for topic in pending.within(TIMEOUT).response().await?.responses {
+    for topic in pending.with_timeout(TIMEOUT).response().await?.responses {
         let name = topic.topic.detached();
         let partitions = topic.partitions.into_iter();
         fetched.extend(partitions.map(|data| ((name.clone(), data.partition_index), data)));

@@ -17,7 +17,7 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    pub fn of(config: &NodeConfig) -> Result<Proxies, String> {
+    pub fn from_config(config: &NodeConfig) -> Result<Proxies, String> {
         Proxies::new(config.list("console.hosts"), config.list("console.proxies"))
     }
 

@@ -25,7 +25,7 @@ const VISIBILITY_ATTEMPTS: usize = 20;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Sends a request to each broker. The client must already know the cluster's nodes.
-async fn each_broker<R: Request>(
+async fn send_to_all<R: Request>(
     client: &mut Client,
     request: &R,
 ) -> BTreeMap<i32, Result<R::Response, Error>> {
@@ -40,7 +40,7 @@ async fn each_broker<R: Request>(
     let mut responses = BTreeMap::new();
     for (broker, pending) in sent {
         let response = match pending {
-            Ok(pending) => pending.within(BROKER_TIMEOUT).response().await,
+            Ok(pending) => pending.with_timeout(BROKER_TIMEOUT).response().await,
             Err(error) => Err(error),
         };
         responses.insert(broker, response);
@@ -56,7 +56,7 @@ pub async fn directories(
     client: &mut Client,
     topic: Option<&MetadataResponseTopic>,
 ) -> Directories {
-    let only = |topic: &MetadataResponseTopic| DescribableLogDirTopic {
+    let describable = |topic: &MetadataResponseTopic| DescribableLogDirTopic {
         topic: topic.name.clone().unwrap_or_default(),
         partitions: topic
             .partitions
@@ -66,9 +66,9 @@ pub async fn directories(
     };
     // Null selects all topics. The default, an empty list, selects none.
     let request = DescribeLogDirsRequest {
-        topics: topic.map(|topic| vec![only(topic)]),
+        topics: topic.map(|topic| vec![describable(topic)]),
     };
-    let responses = each_broker(client, &request).await;
+    let responses = send_to_all(client, &request).await;
     let described = responses.into_iter().map(|(broker, response)| {
         let results = response.and_then(|response| {
             Error::check(response.error_code, None)?;
@@ -80,7 +80,7 @@ pub async fn directories(
 }
 
 /// A sentence about the brokers that did not describe their log directories, if there are any.
-pub fn unreported(directories: &Directories) -> Option<String> {
+pub fn unreported_notice(directories: &Directories) -> Option<String> {
     let error = directories.values().find_map(|dirs| dirs.as_ref().err())?;
     let failed = directories.iter().filter(|(_, dirs)| dirs.is_err());
     let brokers: Vec<String> = failed.map(|(broker, _)| broker.to_string()).collect();
@@ -152,8 +152,8 @@ async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMa
     let before = before.unwrap_or_default();
     let rate = |(partition, end): (&Partition, &i64)| {
         // There is no offset if all records are older.
-        let begin = before.get(partition).filter(|offset| **offset >= 0);
-        let records = begin.map_or(0, |begin| end - begin);
+        let start = before.get(partition).filter(|offset| **offset >= 0);
+        let records = start.map_or(0, |start| end - start);
         (partition.clone(), records as f64 / SECONDS as f64)
     };
     end_offsets.iter()
@@ -194,9 +194,9 @@ pub async fn offsets(
 }
 
 /// Waits until a change is visible at the broker, which learns of it shortly after the controller's response.
-pub async fn seen(mut is_seen: impl AsyncFnMut() -> bool) {
+pub async fn wait_until_visible(mut is_visible: impl AsyncFnMut() -> bool) {
     for _ in 0..VISIBILITY_ATTEMPTS {
-        if is_seen().await {
+        if is_visible().await {
             return;
         }
         sleep(RETRY_BACKOFF).await;
@@ -224,7 +224,7 @@ pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTo
         }
         sleep(RETRY_BACKOFF).await;
     }
-    Err(PageError::not_there(format!(
+    Err(PageError::not_found(format!(
         "Topic {name} does not exist, or you are not authorized to describe it."
     )))
 }

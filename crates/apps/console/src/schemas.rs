@@ -45,7 +45,7 @@ impl Api {
         let source = session
             .schemas
             .as_ref()
-            .ok_or_else(|| PageError::not_there(reason))?;
+            .ok_or_else(|| PageError::not_found(reason))?;
         let user = source
             .local
             .user(session.config.clone(), session.authorization.clone());
@@ -152,6 +152,6 @@ pub async fn encode(
     let message = Some(message).filter(|it| !it.is_empty());
     let payload = schema.encode_as(text, message, Notation::Readable);
     let payload = payload
-        .map_err(|reason| PageError::wrong(format!("The JSON does not match {subject}: {reason}")))?;
+        .map_err(|reason| PageError::bad_request(format!("The JSON does not match {subject}: {reason}")))?;
     Ok(wire::join(id, &payload).into())
 }

@@ -90,8 +90,8 @@ impl Session {
     /// Removes and returns a notice.
     pub fn take_notice(&self, key: &str) -> Option<String> {
         let mut notices = lock(&self.notices);
-        let at = notices.iter().position(|(own, _)| own == key)?;
-        notices.remove(at).map(|(_, notice)| notice)
+        let index = notices.iter().position(|(notice_key, _)| notice_key == key)?;
+        notices.remove(index).map(|(_, notice)| notice)
     }
 }
 
@@ -99,8 +99,8 @@ struct OpenSession {
     /// The value of the browser's cookie.
     id: Secret,
     session: Arc<Session>,
-    since: Instant,
-    used: Instant,
+    created_at: Instant,
+    last_used_at: Instant,
 }
 
 impl Drop for OpenSession {
@@ -129,8 +129,8 @@ impl Sessions {
         self.token.is_some()
     }
 
-    pub fn opens(&self, token: &str) -> bool {
-        self.token.as_ref().is_some_and(|own| own.is(token))
+    pub fn accepts_token(&self, token: &str) -> bool {
+        self.token.as_ref().is_some_and(|expected| expected.matches(token))
     }
 
     /// Opens a session, and returns the value of its cookie.
@@ -139,34 +139,34 @@ impl Sessions {
         let now = Instant::now();
         let mut open = self.current();
         if open.len() >= SESSIONS_MAX
-            && let Some(at) = (0..open.len()).min_by_key(|at| open[*at].used)
+            && let Some(index) = (0..open.len()).min_by_key(|index| open[*index].last_used_at)
         {
-            open.swap_remove(at);
+            open.swap_remove(index);
         }
         open.push(OpenSession {
             id: Secret::new(&id),
             session,
-            since: now,
-            used: now,
+            created_at: now,
+            last_used_at: now,
         });
         Ok(id)
     }
 
     pub fn find(&self, id: &str) -> Option<Arc<Session>> {
         let mut open = self.current();
-        let own = open.iter_mut().find(|open| open.id.is(id))?;
-        own.used = Instant::now();
-        Some(own.session.clone())
+        let entry = open.iter_mut().find(|open| open.id.matches(id))?;
+        entry.last_used_at = Instant::now();
+        Some(entry.session.clone())
     }
 
     pub fn end(&self, id: &str) {
-        self.current().retain(|open| !open.id.is(id));
+        self.current().retain(|open| !open.id.matches(id));
     }
 
     /// The sessions that have not expired.
     fn current(&self) -> MutexGuard<'_, Vec<OpenSession>> {
         let mut open = lock(&self.open);
-        open.retain(|open| open.used.elapsed() < IDLE_MAX && open.since.elapsed() < AGE_MAX);
+        open.retain(|open| open.last_used_at.elapsed() < IDLE_MAX && open.created_at.elapsed() < AGE_MAX);
         open
     }
 }

@@ -13,7 +13,7 @@ use crate::random;
 use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
 use crate::page_error::PageError;
-use crate::visit::{StreamBody, Page, PageResponse, PageContext, new_client};
+use crate::page::{StreamBody, Page, PageResponse, PageContext, new_client};
 
 const STYLE: &str = include_str!("../assets/console.css");
 const SCRIPT: &str = include_str!("../assets/console.js");
@@ -83,7 +83,7 @@ impl Site {
         let checked = check_method(&request, &self.proxies.hosts);
         let browser = match checked.and_then(|()| self.proxies.browser(&request)) {
             Ok(browser) => browser,
-            Err(refused) => return self.error_page(None, &refused),
+            Err(error) => return self.error_page(None, &error),
         };
         let session = self.session(&request).map(|session| {
             let forwarding = self.connector.forwarding(browser, session.user.as_deref());
@@ -98,7 +98,7 @@ impl Site {
                 Err(response) => response,
             },
             (_, Some(session)) => match self.form(&mut request, &session).await {
-                Ok(form) => self.show(&request, form, session).await,
+                Ok(form) => self.render(&request, form, session).await,
                 Err(response) => response,
             },
         }
@@ -107,34 +107,34 @@ impl Site {
     fn session(&self, request: &Request) -> Option<Arc<Session>> {
         match &self.anonymous {
             Some(session) => Some(session.clone()),
-            None => self.sessions.find(self.cookie_of(request)?),
+            None => self.sessions.find(self.session_id(request)?),
         }
     }
 
-    fn cookie_of<'a>(&self, request: &'a Request) -> Option<&'a str> {
+    fn session_id<'a>(&self, request: &'a Request) -> Option<&'a str> {
         let cookies = request.header("cookie")?.split(';');
-        let mut named = cookies.filter_map(|cookie| cookie.trim().split_once('='));
-        named
+        let mut pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
+        pairs
             .find(|(name, _)| *name == self.cookie)
             .map(|(_, id)| id)
     }
 
-    /// Starts a session and redirects to `to`.
-    pub fn enter(&self, request: &Request, session: Arc<Session>, to: &str) -> Response {
+    /// Starts a session and redirects to `location`.
+    pub fn start_session(&self, request: &Request, session: Arc<Session>, location: &str) -> Response {
         match self.sessions.begin(session) {
-            Ok(id) => Response::see_other(to).with("set-cookie", &self.cookie(request, &id, "")),
+            Ok(id) => Response::see_other(location).with("set-cookie", &self.cookie(request, &id, "")),
             Err(error) => Response::text(500, format!("cannot generate random bytes: {error}")),
         }
     }
 
     fn log_out(&self, request: &Request) -> Response {
         self.sessions
-            .end(self.cookie_of(request).unwrap_or_default());
+            .end(self.session_id(request).unwrap_or_default());
         let expired = self.cookie(request, "", "; Max-Age=0");
         Response::see_other("/").with("set-cookie", &expired)
     }
 
-    fn cookie(&self, request: &Request, id: &str, more: &str) -> String {
+    fn cookie(&self, request: &Request, id: &str, attributes: &str) -> String {
         // Behind a proxy that terminates TLS, only the origin shows that the browser uses it.
         let origin = request.header("origin").unwrap_or_default();
         let secure = if request.is_tls() || origin.starts_with("https://") {
@@ -143,7 +143,7 @@ impl Site {
             ""
         };
         let name = &self.cookie;
-        format!("{name}={id}; Path=/; HttpOnly; SameSite=Lax{secure}{more}")
+        format!("{name}={id}; Path=/; HttpOnly; SameSite=Lax{secure}{attributes}")
     }
 
     /// Returns the submitted form after verifying the session's token.
@@ -157,7 +157,7 @@ impl Site {
         }
         let form = request.form(FORM_BYTES_MAX).await?;
         let token = form.get("form-token").unwrap_or_default();
-        if milena_web::Secret::new(&session.form_token).is(token) {
+        if milena_web::Secret::new(&session.form_token).matches(token) {
             Ok(Some(form))
         } else {
             let reason =
@@ -166,58 +166,58 @@ impl Site {
         }
     }
 
-    async fn show(
+    async fn render(
         &self,
         request: &Request,
         form: Option<Pairs>,
         session: Arc<Session>,
     ) -> Response {
-        let Some((page, names)) = pages::find(&request.parts()) else {
+        let Some((page, params)) = pages::find(&request.parts()) else {
             let error = format!("Page {} was not found.", request.path());
-            return self.error_page(Some(&session), &PageError::not_there(error));
+            return self.error_page(Some(&session), &PageError::not_found(error));
         };
         let query = request.query();
         let notice = query.get("done").and_then(|key| session.take_notice(key));
-        let visit = PageContext {
+        let ctx = PageContext {
             client: new_client(&session),
-            names,
+            params,
             query,
             form,
-            tools: CommandLines::new(&self.connector.address(), session.user.is_some()),
+            commands: CommandLines::new(&self.connector.address(), session.user.is_some()),
             session: session.clone(),
         };
-        let shown = (page.show)(visit).await;
-        let frame = |title| Layout {
+        let result = (page.show)(ctx).await;
+        let layout = |title| Layout {
             session: Some(&session),
             page: Some(page),
             title,
             notice: notice.as_deref(),
         };
-        match shown {
-            Ok(PageResponse::Page(title, body)) => html(200, frame(&title).around(&body)),
-            Ok(PageResponse::Rejected(status, title, body)) => html(status, frame(&title).around(&body)),
-            Ok(PageResponse::Streamed(title, grow)) => {
+        match result {
+            Ok(PageResponse::Page(title, body)) => html(200, layout(&title).wrap(&body)),
+            Ok(PageResponse::Rejected(status, title, body)) => html(status, layout(&title).wrap(&body)),
+            Ok(PageResponse::Streamed(title, stream)) => {
                 // A random marker cannot occur in the page by accident.
-                let here = random::token().unwrap_or_default();
-                growing(&frame(&title).around(&maud::html! { (here) }), &here, grow)
+                let marker = random::token().unwrap_or_default();
+                streamed(&layout(&title).wrap(&maud::html! { (marker) }), &marker, stream)
             }
-            Ok(PageResponse::Redirect(to)) => Response::see_other(&to),
-            Ok(PageResponse::Other(response)) => guarded(response),
+            Ok(PageResponse::Redirect(location)) => Response::see_other(&location),
+            Ok(PageResponse::Other(response)) => with_security_headers(response),
             Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
-                html(error.status, frame(title).around(&error_banner(&error)))
+                html(error.status, layout(title).wrap(&error_banner(&error)))
             }
         }
     }
 
     fn error_page(&self, session: Option<&Session>, error: &PageError) -> Response {
-        let frame = Layout {
+        let layout = Layout {
             session,
             page: None,
             title: ERROR_TITLE,
             notice: None,
         };
-        html(error.status, frame.around(&error_banner(error)))
+        html(error.status, layout.wrap(&error_banner(error)))
     }
 }
 
@@ -225,7 +225,7 @@ impl Site {
 fn check_method(request: &Request, hosts: &[String]) -> Result<(), PageError> {
     match request.method() {
         "GET" | "HEAD" => Ok(()),
-        "POST" if is_foreign(request, hosts) => Err(PageError::new(
+        "POST" if is_cross_site(request, hosts) => Err(PageError::new(
             403,
             "The form was rejected because it was sent from another site.",
         )),
@@ -235,38 +235,38 @@ fn check_method(request: &Request, hosts: &[String]) -> Result<(), PageError> {
 }
 
 /// Whether a form was sent from another site. A proxy may rewrite `Host`, so an origin in `console.hosts` is ours too.
-fn is_foreign(request: &Request, hosts: &[String]) -> bool {
+fn is_cross_site(request: &Request, hosts: &[String]) -> bool {
     let site = request.header("sec-fetch-site").unwrap_or("same-origin");
     let host = request.header("host").unwrap_or_default();
-    let is_own = |origin: &str| {
+    let is_same_site = |origin: &str| {
         let authority = origin.split_once("://").map(|(_, authority)| authority);
-        authority.is_some_and(|own| own == host || milena_web::is_among(own, hosts))
+        authority.is_some_and(|authority| authority == host || milena_web::matches_any(authority, hosts))
     };
-    site != "same-origin" || !request.header("origin").is_none_or(is_own)
+    site != "same-origin" || !request.header("origin").is_none_or(is_same_site)
 }
 
 /// An HTML response with the security headers.
 pub fn html(status: u16, page: Markup) -> Response {
-    guarded(Response::new(
+    with_security_headers(Response::new(
         status,
         "text/html; charset=utf-8",
         page.into_string(),
     ))
 }
 
-/// A streamed page whose content replaces the marker `here` in its frame.
-fn growing(frame: &Markup, here: &str, grow: StreamBody) -> Response {
-    let (head, tail) = frame.0.split_once(here).unwrap_or((&frame.0, ""));
+/// A streamed page whose content replaces the marker `marker` in its frame.
+fn streamed(layout: &Markup, marker: &str, stream: StreamBody) -> Response {
+    let (head, tail) = layout.0.split_once(marker).unwrap_or((&layout.0, ""));
     let (head, tail) = (head.to_owned(), tail.to_owned());
-    let body = Body::made(|pieces| async move {
-        pieces.send(head).await?;
-        grow(pieces.clone()).await?;
-        pieces.send(tail).await
+    let body = Body::from_task(|chunks| async move {
+        chunks.send(head).await?;
+        stream(chunks.clone()).await?;
+        chunks.send(tail).await
     });
-    guarded(Response::new(200, "text/html; charset=utf-8", body))
+    with_security_headers(Response::new(200, "text/html; charset=utf-8", body))
 }
 
-fn guarded(response: Response) -> Response {
+fn with_security_headers(response: Response) -> Response {
     response
         .with("content-security-policy", POLICY)
         .with("referrer-policy", "same-origin")

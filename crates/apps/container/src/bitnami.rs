@@ -104,20 +104,20 @@ impl<'a> Bitnami<'a> {
         let extension = if is_pem { "pem" } else { "jks" };
         let auth = self.tls_value("TLS_CLIENT_AUTH")?;
         match self.certificate_file(&format!("kafka.keystore.{extension}")) {
-            Some(own) if is_pem && !keys.contains_key("ssl.keystore.location") => {
-                set_from_file(keys, "ssl.keystore.certificate.chain", &own);
-                set_from_file(keys, "ssl.keystore.key", &own.with_extension("key"));
+            Some(keystore) if is_pem && !keys.contains_key("ssl.keystore.location") => {
+                set_from_file(keys, "ssl.keystore.certificate.chain", &keystore);
+                set_from_file(keys, "ssl.keystore.key", &keystore.with_extension("key"));
             }
-            Some(own) => set(keys, "ssl.keystore.location", &own.to_string_lossy()),
+            Some(keystore) => set(keys, "ssl.keystore.location", &keystore.to_string_lossy()),
             // Client authentication that the user has set also applies to a key store at another path.
             None if auth.is_some() => {}
             None => return Ok(()),
         }
-        let named = self.variable("TLS_TRUSTSTORE_FILE").map(PathBuf::from);
-        let trusted =
-            named.or_else(|| self.certificate_file(&format!("kafka.truststore.{extension}")));
-        if let Some(trusted) = trusted {
-            set(keys, "ssl.truststore.location", &trusted.to_string_lossy());
+        let configured = self.variable("TLS_TRUSTSTORE_FILE").map(PathBuf::from);
+        let truststore =
+            configured.or_else(|| self.certificate_file(&format!("kafka.truststore.{extension}")));
+        if let Some(truststore) = truststore {
+            set(keys, "ssl.truststore.location", &truststore.to_string_lossy());
         }
         if let Some(password) = self.value("CERTIFICATE_PASSWORD")? {
             for store in ["key", "keystore", "truststore"] {
@@ -138,7 +138,7 @@ impl<'a> Bitnami<'a> {
         if protocol.is_some_and(|protocol| !protocol.contains("SASL")) {
             return Ok(None);
         }
-        self.pair("ZOOKEEPER")
+        self.credentials("ZOOKEEPER")
     }
 
     fn add_zookeeper_tls(&self, keys: &mut Keys) -> Result<(), String> {
@@ -155,11 +155,11 @@ impl<'a> Bitnami<'a> {
             .to_lowercase();
         for store in ["keystore", "truststore"] {
             let variable = format!("ZOOKEEPER_TLS_{}", store.to_uppercase());
-            let named = self
+            let configured = self
                 .variable(&format!("{variable}_FILE"))
                 .map(PathBuf::from);
             let Some(path) =
-                named.or_else(|| self.certificate_file(&format!("zookeeper.{store}.{kind}")))
+                configured.or_else(|| self.certificate_file(&format!("zookeeper.{store}.{kind}")))
             else {
                 continue;
             };
@@ -180,7 +180,7 @@ impl<'a> Bitnami<'a> {
     }
 
     /// Returns `{prefix}_USER` and `{prefix}_PASSWORD`, if both are set.
-    fn pair(&self, prefix: &str) -> Result<Option<User>, String> {
+    fn credentials(&self, prefix: &str) -> Result<Option<User>, String> {
         let password = format!("{prefix}_PASSWORD");
         let is_set = |suffix| get(self.environment, &format!("KAFKA_{password}{suffix}")).is_some();
         if !is_set("") && !is_set("_FILE") {
@@ -200,9 +200,9 @@ impl<'a> Bitnami<'a> {
     fn clients(&self) -> Result<Vec<User>, String> {
         // Older releases have variables for a single user.
         let mut users: Vec<User> = self
-            .pair("BROKER")?
+            .credentials("BROKER")?
             .into_iter()
-            .chain(self.pair("CLIENT")?)
+            .chain(self.credentials("CLIENT")?)
             .collect();
         let Some(passwords) = self.value("CLIENT_PASSWORDS")? else {
             return Ok(users);
@@ -225,16 +225,16 @@ impl<'a> Bitnami<'a> {
     fn add_users(&self, keys: &mut Keys, listener: &Listener) -> Result<(), String> {
         let is_named = |key| list(keys, key).contains(&listener.name);
         let is_controller = is_named("controller.listener.names");
-        let (own, others) = if is_controller {
-            (self.pair("CONTROLLER")?, Vec::new())
+        let (login, clients) = if is_controller {
+            (self.credentials("CONTROLLER")?, Vec::new())
         } else if is_named("inter.broker.listener.name")
             || is_named("security.inter.broker.protocol")
         {
-            (self.pair("INTER_BROKER")?, self.clients()?)
+            (self.credentials("INTER_BROKER")?, self.clients()?)
         } else {
             (None, self.clients()?)
         };
-        if own.is_none() && others.is_empty() {
+        if login.is_none() && clients.is_empty() {
             return Ok(());
         }
         let jaas_file = self.jaas_file_of(listener);
@@ -258,7 +258,7 @@ impl<'a> Bitnami<'a> {
             return Ok(());
         }
         for mechanism in mechanisms {
-            if let Some(line) = jaas_line(&mechanism, own.as_ref(), &others) {
+            if let Some(line) = jaas_line(&mechanism, login.as_ref(), &clients) {
                 set(
                     keys,
                     listener.key(&format!("{mechanism}.sasl.jaas.config")),
@@ -273,16 +273,16 @@ impl<'a> Bitnami<'a> {
     /// override that section.
     fn jaas_file_of(&self, listener: &Listener) -> Option<PathBuf> {
         let path =
-            SystemProperties::of_options(get(self.environment, "KAFKA_OPTS")?).login_config?;
+            SystemProperties::from_options(get(self.environment, "KAFKA_OPTS")?).login_config?;
         let is_mounted = self
             .dirs
             .iter()
             .any(|dir| Path::new(dir).join(BITNAMI_NAME) == path);
-        let own = format!("{}.KafkaServer", listener.name.to_lowercase());
+        let section = format!("{}.KafkaServer", listener.name.to_lowercase());
         let has_section = read(&path)
             .ok()?
             .split(|c: char| c.is_whitespace() || matches!(c, '{' | ';'))
-            .any(|word| word == "KafkaServer" || word == own);
+            .any(|word| word == "KafkaServer" || word == section);
         (is_mounted && has_section).then_some(path)
     }
 
@@ -312,7 +312,7 @@ impl<'a> Bitnami<'a> {
                 .filter(|name| name.starts_with("SCRAM-"))
             {
                 let users = match prefix {
-                    Some(prefix) => Vec::from_iter(self.pair(prefix)?),
+                    Some(prefix) => Vec::from_iter(self.credentials(prefix)?),
                     None => self.clients()?,
                 };
                 for (name, password) in users {
@@ -325,15 +325,15 @@ impl<'a> Bitnami<'a> {
     }
 }
 
-/// `own` is this node's login at other nodes. Returns `None` for a mechanism without passwords.
-fn jaas_line(mechanism: &str, own: Option<&User>, others: &[User]) -> Option<String> {
+/// `node_user` is this node's login at other nodes. Returns `None` for a mechanism without passwords.
+fn jaas_line(mechanism: &str, node_user: Option<&User>, clients: &[User]) -> Option<String> {
     let login =
-        own.map(|(name, password)| option("username", name) + &option("password", password));
+        node_user.map(|(name, password)| option("username", name) + &option("password", password));
     let login = login.unwrap_or_default();
     if mechanism.starts_with("SCRAM-") {
         return Some(format!("{MODULES}.scram.ScramLoginModule required{login};"));
     }
-    let users = others.iter().chain(own);
+    let users = clients.iter().chain(node_user);
     let users: String = users
         .map(|(name, password)| option(&format!("user_{name}"), password))
         .collect();
@@ -398,7 +398,7 @@ mod tests {
             ..Bitnami::new(environment)
         };
         bitnami.complete(&mut keys).unwrap();
-        for (key, end) in [
+        for (key, suffix) in [
             (
                 "listener.name.sasl_ssl.plain.sasl.jaas.config",
                 r#"required user_a="1" user_b="2";"#,
@@ -412,7 +412,7 @@ mod tests {
             ("ssl.key.password", "5"),
             ("ssl.client.auth", "required"),
         ] {
-            assert!(keys[key].ends_with(end), "{key}={}", keys[key]);
+            assert!(keys[key].ends_with(suffix), "{key}={}", keys[key]);
         }
         let users = bitnami.scram_users(&keys).unwrap();
         assert_eq!(

@@ -41,14 +41,14 @@ fn choose(dir: &Path, root: &Path, mounts: &str) -> (PathBuf, Option<String>) {
         return (dir.to_owned(), None);
     };
     let hides_volume = hides_volume(dir, root, mounts);
-    let (shown, other, root) = (dir.display(), substitute.display(), root.display());
+    let (dir_text, substitute_text, root) = (dir.display(), substitute.display(), root.display());
     if holds_data(dir) {
         let warning = if holds_data(&substitute) {
-            Some(format!("{shown} is used; the data in {other} is ignored"))
+            Some(format!("{dir_text} is used; the data in {substitute_text} is ignored"))
         } else {
             hides_volume.then(|| format!(
-                "{shown} is on an anonymous volume, not on the volume at {root}, so `compose down` loses it; \
-                 to keep it, stop the node and move it to {other}"
+                "{dir_text} is on an anonymous volume, not on the volume at {root}, so `compose down` loses it; \
+                 to keep it, stop the node and move it to {substitute_text}"
             ))
         };
         return (dir.to_owned(), warning);
@@ -56,7 +56,7 @@ fn choose(dir: &Path, root: &Path, mounts: &str) -> (PathBuf, Option<String>) {
     if !hides_volume && !holds_data(&substitute) {
         return (dir.to_owned(), None);
     }
-    let mut warning = format!("data is stored in {other}, because {shown} is empty");
+    let mut warning = format!("data is stored in {substitute_text}, because {dir_text} is empty");
     if hides_volume {
         warning += &format!(
             " and on an anonymous volume. If the volume at {root} holds older data of bitnami/kafka, that data is \
@@ -68,10 +68,10 @@ fn choose(dir: &Path, root: &Path, mounts: &str) -> (PathBuf, Option<String>) {
 
 /// `kafka/data` becomes `milena`, and `kafka/a/b` becomes `milena-a-b`.
 fn substitute(dir: &Path, root: &Path) -> Option<PathBuf> {
-    let within = dir.strip_prefix(root.join("kafka")).ok()?;
+    let relative = dir.strip_prefix(root.join("kafka")).ok()?;
     let mut name = "milena".to_owned();
-    if within != Path::new("data") {
-        let parts: Vec<_> = within.iter().map(|part| part.to_string_lossy()).collect();
+    if relative != Path::new("data") {
+        let parts: Vec<_> = relative.iter().map(|part| part.to_string_lossy()).collect();
         name = format!("{name}-{}", parts.join("-"));
     }
     Some(root.join(name))
@@ -79,10 +79,10 @@ fn substitute(dir: &Path, root: &Path) -> Option<PathBuf> {
 
 /// Whether `dir` is on an anonymous volume that is mounted within a volume at `root`.
 fn hides_volume(dir: &Path, root: &Path, mounts: &str) -> bool {
-    let around: Vec<Mount<'_>> = data_dir::mounts_around(dir, mounts).collect();
-    let innermost = around.iter().max_by_key(|mount| mount.at.as_os_str().len());
-    innermost.is_some_and(|mount| mount.is_anonymous && mount.at != root)
-        && around.iter().any(|mount| mount.at == root)
+    let enclosing: Vec<Mount<'_>> = data_dir::enclosing_mounts(dir, mounts).collect();
+    let innermost = enclosing.iter().max_by_key(|mount| mount.mount_point.as_os_str().len());
+    innermost.is_some_and(|mount| mount.is_anonymous && mount.mount_point != root)
+        && enclosing.iter().any(|mount| mount.mount_point == root)
 }
 
 /// A directory that exists and cannot be listed may hold data.
@@ -111,7 +111,7 @@ mod tests {
         fn start(&self, dir: &str, volumes: &[(&str, &str)]) -> (String, String) {
             let root = self.0.path().display().to_string();
             let mounts = volumes.iter();
-            let mounts = mounts.map(|(name, at)| format!("2 1 8:1 /v/{name}/_data {root}{at} rw"));
+            let mounts = mounts.map(|(name, mount_point)| format!("2 1 8:1 /v/{name}/_data {root}{mount_point} rw"));
             let mounts = mounts.collect::<Vec<_>>().join("\n");
             let mut keys = Keys::from([("log.dirs".into(), format!("{root}{dir}"))]);
             let warnings = redirect(&mut keys, self.0.path(), &mounts).join("\n");

@@ -88,10 +88,10 @@ pub fn files_in(dir: &Path) -> Vec<PathBuf> {
 
 /// Runs one of bitnami's initialization scripts. It may leave a process in the background, so its output is not read.
 pub fn run_script(path: &Path) -> Result<(), String> {
-    let shown = path.display();
+    let path_text = path.display();
     if path.extension().is_none_or(|extension| extension != "sh") {
         warn(&format!(
-            "{shown} is ignored, because its name does not end in .sh"
+            "{path_text} is ignored, because its name does not end in .sh"
         ));
         return Ok(());
     }
@@ -103,8 +103,8 @@ pub fn run_script(path: &Path) -> Result<(), String> {
         .status()
     {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("{shown} failed: {status}")),
-        Err(error) => Err(format!("{shown}: {error}")),
+        Ok(status) => Err(format!("{path_text} failed: {status}")),
+        Err(error) => Err(format!("{path_text}: {error}")),
     }
 }
 

@@ -131,7 +131,7 @@ fn set_log_dirs(
     }
     let root = Path::new(bitnami_volume::ROOT);
     warnings.extend(bitnami_volume::redirect(keys, root, &data_dir::mounts()));
-    warnings.extend(data_dir::unused(&keys["log.dirs"], environment));
+    warnings.extend(data_dir::unused_warnings(&keys["log.dirs"], environment));
     Ok(warnings)
 }
 

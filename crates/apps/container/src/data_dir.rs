@@ -23,7 +23,7 @@ pub struct Owner {
 
 /// Whether this process may switch to another user.
 pub fn is_root() -> bool {
-    fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0)
+    fs::metadata("/proc/self").is_ok_and(|metadata| metadata.uid() == 0)
 }
 
 /// Returns the content of `/proc/self/mountinfo`.
@@ -46,7 +46,7 @@ pub fn log_dirs(keys: &Keys, image: Image, environment: &Environment) -> Result<
         return Ok(dirs.to_owned());
     }
     let data = image.data_dir(&host_name(environment));
-    let earlier = of_earlier_container(Path::new(&data))?;
+    let earlier = find_earlier_data(Path::new(&data))?;
     let data = earlier.map_or(data, |dir| dir.display().to_string());
     let mut candidates = Vec::from_iter(log_dir);
     // Most images set log.dirs themselves, which overrides the user's log.dir.
@@ -66,8 +66,8 @@ fn choose<'a>(candidates: &[&'a str], mounts: &str) -> &'a str {
 
 /// Like [`has_volume`], except that a volume at `/tmp` is for temporary files.
 fn has_data_volume(dir: &str, mounts: &str) -> bool {
-    mounts_around(Path::new(dir), mounts)
-        .any(|mount| !mount.is_anonymous && mount.at != Path::new("/tmp"))
+    enclosing_mounts(Path::new(dir), mounts)
+        .any(|mount| !mount.is_anonymous && mount.mount_point != Path::new("/tmp"))
 }
 
 /// Whether one of these comma-separated directories is formatted.
@@ -77,7 +77,7 @@ pub fn any_formatted(dirs: &str) -> bool {
 }
 
 /// Returns the warnings for data and volumes that a node with these directories does not use.
-pub fn unused(dirs: &str, environment: &Environment) -> Vec<String> {
+pub fn unused_warnings(dirs: &str, environment: &Environment) -> Vec<String> {
     let known = Image::ALL.map(|image| image.data_dir(&host_name(environment)));
     let known: Vec<&str> = known.iter().map(String::as_str).chain(KAFKA_DIRS).collect();
     unused_among(&known, dirs, &mounts())
@@ -88,7 +88,7 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
     let has_volume = used.iter().any(|dir| has_data_volume(dir, mounts));
     let mut warnings = Vec::new();
     for dir in known {
-        if used.iter().any(|own| Path::new(own).starts_with(dir)) {
+        if used.iter().any(|used_dir| Path::new(used_dir).starts_with(dir)) {
             continue;
         }
         if is_formatted(Path::new(dir)) {
@@ -103,7 +103,7 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
     }
     for dir in used {
         let path = Path::new(dir);
-        let innermost = mounts_around(path, mounts).max_by_key(|mount| mount.at.as_os_str().len());
+        let innermost = enclosing_mounts(path, mounts).max_by_key(|mount| mount.mount_point.as_os_str().len());
         // A volume at /bitnami has its own warnings.
         if innermost.is_some_and(|mount| mount.is_anonymous)
             && has_data_volume(dir, mounts)
@@ -148,7 +148,7 @@ pub fn claim(data: &Path, server: Option<Owner>) -> io::Result<Owner> {
 
 /// Whether a broker has left data in this directory, or in that of an earlier container.
 pub fn has_data(data: &Path) -> bool {
-    is_formatted(data) || of_earlier_container(data) != Ok(None)
+    is_formatted(data) || find_earlier_data(data) != Ok(None)
 }
 
 pub fn is_formatted(dir: &Path) -> bool {
@@ -157,19 +157,19 @@ pub fn is_formatted(dir: &Path) -> bool {
 
 /// A mount of the container, other than its root.
 pub struct Mount<'a> {
-    pub at: &'a Path,
+    pub mount_point: &'a Path,
     /// Docker created it for a `VOLUME` of the image. The name of such a volume is 64 random hexadecimal digits.
     pub is_anonymous: bool,
 }
 
 /// Returns the mounts that contain `dir`. `mounts` is `/proc/self/mountinfo`.
-pub fn mounts_around<'a>(dir: &'a Path, mounts: &'a str) -> impl Iterator<Item = Mount<'a>> {
+pub fn enclosing_mounts<'a>(dir: &'a Path, mounts: &'a str) -> impl Iterator<Item = Mount<'a>> {
     let is_random = |name: &str| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit());
     mounts.lines().filter_map(move |line| {
         let mut words = line.split(' ').skip(3);
-        let (source, at) = words.next().zip(words.next())?;
-        (at != "/" && dir.starts_with(at)).then(|| Mount {
-            at: Path::new(at),
+        let (source, mount_point) = words.next().zip(words.next())?;
+        (mount_point != "/" && dir.starts_with(mount_point)).then(|| Mount {
+            mount_point: Path::new(mount_point),
             is_anonymous: source.split('/').any(is_random),
         })
     })
@@ -177,14 +177,14 @@ pub fn mounts_around<'a>(dir: &'a Path, mounts: &'a str) -> impl Iterator<Item =
 
 /// Whether the compose file has a volume for this directory.
 pub fn has_volume(data: &Path, mounts: &str) -> bool {
-    mounts_around(data, mounts).any(|mount| !mount.is_anonymous)
+    enclosing_mounts(data, mounts).any(|mount| !mount.is_anonymous)
 }
 
 /// Returns the data of an earlier container. A recreated container has a new host name, which is part of the path.
 ///
 /// # Errors
 /// There are several such directories, so the user must choose.
-pub fn of_earlier_container(data: &Path) -> Result<Option<PathBuf>, String> {
+pub fn find_earlier_data(data: &Path) -> Result<Option<PathBuf>, String> {
     let (Some(parent), false) = (data.parent(), is_formatted(data)) else {
         return Ok(None);
     };
@@ -218,21 +218,21 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = |name: &str| temp.path().join(format!("kafka-logs-{name}"));
         let data = dir("new");
-        assert_eq!(of_earlier_container(&data), Ok(None));
+        assert_eq!(find_earlier_data(&data), Ok(None));
         for name in ["a", "b"] {
             fs::create_dir(dir(name)).unwrap();
         }
-        assert_eq!(of_earlier_container(&data), Ok(None), "both are empty");
+        assert_eq!(find_earlier_data(&data), Ok(None), "both are empty");
         let format = |name| fs::write(dir(name).join("meta.properties"), "");
         format("a").unwrap();
-        assert_eq!(of_earlier_container(&data), Ok(Some(dir("a"))));
+        assert_eq!(find_earlier_data(&data), Ok(Some(dir("a"))));
         format("b").unwrap();
-        let several = of_earlier_container(&data).unwrap_err();
-        assert!(several.contains("kafka-logs-a") && several.contains("KAFKA_LOG_DIRS"));
+        let error = find_earlier_data(&data).unwrap_err();
+        assert!(error.contains("kafka-logs-a") && error.contains("KAFKA_LOG_DIRS"));
         format("b").and_then(|()| fs::create_dir(&data)).unwrap();
         format("new").unwrap();
         assert_eq!(
-            of_earlier_container(&data),
+            find_earlier_data(&data),
             Ok(None),
             "the new container has its own data"
         );
@@ -254,9 +254,9 @@ mod tests {
         let data = temp.path().join("data");
         fs::create_dir(&data).unwrap();
         fs::write(data.join("meta.properties"), "").unwrap();
-        let own = fs::metadata(&data).unwrap();
+        let metadata = fs::metadata(&data).unwrap();
         let owner = claim(&data, None).unwrap();
-        assert_eq!((owner.user, owner.group), (own.uid(), own.gid()));
+        assert_eq!((owner.user, owner.group), (metadata.uid(), metadata.gid()));
         if is_root() {
             let new = claim(&temp.path().join("new/data"), None).unwrap();
             assert_eq!(new.user, USER);
@@ -271,7 +271,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let [first, second] = ["a", "b"].map(|name| temp.path().join(name).display().to_string());
         let candidates = [first.as_str(), second.as_str()];
-        let volume_at = |at: &str| format!("2 1 8:1 /volumes/shop/_data {at} rw");
+        let volume_at = |mount_point: &str| format!("2 1 8:1 /volumes/shop/_data {mount_point} rw");
         assert_eq!(choose(&candidates, ""), first);
         assert_eq!(choose(&candidates, &volume_at(&second)), second);
         assert!(!has_data_volume(KAFKA_DIRS[0], &volume_at("/tmp")));
@@ -287,12 +287,12 @@ mod tests {
     #[test]
     fn an_unused_or_hidden_volume_is_reported() {
         let known = ["/missing/kafka/data"];
-        let own = "2 1 8:1 /volumes/shop/_data /missing/kafka rw";
-        assert_eq!(unused_among(&known, known[0], own), [""; 0]);
-        assert_eq!(unused_among(&known, "/missing/kafka/logs", own), [""; 0]);
-        assert!(unused_among(&known, "/other", own)[0].contains("is not used"));
+        let mount = "2 1 8:1 /volumes/shop/_data /missing/kafka rw";
+        assert_eq!(unused_among(&known, known[0], mount), [""; 0]);
+        assert_eq!(unused_among(&known, "/missing/kafka/logs", mount), [""; 0]);
+        assert!(unused_among(&known, "/other", mount)[0].contains("is not used"));
         let random = "0f".repeat(32);
-        let both = format!("{own}\n3 2 8:1 /volumes/{random}/_data /missing/kafka/data rw");
-        assert!(unused_among(&known, known[0], &both)[0].contains("anonymous volume"));
+        let mounts = format!("{mount}\n3 2 8:1 /volumes/{random}/_data /missing/kafka/data rw");
+        assert!(unused_among(&known, known[0], &mounts)[0].contains("anonymous volume"));
     }
 }

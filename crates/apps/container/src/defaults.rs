@@ -106,19 +106,19 @@ fn add_controller(keys: &mut Keys) {
     set(keys, "controller.listener.names", &name);
     let prefix = format!("{name}:");
     let listeners = list(keys, "listeners");
-    let own_port =
+    let port_of =
         |items: &[String], prefix: &str| port(items.iter().find(|item| item.starts_with(prefix))?);
-    let listener_port = own_port(&listeners, &prefix);
+    let listener_port = port_of(&listeners, &prefix);
     let id = get(keys, "node.id")
         .or(get(keys, "broker.id"))
         .unwrap_or_default();
-    let is_free = |free: &u16| {
+    let is_free = |candidate: &u16| {
         listeners
             .iter()
-            .all(|listener| port(listener) != Some(*free))
+            .all(|listener| port(listener) != Some(*candidate))
     };
     let controller_port = listener_port
-        .or_else(|| own_port(&list(keys, VOTERS), &format!("{id}@")))
+        .or_else(|| port_of(&list(keys, VOTERS), &format!("{id}@")))
         .or_else(|| (BROKER_PORT + 1..u16::MAX).find(is_free))
         .unwrap_or_default();
     let has_quorum = get(keys, VOTERS).or(get(keys, BOOTSTRAP_SERVERS)).is_some();

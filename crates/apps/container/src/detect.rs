@@ -127,13 +127,13 @@ fn abandons_data(rival: Image, environment: &Environment, mounts: &str) -> bool 
         let dirs = data_dir::log_dirs(&keys, image, environment);
         (dirs, keys.get("metadata.log.dir").cloned(), node)
     };
-    let (own, other) = (identity(Image::Bitnami), identity(rival));
-    let has_data = own
+    let (as_bitnami, as_rival) = (identity(Image::Bitnami), identity(rival));
+    let has_data = as_bitnami
         .0
         .as_ref()
         .is_ok_and(|dirs| data_dir::any_formatted(dirs));
     let has_volume = || uses_log_dirs(Image::Bitnami, environment, mounts, true);
-    (has_data && own != other) || (own.0 != other.0 && has_volume())
+    (has_data && as_bitnami != as_rival) || (as_bitnami.0 != as_rival.0 && has_volume())
 }
 
 /// Whether the listeners or the mode are set in a spelling that only bitnami's image reads.
@@ -235,7 +235,7 @@ mod tests {
         let confluent = "CLUSTER_ID=a KAFKA_PROCESS_ROLES=broker KAFKA_LISTENERS=A://:1 KAFKA_LOG_RETENTION_MS=-1";
         let classic = "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ZOOKEEPER_CONNECT=z";
         let shared = "KAFKA_BROKER_ID=1 KAFKA_ZOOKEEPER_CONNECT=z KAFKA_CREATE_TOPICS=a:1:1";
-        for (file, more, at_apache, expected) in [
+        for (file, extra, at_apache, expected) in [
             (
                 confluent,
                 "ALLOW_PLAINTEXT_LISTENER=yes",
@@ -284,8 +284,8 @@ mod tests {
             ("", "ALLOW_PLAINTEXT_LISTENER=yes", FILE, Some(Apache)),
         ] {
             let at_paths = |image: Image| if image == Apache { at_apache } else { NOTHING };
-            let image = stronger_than_bitnami(&pairs(&format!("{file} {more}")), at_paths);
-            assert_eq!(image, expected, "{file} {more}");
+            let image = stronger_than_bitnami(&pairs(&format!("{file} {extra}")), at_paths);
+            assert_eq!(image, expected, "{file} {extra}");
         }
     }
 

@@ -41,7 +41,7 @@ const OTHER_VARIABLES: &[&str] = &[
 /// It sets nothing, so no setting is lost under the rules of another image.
 const ALLOW_PLAINTEXT: &str = "ALLOW_PLAINTEXT_LISTENER";
 
-fn is_bitnamis(variable: &str) -> bool {
+fn is_bitnami_variable(variable: &str) -> bool {
     variable.starts_with("KAFKA_CFG_") || BITNAMI_PREFIXES.iter().any(|it| variable.starts_with(it))
 }
 
@@ -59,7 +59,7 @@ pub fn requires_bitnami(environment: &Environment) -> bool {
 
 /// The number of settings that only bitnami's image reads.
 pub fn for_bitnami(environment: &Environment) -> usize {
-    environment.keys().filter(|name| is_bitnamis(name)).count()
+    environment.keys().filter(|name| is_bitnami_variable(name)).count()
 }
 
 /// The number of settings that only the other images read.
@@ -79,6 +79,6 @@ pub fn for_others(environment: &Environment) -> usize {
 /// The variables that the file would have without bitnami's.
 pub fn without_bitnami(environment: &Environment) -> Environment {
     let mut rest = environment.clone();
-    rest.retain(|name, _| !is_bitnamis(name) && name != ALLOW_PLAINTEXT);
+    rest.retain(|name, _| !is_bitnami_variable(name) && name != ALLOW_PLAINTEXT);
     rest
 }

@@ -43,14 +43,14 @@ pub fn is_generated(path: &Path) -> bool {
 }
 
 /// Returns the file that the running server was started with.
-pub fn written() -> Option<PathBuf> {
+pub fn find_generated() -> Option<PathBuf> {
     paths().into_iter().find(|path| is_generated(path))
 }
 
 /// Returns the file that Confluent's `configure` step wrote, including later edits.
-pub fn configured() -> Option<PathBuf> {
+pub fn find_configured() -> Option<PathBuf> {
     let path = Path::new(CONFLUENT_FILE);
-    is_generated(path).then(|| path.to_owned()).or_else(written)
+    is_generated(path).then(|| path.to_owned()).or_else(find_generated)
 }
 
 /// `sed -i` replaces the link with a copy, which would be stale at the container's next start.
@@ -173,8 +173,8 @@ mod tests {
     fn only_our_own_file_is_replaced() {
         let temp = tempfile::tempdir().unwrap();
         let paths = ["sorted", "link", "free"].map(|name| temp.path().join(name));
-        let users = "auto.create.topics.enable=false\nlog.dirs=/data\nlog.retention.ms=-1\n";
-        fs::write(&paths[0], users).unwrap();
+        let user_text = "auto.create.topics.enable=false\nlog.dirs=/data\nlog.retention.ms=-1\n";
+        fs::write(&paths[0], user_text).unwrap();
         fs::set_permissions(&paths[0], fs::Permissions::from_mode(0o600)).unwrap();
         symlink("missing", &paths[1]).unwrap();
         for keys in ["a=1", "b=2"] {
@@ -183,7 +183,7 @@ mod tests {
             assert_eq!(written, format!("{FIRST_LINE}{keys}\n"));
         }
         assert!(write_to_first(&paths[..2], &Keys::new()).is_err());
-        assert_eq!(fs::read_to_string(&paths[0]).unwrap(), users);
+        assert_eq!(fs::read_to_string(&paths[0]).unwrap(), user_text);
         assert!(paths[1].is_symlink());
     }
 

@@ -12,7 +12,7 @@ use crate::{Binary, configure, cub, file, listeners};
 
 /// Succeeds if the node answers a Metadata request. Without a PLAINTEXT broker listener, it only checks the port.
 pub fn check(binary: Binary) -> Result<(), String> {
-    let from_file = || settings::load(&file::written().or_else(file::user_file)?).ok();
+    let from_file = || settings::load(&file::find_generated().or_else(file::user_file)?).ok();
     let properties = running_server().or_else(from_file);
     let config = properties.and_then(|properties| configure::node_config(&properties).ok());
     let address = match config {
@@ -35,12 +35,12 @@ fn connect(address: &str) -> Result<(), String> {
 /// Returns the configuration of a server in this container, which `command:` may have started from its own file.
 fn running_server() -> Option<Properties> {
     let namespace = |process: &Path| fs::read_link(process.join("ns/mnt")).ok();
-    let own = namespace(Path::new("/proc/self"))?;
+    let own_namespace = namespace(Path::new("/proc/self"))?;
     let processes = fs::read_dir("/proc")
         .ok()?
         .flatten()
         .map(|entry| entry.path());
-    let mut processes = processes.filter(|process| namespace(process).as_ref() == Some(&own));
+    let mut processes = processes.filter(|process| namespace(process).as_ref() == Some(&own_namespace));
     processes.find_map(|process| {
         let command = fs::read_to_string(process.join("cmdline")).ok()?;
         let (file, overrides) = server_arguments(&command)?;

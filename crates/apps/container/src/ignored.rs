@@ -125,10 +125,10 @@ pub fn files(image: Image, environment: &Environment, keys: &Keys) -> Vec<String
     }
     let used = file::user_files(image).into_iter().next();
     if let Some(path) = used.as_ref().filter(|_| image == Image::Wurstmeister) {
-        let own = file::read(path).unwrap_or_default();
+        let file_keys = file::read(path).unwrap_or_default();
         let replaced = file::REPLACED_BY_WURSTMEISTER
             .iter()
-            .filter(|key| own.contains_key(**key));
+            .filter(|key| file_keys.contains_key(**key));
         let warning = |key| {
             format!(
                 "{key} in {} is ignored: {} takes it from a variable",

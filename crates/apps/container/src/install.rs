@@ -90,14 +90,14 @@ pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
         milena_tools::out(USAGE);
         return ExitCode::SUCCESS;
     }
-    let done = match args {
-        [.., last] if last.to_string_lossy().starts_with('-') => return refuse(),
+    let result = match args {
+        [.., last] if last.to_string_lossy().starts_with('-') => return usage_error(),
         [dir] => install_into(Path::new(dir)),
         [flag, root] if flag == "--image" => image(Path::new(root)),
         [flag, root] if flag == "--package" => package(Path::new(root), defaults),
-        _ => return refuse(),
+        _ => return usage_error(),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             milena_tools::err(format_args!("milena install-tools: {error}\n"));
@@ -106,25 +106,25 @@ pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
     }
 }
 
-fn refuse() -> ExitCode {
+fn usage_error() -> ExitCode {
     milena_tools::err(USAGE);
     ExitCode::from(2)
 }
 
 fn install_into(dir: &Path) -> Result<(), String> {
-    let own = binary::path()?;
-    let count = link_tools(dir, &own)?;
-    let shown = dir.display();
+    let program = binary::path()?;
+    let count = link_tools(dir, &program)?;
+    let path_text = dir.display();
     milena_tools::out(format_args!(
-        "{count} tools are in {shown}: add it to PATH\n"
+        "{count} tools are in {path_text}: add it to PATH\n"
     ));
     Ok(())
 }
 
 /// Links each tool with and without `.sh`. If one of the names belongs to another program, nothing is changed.
 fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
-    let named = |name: &str| [name.to_owned(), format!("{name}.sh")];
-    let names: Vec<String> = milena_tools::NAMES.iter().flat_map(|n| named(n)).collect();
+    let spellings = |name: &str| [name.to_owned(), format!("{name}.sh")];
+    let names: Vec<String> = milena_tools::NAMES.iter().flat_map(|n| spellings(n)).collect();
     let scripts = SCRIPTS.iter().map(|(name, text)| {
         let text = text.replace(SOURCE_TREE_BINARY, &program.display().to_string());
         ((*name).to_owned(), text)

@@ -28,18 +28,18 @@ pub fn set_options(
     environment: &mut Environment,
     owner: Option<Owner>,
 ) -> Result<(), String> {
-    let is = |name: &str, value: &str| {
-        get(environment, name).is_some_and(|set| set.eq_ignore_ascii_case(value))
+    let is_set_to = |name: &str, value: &str| {
+        get(environment, name).is_some_and(|actual| actual.eq_ignore_ascii_case(value))
     };
     // ACLs in ZooKeeper require the login.
-    if is("ZOOKEEPER_SASL_ENABLED", "false") && !is("KAFKA_ZOOKEEPER_SET_ACL", "true") {
+    if is_set_to("ZOOKEEPER_SASL_ENABLED", "false") && !is_set_to("KAFKA_ZOOKEEPER_SET_ACL", "true") {
         add(environment, "-Dzookeeper.sasl.client=false");
     }
     if image != Image::Bitnami {
         return Ok(());
     }
-    let named =
-        SystemProperties::of_options(get(environment, OPTIONS).unwrap_or_default()).login_config;
+    let configured =
+        SystemProperties::from_options(get(environment, OPTIONS).unwrap_or_default()).login_config;
     // bitnami's image copies or generates this file, so compose files name it without mounting it.
     let is_generated = |path: &Path| {
         path.starts_with("/opt/bitnami") && path.ends_with(BITNAMI_NAME) && !path.exists()
@@ -47,7 +47,7 @@ pub fn set_options(
     let mut mounted = bitnami::DIRS
         .iter()
         .map(|dir| Path::new(dir).join(BITNAMI_NAME));
-    let users_file = named.clone().filter(|path| !is_generated(path));
+    let users_file = configured.clone().filter(|path| !is_generated(path));
     let users_file = users_file.or_else(|| mounted.find(|path| path.exists()));
     let path = match (users_file, Bitnami::new(environment).zookeeper_user()?) {
         (Some(path), Some(_)) => {
@@ -60,7 +60,7 @@ pub fn set_options(
         (None, Some((name, password))) => Some(write_client_section(&name, &password, owner)?),
         (path, None) => path,
     };
-    if path != named {
+    if path != configured {
         // The last occurrence of an option applies, and an empty value unsets it.
         add(
             environment,
@@ -107,7 +107,7 @@ mod tests {
     fn options(image: Image, variables: &str) -> SystemProperties {
         let mut environment = pairs(variables);
         set_options(image, &mut environment, None).unwrap();
-        SystemProperties::of_options(get(&environment, OPTIONS).unwrap_or_default())
+        SystemProperties::from_options(get(&environment, OPTIONS).unwrap_or_default())
     }
 
     #[test]

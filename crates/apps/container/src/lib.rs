@@ -101,7 +101,7 @@ fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<ExitC
         ["ensure", script] => Err(exec_script(script)),
         ["launch"] => {
             let file =
-                file::configured().map_or_else(|| configure::write(image, environment), Ok)?;
+                file::find_configured().map_or_else(|| configure::write(image, environment), Ok)?;
             launch::serve(binary, image, environment, &file)
         }
         ["dry-run"] => {

@@ -10,13 +10,13 @@ pub fn directives(environment: &Environment) -> Option<String> {
     let listed = get("KAFKA_LOG4J_LOGGERS").unwrap_or_default().split(',');
     let listed = listed.filter_map(|pair| pair.split_once('='));
     let audit = get("LOG4J_LOGGER_KAFKA_AUTHORIZER_LOGGER");
-    let named = listed.chain(audit.map(|value| ("kafka.authorizer.logger", value)));
-    let named =
-        named.filter_map(|(name, value)| Some(format!(",{}={}", name.trim(), level(value)?)));
-    let named: String = named.collect();
+    let loggers = listed.chain(audit.map(|value| ("kafka.authorizer.logger", value)));
+    let loggers =
+        loggers.filter_map(|(name, value)| Some(format!(",{}={}", name.trim(), level(value)?)));
+    let loggers: String = loggers.collect();
     let root = root.and_then(level);
-    let applies = get("MILENA_LOG").is_none() && (root.is_some() || !named.is_empty());
-    applies.then(|| format!("{}{named}", root.unwrap_or("info")))
+    let applies = get("MILENA_LOG").is_none() && (root.is_some() || !loggers.is_empty());
+    applies.then(|| format!("{}{loggers}", root.unwrap_or("info")))
 }
 
 /// Returns the warnings for levels and loggers that have no effect.

@@ -98,9 +98,9 @@ mod tests {
         let b = format!(
             "{start} b --partitions 2 --replication-factor 1 --config cleanup.policy=compact"
         );
-        let both = Ok(vec![a, b]);
-        assert_eq!(requested("a:1:3,b:2:1:compact", ""), both);
-        assert_eq!(requested("a:1:3\nb:2:1:compact\n", "\n"), both);
+        let expected = Ok(vec![a, b]);
+        assert_eq!(requested("a:1:3,b:2:1:compact", ""), expected);
+        assert_eq!(requested("a:1:3\nb:2:1:compact\n", "\n"), expected);
         assert!(requested("a", "").is_err());
     }
 }

@@ -323,18 +323,18 @@ mod tests {
         let classic = "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1 KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181";
         assert_eq!(image(classic), Image::Wurstmeister);
         assert_eq!(image("HOSTNAME_COMMAND=hostname"), Image::Wurstmeister);
-        let listens = "KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_ZOOKEEPER_CONNECT=z";
-        assert_eq!(image(listens), Image::Wurstmeister);
-        for (more, expected) in [
+        let with_listeners = "KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_ZOOKEEPER_CONNECT=z";
+        assert_eq!(image(with_listeners), Image::Wurstmeister);
+        for (extra, expected) in [
             ("KAFKA_LOG_DIRS=/srv/records", Image::Wurstmeister),
             ("KAFKA_LOG_DIRS=/var/lib/kafka/data", Image::Apache),
             ("KAFKA_DEFAULT_REPLICATION_FACTOR=3", Image::Apache),
             ("KAFKA_BROKER_ID=2", Image::Apache),
         ] {
             assert_eq!(
-                Image::guess(&pairs(&format!("{listens} {more}"))),
+                Image::guess(&pairs(&format!("{with_listeners} {extra}"))),
                 expected,
-                "{more}"
+                "{extra}"
             );
         }
         assert_eq!(image("KAFKA_ZOOKEEPER_CONNECT=z"), Image::Apache);

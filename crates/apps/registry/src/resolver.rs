@@ -128,9 +128,9 @@ impl Resolver {
         let loaded = async {
             let json = self.get(target.clone()).await?;
             // A JSON record is readable without its schema, even if that cannot be parsed.
-            let any = Json::object([("schemaType", "JSON".into()), ("schema", "true".into())]);
-            let is_json = json.get("schemaType") == any.get("schemaType");
-            self.parse(if is_json { any } else { json }).await
+            let accept_all = Json::object([("schemaType", "JSON".into()), ("schema", "true".into())]);
+            let is_json = json.get("schemaType") == accept_all.get("schemaType");
+            self.parse(if is_json { accept_all } else { json }).await
         };
         let (result, bytes) = match loaded.await {
             Ok((schema, bytes)) => (Ok(Arc::new(schema)), bytes),
@@ -152,7 +152,7 @@ impl Resolver {
         let format = Format::from_name(root.text("schemaType").unwrap_or("AVRO"));
         let format = format.ok_or((422, "the schema's type is not supported".into()))?;
         let mut bytes = text(&root).len();
-        let (mut names, mut done) = (BTreeSet::new(), Vec::new());
+        let (mut names, mut resolved) = (BTreeSet::new(), Vec::new());
         // Each entry is a schema's name, its JSON, and the index of its next reference.
         let mut stack = vec![(String::new(), root, 0)];
         while let Some((name, json, next)) = stack.pop() {
@@ -161,7 +161,7 @@ impl Resolver {
                 .and_then(|it| it.items().get(next))
                 .cloned()
             else {
-                done.push((name, text(&json)));
+                resolved.push((name, text(&json)));
                 continue;
             };
             stack.push((name, json, next + 1));
@@ -180,8 +180,8 @@ impl Resolver {
                 stack.push((name, json, 0));
             }
         }
-        let (_, root) = done.pop().unwrap_or_default();
-        let dependencies: Vec<_> = done
+        let (_, root) = resolved.pop().unwrap_or_default();
+        let dependencies: Vec<_> = resolved
             .iter()
             .map(|(name, text)| Dependency { name, text })
             .collect();

@@ -26,7 +26,7 @@ impl Json {
     pub fn parse(text: &str) -> Result<Json> {
         Parser {
             text,
-            at: 0,
+            position: 0,
             values: 0,
             comments: false,
         }
@@ -36,7 +36,7 @@ impl Json {
     pub(crate) fn parse_with_comments(text: &str) -> Result<Json> {
         Parser {
             text,
-            at: 0,
+            position: 0,
             values: 0,
             comments: true,
         }
@@ -223,7 +223,7 @@ impl fmt::Display for Quoted<'_> {
 
 struct Parser<'a> {
     text: &'a str,
-    at: usize,
+    position: usize,
     values: usize,
     comments: bool,
 }
@@ -233,32 +233,32 @@ impl Parser<'_> {
         self.eat("\u{feff}");
         let value = self.value(0)?;
         self.skip_space();
-        if self.at < self.text.len() {
+        if self.position < self.text.len() {
             return Err(self.expected("the end of the text"));
         }
         Ok(value)
     }
 
-    fn expected(&self, what: &str) -> Error {
-        invalid(format!("invalid JSON at byte {}: expected {what}", self.at))
+    fn expected(&self, description: &str) -> Error {
+        invalid(format!("invalid JSON at byte {}: expected {description}", self.position))
     }
 
     fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
+        self.text.as_bytes().get(self.position).copied()
     }
 
     fn eat(&mut self, word: &str) -> bool {
-        let found = self.text.as_bytes()[self.at..].starts_with(word.as_bytes());
-        self.at += if found { word.len() } else { 0 };
+        let found = self.text.as_bytes()[self.position..].starts_with(word.as_bytes());
+        self.position += if found { word.len() } else { 0 };
         found
     }
 
     fn skip_space(&mut self) {
         loop {
             match self.peek() {
-                Some(b' ' | b'\n' | b'\r' | b'\t') => self.at += 1,
-                Some(b'/') if self.comments => match comment_length(&self.text[self.at..]) {
-                    Some(length) => self.at += length,
+                Some(b' ' | b'\n' | b'\r' | b'\t') => self.position += 1,
+                Some(b'/') if self.comments => match comment_length(&self.text[self.position..]) {
+                    Some(length) => self.position += length,
                     None => return,
                 },
                 _ => return,
@@ -316,28 +316,28 @@ impl Parser<'_> {
     }
 
     fn digits(&mut self) -> bool {
-        let start = self.at;
+        let start = self.position;
         while self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
-            self.at += 1;
+            self.position += 1;
         }
-        self.at > start
+        self.position > start
     }
 
     fn number(&mut self) -> Result<Json> {
-        let start = self.at;
+        let start = self.position;
         self.eat("-");
         let mut valid = self.eat("0") || self.digits();
         if self.eat(".") {
             valid &= self.digits();
         }
         if self.eat("e") || self.eat("E") {
-            self.at += usize::from(matches!(self.peek(), Some(b'+' | b'-')));
+            self.position += usize::from(matches!(self.peek(), Some(b'+' | b'-')));
             valid &= self.digits();
         }
         if !valid {
             return Err(self.expected("a digit"));
         }
-        Ok(Json::Number(self.text[start..self.at].into()))
+        Ok(Json::Number(self.text[start..self.position].into()))
     }
 
     fn string(&mut self) -> Result<String> {
@@ -346,10 +346,10 @@ impl Parser<'_> {
         }
         let mut out = String::new();
         loop {
-            let rest = &self.text[self.at..];
+            let rest = &self.text[self.position..];
             let plain = rest.bytes().position(is_special).unwrap_or(rest.len());
             out.push_str(&rest[..plain]);
-            self.at += plain + 1;
+            self.position += plain + 1;
             match rest.as_bytes().get(plain) {
                 Some(b'"') => return Ok(out),
                 Some(b'\\') => out.push(
@@ -363,7 +363,7 @@ impl Parser<'_> {
 
     fn escape(&mut self) -> Option<char> {
         let letter = self.peek()?;
-        self.at += 1;
+        self.position += 1;
         Some(match letter {
             b'"' | b'\\' | b'/' => letter.into(),
             b'n' => '\n',
@@ -384,9 +384,9 @@ impl Parser<'_> {
     fn code_unit(&mut self) -> Option<u16> {
         let digits = self
             .text
-            .get(self.at..self.at + 4)
+            .get(self.position..self.position + 4)
             .filter(|it| !it.starts_with('+'))?;
-        self.at += 4;
+        self.position += 4;
         u16::from_str_radix(digits, 16).ok()
     }
 }

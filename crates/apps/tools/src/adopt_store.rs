@@ -72,7 +72,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
     let remote = open_store(path)?;
-    let properties = connect::of_flags(&options)?;
+    let properties = connect::properties_from_flags(&options)?;
     let mut client = connect::open(&properties)?;
     let failed = |error: Error| format!("Cannot adopt {}: {error}.", remote.location);
     // In this order, concurrent uploads and retention cannot make a gap appear.
@@ -100,7 +100,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let marker = marker.map_err(|error| format!("Cannot write the marker: {error}."))?;
     milena_client::run(async {
         // The losses come first, or brokers would delete the local copies of missing segments.
-        give_up(&mut client, &properties, &losses).await?;
+        accept_losses(&mut client, &properties, &losses).await?;
         record_marker(&mut client, marker).await
     })
     .map_err(failed)?;
@@ -160,9 +160,9 @@ async fn partitions(
 async fn read_metadata(properties: &Properties) -> Result<BTreeMap<i32, Shard>, Error> {
     let mut client = connect::admin(properties)?;
     let all = partitions(&mut client).await?.into_values();
-    let own = all.filter(|(topic, _)| *topic == TOPIC).collect();
-    let starts = offsets(&mut client, &own, EARLIEST).await?;
-    let mut end_offsets = offsets(&mut client, &own, LATEST).await?;
+    let metadata_partitions = all.filter(|(topic, _)| *topic == TOPIC).collect();
+    let starts = offsets(&mut client, &metadata_partitions, EARLIEST).await?;
+    let mut end_offsets = offsets(&mut client, &metadata_partitions, LATEST).await?;
     end_offsets.retain(|partition, end| starts[partition] < *end);
     let mut shards = BTreeMap::<i32, Shard>::new();
     let from = end_offsets
@@ -284,7 +284,7 @@ fn describe(losses: &Losses, present: usize) {
 }
 
 /// Deletes each log up to the end of its last gap, and records the deletion of the missing segments.
-async fn give_up(
+async fn accept_losses(
     client: &mut Client,
     properties: &Properties,
     losses: &Losses,

@@ -39,8 +39,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     };
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
     properties.insert("bootstrap.servers".into(), servers.into());
-    let done = connect::admin(&properties).and_then(|client| crate::progress::run(show(client)));
-    match done {
+    let result = connect::admin(&properties).and_then(|client| crate::progress::run(show(client)));
+    match result {
         Ok(()) => Ok(0),
         Err(error) => Err(Stop::Message(output::with_exception(&error))),
     }

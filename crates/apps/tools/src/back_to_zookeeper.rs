@@ -10,7 +10,7 @@ use milena_metadata::{ConfigResource, Image, Loader};
 use milena_node_dirs::format::Ensemble;
 use milena_node_dirs::metadata_log::{bootstrap_records, metadata_partition_dir};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
-use milena_zk_migration::{FindOldCluster, NodeSettings, ZooKeeperStart, give_back, unfinished};
+use milena_zk_migration::{FindOldCluster, NodeSettings, ZooKeeperStart, roll_back_dirs, unfinished};
 
 use crate::metadata_shell::replay;
 use crate::output::out;
@@ -23,13 +23,13 @@ const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();
     let properties = settings::load(Path::new(path))?;
-    let named = ZooKeeperStart::named(&properties).map_err(|error| error.to_string())?;
-    let Some((start, _)) = named else {
+    let configured = ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
+    let Some((start, _)) = configured else {
         return Err(format!("{path} does not set zookeeper.connect"));
     };
     let config = NodeConfig::from_properties(&start.node_properties(&NodeSettings::default()));
     let (config, _) = config.map_err(|error| error.to_string())?;
-    let _owners = crate::ownership::OwnershipGuard::of(&config);
+    let _owners = crate::ownership::OwnershipGuard::new(&config);
     let mut request = storage::request(parsed, &config)?;
     let dirs = request.directories();
     let locks = dirs.iter().map(|dir| {
@@ -42,27 +42,27 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     request.node = node;
     let ensemble = Ensemble::load(&OsDisk, &dirs).map_err(|fault| fault.to_string())?;
     let image = metadata_to_write(&ensemble, &request.metadata_dir, &config)?;
-    refuse_strays(&ensemble)?;
+    reject_strays(&ensemble)?;
     let mut cluster = find(start)?;
     cluster.write_final_metadata(&request, image.as_ref(), &|reason| {
         out(format_args!("Waiting: {reason}\n"))
     })?;
-    give_back(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
-    let left = cluster.note_returned(node.0, parsed.has("last"))?;
+    roll_back_dirs(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
+    let remaining = cluster.record_rollback(node.0, parsed.has("last"))?;
     out(format_args!(
         "The log directories were restored for ZooKeeper-mode broker {node}.\n"
     ));
-    out(if left.is_empty() {
+    out(if remaining.is_empty() {
         "The rollback is complete: start all ZooKeeper-mode brokers.\n".to_owned()
     } else {
-        let left: Vec<String> = left.iter().map(i32::to_string).collect();
+        let remaining: Vec<String> = remaining.iter().map(i32::to_string).collect();
         format!(
             "Run the same command on nodes {} before you start any ZooKeeper-mode broker. Use --last to skip \
                  nodes that are permanently lost.\n",
-            left.join(", ")
+            remaining.join(", ")
         )
     });
-    if let Some(image) = image.filter(|_| left.is_empty()) {
+    if let Some(image) = image.filter(|_| remaining.is_empty()) {
         warn_about_defaults(&image);
     }
     Ok(0)
@@ -84,7 +84,7 @@ fn metadata_to_write(
         image = first_metadata(dir)?;
     }
     match (unfinished::is_unfinished(&image), has_served) {
-        (true, _) => forget_own_default(&mut image, config).map(|()| Some(image)),
+        (true, _) => remove_copied_min_isr(&mut image, config).map(|()| Some(image)),
         (false, false) => Ok(None),
         (false, true) => Err("cannot roll back: the cluster was not migrated from ZooKeeper, or the migration has been finalized".into()),
     }
@@ -101,7 +101,7 @@ fn first_metadata(dir: &Path) -> Result<Image, String> {
 }
 
 /// Fails if there are stray directories, because only the operator may decide to discard their records.
-fn refuse_strays(ensemble: &Ensemble) -> Result<(), String> {
+fn reject_strays(ensemble: &Ensemble) -> Result<(), String> {
     let strays = ensemble.partitions(&OsDisk, DirectoryKind::Stray);
     match strays.map_err(|fault| fault.to_string())?.first() {
         None => Ok(()),
@@ -115,11 +115,11 @@ fn refuse_strays(ensemble: &Ensemble) -> Result<(), String> {
 
 /// Removes the cluster-wide `min.insync.replicas` that the controller copies from its properties file when eligible
 /// leader replicas are enabled. ZooKeeper-mode brokers read the value from the file.
-fn forget_own_default(image: &mut Image, config: &NodeConfig) -> Result<(), String> {
-    let all = ConfigResource::default_broker();
-    let written = image.configs.value(&all, MIN_ISR);
-    let is_own = written.is_some_and(|value| **value == config.int(MIN_ISR).to_string());
-    if is_own {
+fn remove_copied_min_isr(image: &mut Image, config: &NodeConfig) -> Result<(), String> {
+    let resource = ConfigResource::default_broker();
+    let written = image.configs.value(&resource, MIN_ISR);
+    let is_copied = written.is_some_and(|value| **value == config.int(MIN_ISR).to_string());
+    if is_copied {
         let record = ConfigRecord {
             resource_type: ConfigResource::BROKER,
             resource_name: Str::EMPTY,

@@ -132,7 +132,7 @@ async fn execute(mut client: Client, options: &Options) -> Result<(), Error> {
     let client = &mut client;
     let name = options.value("name").map_err(Error::Config)?;
     if options.has("list") {
-        let names = sorted(client).await?;
+        let names = sorted_names(client).await?;
         out(format_args!("{}\n", names.join("\n")));
         Ok(())
     } else if options.has("describe") {
@@ -144,14 +144,14 @@ async fn execute(mut client: Client, options: &Options) -> Result<(), Error> {
     }
 }
 
-async fn sorted(client: &mut Client) -> Result<Vec<String>, Error> {
+async fn sorted_names(client: &mut Client) -> Result<Vec<String>, Error> {
     let mut names = resources::list(client, KIND).await?;
     names.sort();
     Ok(names)
 }
 
 /// The configs that are set for a resource.
-async fn set_of(client: &mut Client, name: &str) -> Result<Vec<(String, String)>, Error> {
+async fn dynamic_configs(client: &mut Client, name: &str) -> Result<Vec<(String, String)>, Error> {
     let configs = resources::describe(client, KIND, name).await?.into_iter();
     let set = configs.filter(|config| config.config_source == DYNAMIC_SOURCE);
     let pair = set.map(|c| {
@@ -164,7 +164,7 @@ async fn set_of(client: &mut Client, name: &str) -> Result<Vec<(String, String)>
 }
 
 async fn describe(client: &mut Client, name: Option<&str>) -> Result<(), Error> {
-    let mut names = sorted(client).await?;
+    let mut names = sorted_names(client).await?;
     if let Some(name) = name {
         if !names.iter().any(|known| known == name) {
             out(format_args!(
@@ -175,7 +175,7 @@ async fn describe(client: &mut Client, name: Option<&str>) -> Result<(), Error> 
         names = vec![name.to_owned()];
     }
     for name in names {
-        let set = set_of(client, &name).await?;
+        let set = dynamic_configs(client, &name).await?;
         let lines: String = set
             .iter()
             .map(|(key, value)| format!("  {key}={value}\n"))
@@ -188,7 +188,7 @@ async fn describe(client: &mut Client, name: Option<&str>) -> Result<(), Error> 
 }
 
 async fn delete(client: &mut Client, name: &str) -> Result<(), Error> {
-    let set = set_of(client, name).await?;
+    let set = dynamic_configs(client, name).await?;
     let keys = set.iter().map(|(key, _)| key.as_str());
     resources::alter(client, KIND, name, [], keys).await?;
     out(format_args!("Deleted client metrics config for {name}.\n"));

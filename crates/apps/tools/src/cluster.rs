@@ -98,7 +98,7 @@ pub fn main(args: Vec<String>) -> i32 {
 }
 
 fn run(parsed: &Parsed) -> Result<i32, String> {
-    let properties = connect::of_subcommand(parsed)?;
+    let properties = connect::properties_from_subcommand(parsed)?;
     if parsed.has("include-fenced-brokers") && parsed.has("bootstrap-controller") {
         return Err(
             "The option --include-fenced-brokers is only supported with --bootstrap-server option"
@@ -107,21 +107,21 @@ fn run(parsed: &Parsed) -> Result<i32, String> {
     }
     let id = TOOL.number(parsed, "id", "Integer")?.unwrap_or_default();
     let mut client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    let done = match parsed.command {
+    let result = match parsed.command {
         "cluster-id" => progress::run(cluster_id(client)),
         "unregister" => {
-            let done = progress::run(unregister_broker(&mut client, id));
-            print_unregistered("Broker", id, done)
+            let result = progress::run(unregister_broker(&mut client, id));
+            print_unregistered("Broker", id, result)
         }
         "unregister-controller" => {
-            let done = progress::run(unregister_controller(&mut client, id));
-            print_unregistered("Controller", id, done)
+            let result = progress::run(unregister_controller(&mut client, id));
+            print_unregistered("Controller", id, result)
         }
         "api-versions" => progress::run(api_versions::show(client)),
         "finalize-migration" => progress::run(migration::finalize(client)),
         _ => progress::run(endpoints(client, parsed.has("include-fenced-brokers"))),
     };
-    match done {
+    match result {
         Ok(()) => Ok(0),
         Err(error) => Err(output::with_exception(&error)),
     }
@@ -141,8 +141,8 @@ async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Er
         let response = connection.call(&request).await?;
         Error::check(response.error_code, response.error_message.as_deref())
     };
-    let made = ErrorCode::BrokerIdNotRegistered;
-    client.change("unregisterBroker", made, unregister).await
+    let already_applied = ErrorCode::BrokerIdNotRegistered;
+    client.change("unregisterBroker", already_applied, unregister).await
 }
 
 pub(crate) async fn unregister_controller(
@@ -155,19 +155,19 @@ pub(crate) async fn unregister_controller(
         let response = connection.call(&request).await?;
         Error::check(response.error_code, response.error_message.as_deref())
     };
-    let made = ErrorCode::ControllerIdNotRegistered;
+    let already_applied = ErrorCode::ControllerIdNotRegistered;
     let call = "unregisterController";
-    client.change(call, made, unregister).await
+    client.change(call, already_applied, unregister).await
 }
 
-fn print_unregistered(node: &str, id: i32, done: Result<(), Error>) -> Result<(), Error> {
-    if let Err(Error::Unsupported { .. }) = done {
+fn print_unregistered(node: &str, id: i32, result: Result<(), Error>) -> Result<(), Error> {
+    if let Err(Error::Unsupported { .. }) = result {
         let node = node.to_lowercase();
         out(format_args!(
             "The target cluster does not support the {node} unregistration API.\n"
         ));
     }
-    done?;
+    result?;
     out(format_args!("{node} {id} is no longer registered.\n"));
     Ok(())
 }

@@ -112,9 +112,9 @@ fn words(name: &str) -> Vec<Word> {
     let mut words = vec![flag("help", "Print this help.", false)];
     match table(name) {
         Some(Table::Flags(spec)) => {
-            let takes = |arg| matches!(arg, options::Arg::Required(_));
+            let takes_value = |arg| matches!(arg, options::Arg::Required(_));
             let flags = spec.flags.iter();
-            words = flags.map(|f| flag(f.name, f.help, takes(f.arg))).collect();
+            words = flags.map(|f| flag(f.name, f.help, takes_value(f.arg))).collect();
         }
         Some(Table::Commands(tool)) => {
             // The name of a tool's only subcommand is not part of the command line.
@@ -163,11 +163,11 @@ fn bash() -> String {
     let mut cases = format!("        {COMPLETION}) words=\"{}\" ;;\n", SHELLS.join(" "));
     for name in names() {
         let words = words(name);
-        let valued = joined(words.iter().filter(|word| word.takes_value));
+        let value_flags = joined(words.iter().filter(|word| word.takes_value));
         let words = joined(words.iter());
         let _ = writeln!(
             cases,
-            "        {name})\n            words=\"{words}\"\n            valued=\"{valued}\" ;;"
+            "        {name})\n            words=\"{words}\"\n            valued=\"{value_flags}\" ;;"
         );
     }
     let mut choices = String::new();
@@ -227,11 +227,11 @@ fn fish() -> String {
             "complete -c milena -n __fish_use_subcommand -f -a {name}"
         );
         for word in words(name) {
-            let what = fish_word(&word);
+            let spec = fish_word(&word);
             let _ = writeln!(
                 text,
-                "complete -c {name}.sh {what}\n\
-                complete -c milena -n '__fish_seen_subcommand_from {name}' {what}"
+                "complete -c {name}.sh {spec}\n\
+                complete -c milena -n '__fish_seen_subcommand_from {name}' {spec}"
             );
         }
     }

@@ -16,7 +16,7 @@ use crate::subcommands::Parsed;
 pub type Properties = BTreeMap<String, String>;
 
 /// Reads a text file.
-pub fn text(path: &str) -> Result<String, String> {
+pub fn read_text(path: &str) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{path}: {error}"))?;
     milena_config::settings_text(&bytes).map_err(|error| format!("{path}: {error}"))
 }
@@ -27,7 +27,7 @@ pub fn load(path: &str) -> Result<Properties, String> {
 }
 
 /// The client's properties: those of `--command-config`, and the bootstrap addresses.
-pub fn of_flags(options: &Options) -> Result<Properties, Stop> {
+pub fn properties_from_flags(options: &Options) -> Result<Properties, Stop> {
     let mut properties = match options.value("command-config")? {
         Some(path) => load(path)?,
         None => Properties::new(),
@@ -37,8 +37,8 @@ pub fn of_flags(options: &Options) -> Result<Properties, Stop> {
     Ok(properties)
 }
 
-/// Like [`of_flags`], for a command line with subcommands.
-pub fn of_subcommand(parsed: &Parsed) -> Result<Properties, String> {
+/// Like [`properties_from_flags`], for a command line with subcommands.
+pub fn properties_from_subcommand(parsed: &Parsed) -> Result<Properties, String> {
     let mut properties = match parsed.value("command-config").or(parsed.value("config")) {
         Some(path) => load(path)?,
         None => Properties::new(),
@@ -53,22 +53,22 @@ pub fn of_subcommand(parsed: &Parsed) -> Result<Properties, String> {
 }
 
 /// Parses `key=value` arguments like Kafka's `parseKeyValueArgs`: a key without `=` has an empty value.
-pub fn pairs(args: &[&str]) -> Properties {
-    let given = args.iter().filter(|arg| !arg.is_empty());
+pub fn parse_pairs(args: &[&str]) -> Properties {
+    let non_empty = args.iter().filter(|arg| !arg.is_empty());
     let pair = |arg: &&str| {
         let (key, value) = arg.split_once('=').unwrap_or((arg, ""));
         (key.to_string(), value.to_string())
     };
-    given.map(pair).collect()
+    non_empty.map(pair).collect()
 }
 
 /// Adds `key=value` arguments to the properties of a client. They can use the config providers of the properties file.
 pub fn add_pairs(properties: &mut Properties, args: &[&str]) -> Result<(), String> {
-    let mut given: milena_config::Properties = pairs(args).into_iter().collect();
+    let mut overrides: milena_config::Properties = parse_pairs(args).into_iter().collect();
     let mut all = properties.clone();
-    all.extend(given.as_map().clone());
-    settings::resolve_with(&mut given, &all.into_iter().collect())?;
-    properties.extend(given.as_map().clone());
+    all.extend(overrides.as_map().clone());
+    settings::resolve_with(&mut overrides, &all.into_iter().collect())?;
+    properties.extend(overrides.as_map().clone());
     Ok(())
 }
 
@@ -80,18 +80,18 @@ pub fn admin(properties: &Properties) -> Result<Client, Error> {
         *id = "adminclient-1".into();
     }
     let config = ClientConfig::new(&properties)?;
-    resolvable(&config)?;
-    Ok(Client::new(config, seed()).with_notice(warn))
+    check_resolvable(&config)?;
+    Ok(Client::new(config, seed()).with_error_listener(warn))
 }
 
 /// Fails immediately if no bootstrap address resolves, instead of retrying for a minute.
-fn resolvable(config: &ClientConfig) -> Result<(), Error> {
-    let found = |address: &Address| {
+fn check_resolvable(config: &ClientConfig) -> Result<(), Error> {
+    let resolves = |address: &Address| {
         (address.host.as_str(), address.port)
             .to_socket_addrs()
             .is_ok()
     };
-    if config.bootstrap.iter().any(found) {
+    if config.bootstrap.iter().any(resolves) {
         return Ok(());
     }
     let hosts: Vec<&str> = config
@@ -117,11 +117,11 @@ pub fn warn(error: &Error) {
     let text = error.to_string();
     let mut last = LAST.lock().expect("the lock is not poisoned");
     if *last != text {
-        let shown = match error.code() {
+        let message = match error.code() {
             Some(ErrorCode::OffsetOutOfRange) => text.clone(),
             _ => format!("{}; trying again", text.trim_end_matches('.')),
         };
-        output::log("WARN", shown, "milena");
+        output::log("WARN", message, "milena");
         *last = text;
     }
 }

@@ -48,7 +48,7 @@ pub const SPEC: Spec = Spec {
             "class",
             "Print the records with this formatter.",
         )
-        .or(DEFAULT_FORMATTER),
+        .with_default(DEFAULT_FORMATTER),
         value("property", "prop", "Deprecated: use --formatter-property."),
         value("formatter-property", "prop", FORMATTER_HELP),
         value(
@@ -180,9 +180,9 @@ fn properties(options: &Options) -> Result<Properties, Stop> {
 
 /// How to handle each record, and when to stop.
 struct Plan {
-    what: Acknowledge,
+    ack_type: Acknowledge,
     rejects_errors: bool,
-    messages: Option<u64>,
+    messages_max: Option<u64>,
     /// The maximum time without a record.
     timeout: Option<Duration>,
 }
@@ -197,24 +197,24 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         .map_err(Stop::Usage)?;
     let number = |flag| Ok::<_, Stop>(options.number::<i64>(flag)?.and_then(|n| n.try_into().ok()));
     let plan = Plan {
-        what: match (options.has("reject"), options.has("release")) {
+        ack_type: match (options.has("reject"), options.has("release")) {
             (true, _) => Acknowledge::Reject,
             (_, true) => Acknowledge::Release,
             _ => Acknowledge::Accept,
         },
         rejects_errors: options.has("reject-message-on-error"),
-        messages: number("max-messages")?,
+        messages_max: number("max-messages")?,
         timeout: number("timeout-ms")?.map(Duration::from_millis),
     };
     let config_error = |error: Error| {
         let error = output::with_exception(&error);
-        let what = format_args!("Unknown error when running consumer: {error}");
-        output::log("ERROR", what, LOGGER);
+        let message = format_args!("Unknown error when running consumer: {error}");
+        output::log("ERROR", message, LOGGER);
         Stop::Status(1)
     };
     let config = ShareConfig::new(&properties).map_err(config_error)?;
     let client = ClientConfig::new(&properties).map_err(config_error)?;
-    let client = Client::new(client, connect::seed()).with_notice(connect::warn);
+    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     let topic = Str::copy(options.value("topic")?.unwrap_or_default());
     let status = milena_client::run(async {
         let mut consumer = ShareConsumer::new(client, config, vec![topic]);
@@ -229,20 +229,20 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Plan) -> i32 {
     let mut events = Events::new();
     let mut count = 0;
-    let ended = loop {
-        if plan.messages.is_some_and(|max| count >= max) {
+    let stop_reason = loop {
+        if plan.messages_max.is_some_and(|max| count >= max) {
             break StopReason::LimitReached;
         }
         let batch = match next(consumer, plan, &mut events).await {
             Ok(batch) => batch,
-            Err(ended) => break ended,
+            Err(stop_reason) => break stop_reason,
         };
-        if let Err(ended) = print(consumer, formatter, plan, &batch, &mut count) {
-            break ended;
+        if let Err(stop_reason) = print(consumer, formatter, plan, &batch, &mut count) {
+            break stop_reason;
         }
     };
     let mut unreadable = None;
-    let status = match ended {
+    let status = match stop_reason {
         StopReason::LimitReached => 0,
         StopReason::Signal(number) => 128 + number,
         StopReason::OutputClosed => {
@@ -250,8 +250,8 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
             0
         }
         StopReason::Failed(reason) => {
-            let what = "Error processing message, terminating consumer process: ";
-            output::log("ERROR", what, LOGGER);
+            let message = "Error processing message, terminating consumer process: ";
+            output::log("ERROR", message, LOGGER);
             output::err(format_args!("{reason}\n"));
             0
         }
@@ -279,8 +279,8 @@ async fn next(
 ) -> Result<Vec<Delivery>, StopReason> {
     let deadline = plan.timeout.map(|timeout| Instant::now() + timeout);
     loop {
-        if let Some(ended) = events.pending().await {
-            return Err(ended);
+        if let Some(stop_reason) = events.pending().await {
+            return Err(stop_reason);
         }
         // Poll briefly, so that a signal is handled promptly.
         let polled = consumer.poll(Duration::from_millis(100)).await;
@@ -305,19 +305,19 @@ fn print(
     batch: &[Delivery],
     count: &mut u64,
 ) -> Result<(), StopReason> {
-    let left = plan
-        .messages
+    let remaining = plan
+        .messages_max
         .map_or(usize::MAX, |max| (max - *count) as usize);
     let mut text = Vec::new();
     let mut acknowledgements = Vec::new();
     let mut unreadable = None;
-    for delivery in batch.iter().take(left) {
+    for delivery in batch.iter().take(remaining) {
         *count += 1;
         match formatter.write(&delivery.record, &mut text) {
-            Ok(()) => acknowledgements.push((delivery, plan.what)),
+            Ok(()) => acknowledgements.push((delivery, plan.ack_type)),
             Err(reason) if plan.rejects_errors => {
-                let what = format_args!("Error processing message, rejecting this message: {reason}");
-                output::log("ERROR", what, LOGGER);
+                let message = format_args!("Error processing message, rejecting this message: {reason}");
+                output::log("ERROR", message, LOGGER);
                 acknowledgements.push((delivery, Acknowledge::Reject));
             }
             Err(reason) => {
@@ -327,8 +327,8 @@ fn print(
         }
     }
     flush(&mut text).map_err(|_| StopReason::OutputClosed)?;
-    for (delivery, what) in acknowledgements {
-        consumer.acknowledge(delivery, what);
+    for (delivery, ack_type) in acknowledgements {
+        consumer.acknowledge(delivery, ack_type);
     }
     unreadable.map_or(Ok(()), |reason| Err(StopReason::Unreadable(reason)))
 }

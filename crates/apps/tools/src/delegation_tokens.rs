@@ -21,8 +21,8 @@ use crate::options::{BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, switc
 use crate::output::{self, Stop, out};
 
 /// A flag whose value is optional for Kafka's parser.
-const fn given(name: &'static str, called: &'static str, help: &'static str) -> Flag {
-    value(name, called, help).optional()
+const fn optional_value(name: &'static str, value_name: &'static str, help: &'static str) -> Flag {
+    value(name, value_name, help).optional()
 }
 
 pub const SPEC: Spec = Spec {
@@ -44,13 +44,13 @@ pub const SPEC: Spec = Spec {
             "describe",
             "Describe the tokens that you are authorized to see.",
         ),
-        given(
+        optional_value(
             "owner-principal",
             "String",
             "With --create, the token's owner, as User:name; with --describe, show the tokens that this principal \
              owns or may renew. Repeatable.",
         ),
-        given(
+        optional_value(
             "renewer-principal",
             "String",
             "With --create, also allow this principal to renew the token. Repeatable.",
@@ -70,7 +70,7 @@ pub const SPEC: Spec = Spec {
             "Long",
             "With --expire, expire the token after this many milliseconds; -1 expires it immediately.",
         ),
-        given(
+        optional_value(
             "hmac",
             "String",
             "The token's HMAC, as printed by --create.",
@@ -92,16 +92,16 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     }
     let hmac = "hmac";
     let (owner, renewer) = ("owner-principal", "renewer-principal");
-    let (life, renewal, expiry) = (
+    let (lifetime, renewal, expiry) = (
         "max-life-time-period",
         "renew-time-period",
         "expiry-time-period",
     );
     let rules: [(&str, &[&str], &[&str]); 4] = [
-        ("create", &[life], &[hmac, renewal, expiry]),
-        ("renew", &[hmac, renewal], &[renewer, life, expiry, owner]),
-        ("expire", &[hmac, expiry], &[life, renewal, owner]),
-        ("describe", &[], &[renewal, life, hmac, expiry]),
+        ("create", &[lifetime], &[hmac, renewal, expiry]),
+        ("renew", &[hmac, renewal], &[renewer, lifetime, expiry, owner]),
+        ("expire", &[hmac, expiry], &[lifetime, renewal, owner]),
+        ("describe", &[], &[renewal, lifetime, hmac, expiry]),
     ];
     let required = options.require(&["bootstrap-server", "command-config"]);
     required.map_err(Stop::Usage)?;
@@ -117,11 +117,11 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
-    let work = TokenCommand::of(&options)?;
-    work.announce();
-    let client = connect::open(&connect::of_flags(&options)?)?;
-    let done = crate::progress::run(work.carry_out(client));
-    done.map_err(|error| Stop::Message(output::with_exception(&error)))?;
+    let command = TokenCommand::from_options(&options)?;
+    command.announce();
+    let client = connect::open(&connect::properties_from_flags(&options)?)?;
+    let result = crate::progress::run(command.execute(client));
+    result.map_err(|error| Stop::Message(output::with_exception(&error)))?;
     Ok(0)
 }
 
@@ -130,7 +130,7 @@ enum TokenCommand {
     Create {
         owner: Option<String>,
         renewers: Vec<String>,
-        life_ms: i64,
+        lifetime_ms: i64,
     },
     Renew {
         hmac: Bytes,
@@ -146,7 +146,7 @@ enum TokenCommand {
 }
 
 impl TokenCommand {
-    fn of(options: &Options) -> Result<TokenCommand, String> {
+    fn from_options(options: &Options) -> Result<TokenCommand, String> {
         let number = |flag: &str| {
             let number = options.number::<i64>(flag)?;
             number.ok_or_else(|| format!("Option {flag} requires an argument"))
@@ -156,7 +156,7 @@ impl TokenCommand {
             return Ok(TokenCommand::Create {
                 owner: owners.into_iter().next(),
                 renewers: principals(options, "renewer-principal")?,
-                life_ms: number("max-life-time-period")?,
+                lifetime_ms: number("max-life-time-period")?,
             });
         }
         if options.has("describe") {
@@ -181,9 +181,9 @@ impl TokenCommand {
     fn announce(&self) {
         let line = match self {
             TokenCommand::Create {
-                renewers, life_ms, ..
+                renewers, lifetime_ms, ..
             } => format!(
-                "Calling create token operation with renewers :[{}] , max-life-time-period :{life_ms}",
+                "Calling create token operation with renewers :[{}] , max-life-time-period :{lifetime_ms}",
                 renewers.join(", ")
             ),
             TokenCommand::Renew { hmac, period_ms } => format!(
@@ -205,13 +205,13 @@ impl TokenCommand {
         out(format_args!("{line}\n"));
     }
 
-    async fn carry_out(self, mut client: Client) -> Result<(), Error> {
+    async fn execute(self, mut client: Client) -> Result<(), Error> {
         match self {
             TokenCommand::Create {
                 owner,
                 renewers,
-                life_ms,
-            } => create(&mut client, owner.as_deref(), &renewers, life_ms).await,
+                lifetime_ms,
+            } => create(&mut client, owner.as_deref(), &renewers, lifetime_ms).await,
             TokenCommand::Renew {
                 hmac,
                 period_ms: renew_period_ms,
@@ -268,15 +268,15 @@ fn check_code(code: i16) -> Result<(), Error> {
     Error::check(code, Some(text))
 }
 
-fn print_expiry(what: &str, at_ms: i64) {
+fn print_expiry(operation: &str, at_ms: i64) {
     out(format_args!(
-        "Completed {what} operation. New expiry date : {}",
-        minute(at_ms)
+        "Completed {operation} operation. New expiry date : {}",
+        format_minute(at_ms)
     ));
 }
 
 /// `2026-12-20T16:38` (UTC).
-fn minute(ms: i64) -> String {
+fn format_minute(ms: i64) -> String {
     let text = output::timestamp(ms).replace(' ', "T");
     text.rsplit_once(':')
         .map_or("", |(minute, _)| minute)
@@ -284,7 +284,7 @@ fn minute(ms: i64) -> String {
 }
 
 /// Type and name of `User:alice`.
-fn parts(principal: &str) -> (Str, Str) {
+fn split_principal(principal: &str) -> (Str, Str) {
     let (kind, name) = principal.split_once(':').unwrap_or(("User", principal));
     (Str::copy(kind), Str::copy(name))
 }
@@ -296,26 +296,26 @@ async fn create(
     max_lifetime_ms: i64,
 ) -> Result<(), Error> {
     let renewer = |principal: &String| {
-        let (principal_type, principal_name) = parts(principal);
+        let (principal_type, principal_name) = split_principal(principal);
         CreatableRenewers {
             principal_type,
             principal_name,
         }
     };
-    let (owner_principal_type, owner_principal_name) = owner.map(parts).unzip();
+    let (owner_principal_type, owner_principal_name) = owner.map(split_principal).unzip();
     let request = CreateDelegationTokenRequest {
         owner_principal_type,
         owner_principal_name,
         renewers: renewers.iter().map(renewer).collect(),
         max_lifetime_ms,
     };
-    let made = client
+    let created = client
         .call("createDelegationToken", Target::Controller, &request)
         .await?;
-    check_code(made.error_code)?;
+    check_code(created.error_code)?;
     out(format_args!(
         "Created delegation token with tokenId : {}\n",
-        made.token_id
+        created.token_id
     ));
     let renewer = |renewer: &CreatableRenewers| DescribedDelegationTokenRenewer {
         principal_type: renewer.principal_type.clone(),
@@ -323,15 +323,15 @@ async fn create(
     };
     show(&[DescribedDelegationToken {
         renewers: request.renewers.iter().map(renewer).collect(),
-        principal_type: made.principal_type,
-        principal_name: made.principal_name,
-        token_requester_principal_type: made.token_requester_principal_type,
-        token_requester_principal_name: made.token_requester_principal_name,
-        issue_timestamp: made.issue_timestamp_ms,
-        expiry_timestamp: made.expiry_timestamp_ms,
-        max_timestamp: made.max_timestamp_ms,
-        token_id: made.token_id,
-        hmac: made.hmac,
+        principal_type: created.principal_type,
+        principal_name: created.principal_name,
+        token_requester_principal_type: created.token_requester_principal_type,
+        token_requester_principal_name: created.token_requester_principal_name,
+        issue_timestamp: created.issue_timestamp_ms,
+        expiry_timestamp: created.expiry_timestamp_ms,
+        max_timestamp: created.max_timestamp_ms,
+        token_id: created.token_id,
+        hmac: created.hmac,
     }]);
     Ok(())
 }
@@ -339,7 +339,7 @@ async fn create(
 /// Without owners it shows all tokens that the user may see, as Kafka's help says. Kafka's own tool shows none.
 async fn describe(client: &mut Client, owners: &[String]) -> Result<(), Error> {
     let owner = |principal: &String| {
-        let (principal_type, principal_name) = parts(principal);
+        let (principal_type, principal_name) = split_principal(principal);
         DescribeDelegationTokenOwner {
             principal_type,
             principal_name,
@@ -377,23 +377,23 @@ fn show(tokens: &[DescribedDelegationToken]) {
         "MAXDATE",
     ]);
     for token in tokens {
-        let named = |kind: &Str, name: &Str| format!("{kind}:{name}");
+        let principal = |kind: &Str, name: &Str| format!("{kind}:{name}");
         let renewers = token.renewers.iter();
         let renewers: Vec<String> = renewers
-            .map(|renewer| named(&renewer.principal_type, &renewer.principal_name))
+            .map(|renewer| principal(&renewer.principal_type, &renewer.principal_name))
             .collect();
         text += &row([
             &token.token_id,
             &BASE64_STANDARD.encode(&token.hmac),
-            &named(&token.principal_type, &token.principal_name),
-            &named(
+            &principal(&token.principal_type, &token.principal_name),
+            &principal(
                 &token.token_requester_principal_type,
                 &token.token_requester_principal_name,
             ),
             &format!("[{}]", renewers.join(", ")),
-            &minute(token.issue_timestamp),
-            &minute(token.expiry_timestamp),
-            &minute(token.max_timestamp),
+            &format_minute(token.issue_timestamp),
+            &format_minute(token.expiry_timestamp),
+            &format_minute(token.max_timestamp),
         ]);
     }
     out(text);

@@ -49,8 +49,8 @@ pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let root: Value = serde_json::from_str(text)
         .map_err(|error| format!("The input string is not a valid JSON: {error}"))?;
     let version = root.get("version").map_or(Ok(1), |version| {
-        let wrong = || format!("Not supported version field value {version}");
-        version.as_i64().ok_or_else(wrong)
+        let invalid = || format!("Not supported version field value {version}");
+        version.as_i64().ok_or_else(invalid)
     })?;
     if version != 1 {
         return Err(format!("Not supported version field value {version}"));
@@ -59,28 +59,28 @@ pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let partitions = partitions
         .as_array()
         .ok_or("The field partitions is not an array")?;
-    let (mut offsets, mut twice) = (BTreeMap::new(), Vec::new());
+    let (mut offsets, mut duplicates) = (BTreeMap::new(), Vec::new());
     for entry in partitions {
-        let wrong = |field: &str| format!("{field} is missing or of the wrong type in {entry}");
-        let field = |name: &str| entry.get(name).ok_or_else(|| wrong(name));
-        let topic = field("topic")?.as_str().ok_or_else(|| wrong("topic"))?;
+        let invalid = |field: &str| format!("{field} is missing or of the wrong type in {entry}");
+        let field = |name: &str| entry.get(name).ok_or_else(|| invalid(name));
+        let topic = field("topic")?.as_str().ok_or_else(|| invalid("topic"))?;
         let number = field("partition")?.as_i64();
         let partition = number.and_then(|number| i32::try_from(number).ok());
-        let partition = partition.ok_or_else(|| wrong("partition"))?;
-        let offset = field("offset")?.as_i64().ok_or_else(|| wrong("offset"))?;
+        let partition = partition.ok_or_else(|| invalid("partition"))?;
+        let offset = field("offset")?.as_i64().ok_or_else(|| invalid("offset"))?;
         let tp = (Str::copy(topic), partition);
         if offsets.insert(tp, offset).is_some() {
-            twice.push(format!("{topic}-{partition}"));
+            duplicates.push(format!("{topic}-{partition}"));
         }
     }
-    twice.sort();
-    twice.dedup();
-    if twice.is_empty() {
+    duplicates.sort();
+    duplicates.dedup();
+    if duplicates.is_empty() {
         Ok(offsets)
     } else {
         Err(format!(
             "Offset json file contains duplicate topic partitions: {}",
-            twice.join(",")
+            duplicates.join(",")
         ))
     }
 }
@@ -92,9 +92,9 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
-    let mut client = connect::open(&connect::of_flags(&options)?)?;
+    let mut client = connect::open(&connect::properties_from_flags(&options)?)?;
     let path = options.value("offset-json-file")?.unwrap_or_default();
-    let offsets = parse(&connect::text(path)?)?;
+    let offsets = parse(&connect::read_text(path)?)?;
     out("Executing records delete operation\n");
     let results = crate::progress::run(delete(&mut client, &offsets));
     out("Records delete operation completed:\n");
@@ -117,7 +117,7 @@ pub(crate) async fn delete(
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Results {
     let mut results = Results::new();
-    let done = match add_missing(client, offsets, &mut results).await {
+    let result = match add_missing(client, offsets, &mut results).await {
         Ok(()) => {
             let attempt =
                 async |client: &mut Client| try_delete(client, offsets, &mut results).await;
@@ -125,7 +125,7 @@ pub(crate) async fn delete(
         }
         Err(error) => Err(error),
     };
-    if let Err(error) = done {
+    if let Err(error) = result {
         for tp in offsets.keys() {
             let entry = results.entry(tp.clone());
             entry.or_insert_with(|| Err(error.clone()));
@@ -156,23 +156,23 @@ async fn try_delete(
     offsets: &BTreeMap<TopicPartition, i64>,
     results: &mut Results,
 ) -> Result<(), Error> {
-    let open = offsets.iter().filter(|(tp, _)| !results.contains_key(*tp));
-    let open: Vec<(TopicPartition, i64)> = open.map(|(tp, offset)| (tp.clone(), *offset)).collect();
-    let mut topics: Vec<Str> = open.iter().map(|(tp, _)| tp.0.clone()).collect();
+    let pending = offsets.iter().filter(|(tp, _)| !results.contains_key(*tp));
+    let pending: Vec<(TopicPartition, i64)> = pending.map(|(tp, offset)| (tp.clone(), *offset)).collect();
+    let mut topics: Vec<Str> = pending.iter().map(|(tp, _)| tp.0.clone()).collect();
     topics.dedup();
     if topics.is_empty() {
         return Ok(());
     }
     client.metadata_once(Some(&topics), false).await?;
     let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
-    let mut later = None;
-    for ((topic, partition_index), offset) in open {
+    let mut retriable_error = None;
+    for ((topic, partition_index), offset) in pending {
         let partitions = client.topic(&topic).map(|topic| &topic.partitions);
         let leader = partitions.and_then(|partitions| partitions.get(&partition_index));
         match leader.filter(|leader| leader.node >= 0) {
             None => {
                 let reason = format!("{topic}-{partition_index} does not exist or has no leader");
-                later = Some(Error::NotKnown(reason));
+                retriable_error = Some(Error::NotKnown(reason));
             }
             Some(leader) => {
                 let topics = by_leader.entry(leader.node).or_default();
@@ -200,12 +200,12 @@ async fn try_delete(
             for partition in &topic.partitions {
                 let tp = (topic.name.detached(), partition.partition_index);
                 match Error::check(partition.error_code, None) {
-                    Err(error) if error.is_retriable() => later = Some(error),
+                    Err(error) if error.is_retriable() => retriable_error = Some(error),
                     Err(error) => drop(results.insert(tp, Err(error))),
                     Ok(()) => drop(results.insert(tp, Ok(partition.low_watermark))),
                 }
             }
         }
     }
-    later.map_or(Ok(()), Err)
+    retriable_error.map_or(Ok(()), Err)
 }

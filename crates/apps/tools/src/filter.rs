@@ -17,7 +17,7 @@ impl NameFilter {
         }
     }
 
-    pub fn takes(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
     }
 }
@@ -36,9 +36,9 @@ mod tests {
 
     #[test]
     fn names_match_as_a_whole() {
-        let takes = |pattern: &str, name: &str| NameFilter::new(pattern).unwrap().takes(name);
-        assert!(takes("al.*|delta", "alpha") && takes("a, delta", "delta") && takes("'a'", "a"));
-        assert!(!takes("al", "alpha") && !takes("a|b", "ab"));
+        let matches = |pattern: &str, name: &str| NameFilter::new(pattern).unwrap().matches(name);
+        assert!(matches("al.*|delta", "alpha") && matches("a, delta", "delta") && matches("'a'", "a"));
+        assert!(!matches("al", "alpha") && !matches("a|b", "ab"));
         assert!(
             NameFilter::new("foo[")
                 .unwrap_err()

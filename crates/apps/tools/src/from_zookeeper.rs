@@ -19,13 +19,13 @@ use crate::subcommands::Parsed;
 pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();
     let properties = settings::load(Path::new(path))?;
-    let named = ZooKeeperStart::named(&properties).map_err(|error| error.to_string())?;
-    let Some((mut start, _)) = named else {
+    let configured = ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
+    let Some((mut start, _)) = configured else {
         return Err(format!(
             "--from-zookeeper requires zookeeper.connect, which is not set in {path}"
         ));
     };
-    settings::look_beside(Path::new(path), &mut start);
+    settings::add_sibling_brokers(Path::new(path), &mut start);
     let roles = properties.get("process.roles");
     let is_old_file = roles.is_none_or(|roles| roles.trim().is_empty());
     let config = if is_old_file {
@@ -34,7 +34,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
         NodeConfig::from_properties(&properties)
     };
     let (config, _) = config.map_err(|error| error.to_string())?;
-    let _owners = crate::ownership::OwnershipGuard::of(&config);
+    let _owners = crate::ownership::OwnershipGuard::new(&config);
     let mut request = storage::request(parsed, &config)?;
     if let (true, Some(node)) = (is_old_file, storage::known_node(&request)?) {
         request.node = node;
@@ -42,25 +42,25 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let connect = start.connect.clone();
     let mut cluster = find(start)?;
     let mut options = cluster.options(&config);
-    options.takes_remote_storage = !is_old_file;
-    let look = cluster.look(&request, &options)?;
-    print_preview(&look, &connect);
+    options.supports_remote_storage = !is_old_file;
+    let preview = cluster.preview(&request, &options)?;
+    print_preview(&preview, &connect);
     if parsed.has("dry-run") {
         if is_old_file {
             print_port(&*cluster);
-            out(format_args!("{}\n", quorum_limit(&look)));
+            out(format_args!("{}\n", describe_quorum(&preview)));
         }
         out("Nothing was changed.\n".to_owned());
         return Ok(0);
     }
     if is_old_file {
-        cluster.enter()?;
+        cluster.enter_cluster()?;
         out(format_args!(
             "Migrated. Start the node: kafka-server-start.sh {path}\n"
         ));
         return Ok(0);
     }
-    by_hand(cluster, request, &options)
+    format_for_kraft(cluster, request, &options)
 }
 
 fn print_port(cluster: &dyn OldCluster) {
@@ -78,8 +78,8 @@ fn print_port(cluster: &dyn OldCluster) {
 }
 
 /// Describes which failures the cluster survives after the takeover.
-fn quorum_limit(look: &MigrationPreview) -> &'static str {
-    if look.found.brokers.len().max(look.running.len()) < 3 {
+fn describe_quorum(preview: &MigrationPreview) -> &'static str {
+    if preview.metadata.brokers.len().max(preview.running.len()) < 3 {
         "Metadata quorum: with fewer than three nodes, only the node that starts first is a voter. While it is down, no \
          leader is elected and metadata cannot change. Add a third node to survive the failure of any one node."
     } else {
@@ -87,7 +87,7 @@ fn quorum_limit(look: &MigrationPreview) -> &'static str {
     }
 }
 
-fn by_hand(
+fn format_for_kraft(
     cluster: Box<dyn OldCluster>,
     request: FormatRequest,
     options: &Options,
@@ -105,18 +105,18 @@ fn by_hand(
     Ok(0)
 }
 
-fn print_preview(look: &MigrationPreview, connect: &str) {
-    let found: &MigratedMetadata = &look.found;
+fn print_preview(preview: &MigrationPreview, connect: &str) {
+    let metadata: &MigratedMetadata = &preview.metadata;
     out(format_args!(
         "Apache Kafka cluster {} in {connect}: {}\nMigrated: {}\n",
-        found.cluster_id,
-        found.size(),
-        found.counts()
+        metadata.cluster_id,
+        metadata.size(),
+        metadata.counts()
     ));
-    for line in found.left_out.lines() {
+    for line in metadata.omitted.lines() {
         out(format_args!("Not migrated: {line}\n"));
     }
-    for (id, address) in &look.running {
+    for (id, address) in &preview.running {
         out(format_args!(
             "Broker {id} at {address} is still running: stop it before you migrate the cluster\n"
         ));

@@ -40,7 +40,7 @@ pub const SPEC: Spec = Spec {
             "Show the offset of the first record at or after this timestamp (milliseconds since the epoch), or the \
              offset selected by one of these keywords. Partitions without such a record are omitted.",
         )
-        .or("latest"),
+        .with_default("latest"),
         value("command-config", "config file", "Read the client's properties from this file."),
         switch("exclude-internal-topics", "Exclude Kafka's internal topics."),
     ],
@@ -90,7 +90,7 @@ pub enum PartitionSelection {
 }
 
 impl PartitionSelection {
-    pub fn of(options: &Options) -> Result<PartitionSelection, String> {
+    pub fn from_options(options: &Options) -> Result<PartitionSelection, String> {
         let filter = |name: &str| NameFilter::new(if name.is_empty() { ".*" } else { name });
         if let Some(list) = options.value("topic-partitions")? {
             if options.count_of(&["topic", "partitions"]) > 0 {
@@ -98,9 +98,9 @@ impl PartitionSelection {
                 return Err(text.into());
             }
             let rule = |text: &str| {
-                let wrong = || format!("Invalid rule specification: {text}");
+                let invalid = || format!("Invalid rule specification: {text}");
                 let (name, part) = text.split_once(':').unwrap_or((text, ""));
-                let (low, high) = range(part).ok_or_else(wrong)?;
+                let (low, high) = range(part).ok_or_else(invalid)?;
                 Ok((filter(name)?, low, high))
             };
             let rules: Result<Vec<_>, String> = list.split(',').map(rule).collect();
@@ -116,13 +116,13 @@ impl PartitionSelection {
         Ok(PartitionSelection::Set(names, numbers))
     }
 
-    pub fn takes(&self, topic: &str, partition: i32) -> bool {
+    pub fn matches(&self, topic: &str, partition: i32) -> bool {
         match self {
             PartitionSelection::Rules(rules) => rules
                 .iter()
-                .any(|(names, low, high)| (*low..*high).contains(&partition) && names.takes(topic)),
+                .any(|(names, low, high)| (*low..*high).contains(&partition) && names.matches(topic)),
             PartitionSelection::Set(names, numbers) => {
-                (numbers.is_empty() || numbers.contains(&partition)) && names.takes(topic)
+                (numbers.is_empty() || numbers.contains(&partition)) && names.matches(topic)
             }
         }
     }
@@ -130,15 +130,15 @@ impl PartitionSelection {
 
 /// Parses `5`, `0-3`, `5-`, `-3` or an empty string as a half-open range.
 fn range(text: &str) -> Option<(i32, i32)> {
-    let number = |text: &str, or: i32| match text {
-        "" => Some(or),
+    let number = |text: &str, default: i32| match text {
+        "" => Some(default),
         text if text.bytes().all(|b| b.is_ascii_digit()) => text.parse().ok(),
         _ => None,
     };
     match text.split_once('-') {
         Some((low, high)) => Some((number(low, 0)?, number(high, i32::MAX)?)),
         None if text.is_empty() => Some((0, i32::MAX)),
-        None => number(text, 0).map(|one| (one, one.saturating_add(1))),
+        None => number(text, 0).map(|partition| (partition, partition.saturating_add(1))),
     }
 }
 
@@ -146,24 +146,24 @@ pub fn main(args: Vec<String>) -> i32 {
     output::finish(&SPEC, run(&args))
 }
 
-fn occurred(what: impl std::fmt::Display) -> Stop {
-    Stop::Message(format!("Error occurred: {what}"))
+fn failure(error: impl std::fmt::Display) -> Stop {
+    Stop::Message(format!("Error occurred: {error}"))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
-    let options = SPEC.parse(args).map_err(occurred)?;
+    let options = SPEC.parse(args).map_err(failure)?;
     check(&options)?;
-    let selection = PartitionSelection::of(&options).map_err(occurred)?;
-    let time = time(options.value("time")?.unwrap_or_default()).map_err(occurred)?;
-    let mut properties = connect::of_flags(&options)?;
+    let selection = PartitionSelection::from_options(&options).map_err(failure)?;
+    let time = time(options.value("time")?.unwrap_or_default()).map_err(failure)?;
+    let mut properties = connect::properties_from_flags(&options)?;
     properties.insert("client.id".into(), "GetOffsetShell".into());
-    let internal = !options.has("exclude-internal-topics");
-    let client = connect::admin(&properties).map_err(occurred)?;
-    let found = crate::progress::run(find(client, &selection, time, internal));
-    let found = found.map_err(|error| occurred(output::with_exception(&error)))?;
+    let include_internal = !options.has("exclude-internal-topics");
+    let client = connect::admin(&properties).map_err(failure)?;
+    let found = crate::progress::run(find(client, &selection, time, include_internal));
+    let found = found.map_err(|error| failure(output::with_exception(&error)))?;
     if found.is_empty() {
         let text = "Could not match any topic-partitions with the specified filters";
-        return Err(occurred(text));
+        return Err(failure(text));
     }
     let mut lines = BTreeMap::new();
     for ((topic, partition), offset) in found {
@@ -188,18 +188,18 @@ async fn find(
     mut client: Client,
     selection: &PartitionSelection,
     time: i64,
-    internal: bool,
+    include_internal: bool,
 ) -> Result<offsets::ListedOffsets, Error> {
     let response = client.metadata("listTopics", None).await?;
     let mut requested: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     for topic in &response.topics {
         let Some(name) = &topic.name else { continue };
-        if !internal && (topic.is_internal || is_internal(name)) {
+        if !include_internal && (topic.is_internal || is_internal(name)) {
             continue;
         }
         let indexes = topic.partitions.iter().map(|p| p.partition_index);
-        let taken = indexes.filter(|index| selection.takes(name, *index));
-        requested.extend(taken.map(|index| ((name.detached(), index), time)));
+        let selected = indexes.filter(|index| selection.matches(name, *index));
+        requested.extend(selected.map(|index| ((name.detached(), index), time)));
     }
     offsets::look_up(&mut client, &requested).await
 }

@@ -54,8 +54,8 @@ pub fn check(options: &Options) -> Result<(), Stop> {
         return Err(Stop::Message(text.into()));
     }
     let filters = ["group-type", "protocol", "consumer", "share", "streams"];
-    for alone in ["consumer", "share", "streams"] {
-        options.exclude(alone, &filters).map_err(Stop::Usage)?;
+    for flag in ["consumer", "share", "streams"] {
+        options.exclude(flag, &filters).map_err(Stop::Usage)?;
     }
     Ok(())
 }
@@ -77,7 +77,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    pub fn of(options: &Options) -> Result<Filter, Stop> {
+    pub fn from_options(options: &Options) -> Result<Filter, Stop> {
         Ok(Filter {
             group_type: group_type(options)?,
             protocol: options.value("protocol")?.map(str::to_owned),
@@ -87,19 +87,19 @@ impl Filter {
         })
     }
 
-    fn takes(&self, group: &GroupListing) -> bool {
-        let of_type = |name: &str| group.group_type == name;
-        let of_protocol = |name: &String| group.protocol == *name;
+    fn matches(&self, group: &GroupListing) -> bool {
+        let has_type = |name: &str| group.group_type == name;
+        let has_protocol = |name: &String| group.protocol == *name;
         if let Some(name) = self.group_type {
-            of_type(name) && self.protocol.as_ref().is_none_or(of_protocol)
+            has_type(name) && self.protocol.as_ref().is_none_or(has_protocol)
         } else if let Some(protocol) = &self.protocol {
-            of_protocol(protocol)
+            has_protocol(protocol)
         } else if self.consumer {
-            matches!(&group.protocol[..], "consumer" | "") || of_type("Consumer")
+            matches!(&group.protocol[..], "consumer" | "") || has_type("Consumer")
         } else if self.share {
-            of_type("Share")
+            has_type("Share")
         } else if self.streams {
-            of_type("Streams")
+            has_type("Streams")
         } else {
             true
         }
@@ -110,7 +110,7 @@ impl Filter {
 pub fn table(groups: &[GroupListing], filter: &Filter) -> String {
     let groups: Vec<[&str; 3]> = groups
         .iter()
-        .filter(|group| filter.takes(group))
+        .filter(|group| filter.matches(group))
         .map(|group| [&group.id[..], &group.group_type, &group.protocol])
         .collect();
     let lengths = groups.iter().flatten().map(|cell| cell.len());
@@ -135,22 +135,22 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     check(&options)?;
-    let filter = Filter::of(&options)?;
-    let mut client = connect::open(&connect::of_flags(&options)?)?;
+    let filter = Filter::from_options(&options)?;
+    let mut client = connect::open(&connect::properties_from_flags(&options)?)?;
     match crate::progress::run(collect::list_all(&mut client)) {
         Ok(groups) => {
             out(table(&groups, &filter));
             Ok(0)
         }
-        Err(error) => Ok(failed(&error)),
+        Err(error) => Ok(report_failure(&error)),
     }
 }
 
-fn failed(error: &Error) -> i32 {
+fn report_failure(error: &Error) -> i32 {
     out(format_args!(
         "Error while executing groups command : {error}\n"
     ));
-    let shown = output::with_exception(error);
-    output::log("ERROR", format_args!("{shown}\n"), LOGGER);
+    let message = output::with_exception(error);
+    output::log("ERROR", format_args!("{message}\n"), LOGGER);
     1
 }

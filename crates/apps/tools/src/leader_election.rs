@@ -90,8 +90,8 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     };
     election_type(options)?;
     missing(&["election-type", "bootstrap-server"])?;
-    let ways = ["topic", "all-topic-partitions", "path-to-json-file"];
-    if options.count_of(&ways) != 1 {
+    let selectors = ["topic", "all-topic-partitions", "path-to-json-file"];
+    if options.count_of(&selectors) != 1 {
         return Err(failure(
             "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file"
                 .into(),
@@ -170,7 +170,7 @@ fn partitions(options: &Options) -> Result<Option<PartitionSet>, Stop> {
     let Some(path) = options.value("path-to-json-file")? else {
         return Ok(None);
     };
-    let text = connect::text(path)?;
+    let text = connect::read_text(path)?;
     Ok(Some(parse(&text)?))
 }
 
@@ -181,23 +181,23 @@ fn parse(text: &str) -> Result<PartitionSet, String> {
     let partitions = json.get("partitions");
     let partitions = partitions.ok_or("Replica election data is missing \"partitions\" field")?;
     let rows = partitions.as_array().ok_or("partitions is not a list")?;
-    let (mut named, mut twice) = (PartitionSet::new(), Vec::new());
+    let (mut selected, mut duplicates) = (PartitionSet::new(), Vec::new());
     for row in rows {
         let topic = row.get("topic").and_then(|t| t.as_str());
         let partition = row.get("partition").and_then(serde_json::Value::as_i64);
         let (Some(topic), Some(partition)) = (topic, partition) else {
             return Err(format!("topic and partition are missing in {row}"));
         };
-        if !named.insert((topic.to_owned(), partition as i32)) {
-            twice.push(format!("{topic}-{partition}"));
+        if !selected.insert((topic.to_owned(), partition as i32)) {
+            duplicates.push(format!("{topic}-{partition}"));
         }
     }
-    if twice.is_empty() {
-        Ok(named)
+    if duplicates.is_empty() {
+        Ok(selected)
     } else {
         Err(format!(
             "Replica election data contains duplicate partitions: {}",
-            twice.join(",")
+            duplicates.join(",")
         ))
     }
 }
@@ -207,9 +207,9 @@ async fn elect(
     election_type: i8,
     partitions: Option<&PartitionSet>,
 ) -> Result<ElectLeadersResponse, Error> {
-    let topic_partitions = partitions.map(|named| {
+    let topic_partitions = partitions.map(|selected| {
         let mut topics: Vec<TopicPartitions> = Vec::new();
-        for (topic, partition) in named {
+        for (topic, partition) in selected {
             match topics.last_mut().filter(|t| t.topic.as_str() == topic) {
                 Some(last) => last.partitions.push(*partition),
                 None => topics.push(TopicPartitions {
@@ -293,11 +293,11 @@ mod tests {
     #[test]
     fn partitions_are_parsed_from_the_file() {
         let text = r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":0}]}"#;
-        let named: Vec<_> = parse(text).unwrap().into_iter().collect();
-        assert_eq!(named, [("a".to_owned(), 0), ("a".to_owned(), 1)]);
-        let twice = r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#;
+        let selected: Vec<_> = parse(text).unwrap().into_iter().collect();
+        assert_eq!(selected, [("a".to_owned(), 0), ("a".to_owned(), 1)]);
+        let duplicates = r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#;
         let text = "Replica election data contains duplicate partitions: a-1";
-        assert_eq!(parse(twice).unwrap_err(), text);
+        assert_eq!(parse(duplicates).unwrap_err(), text);
         let text = "Replica election data is missing \"partitions\" field";
         assert_eq!(parse("{}").unwrap_err(), text);
     }

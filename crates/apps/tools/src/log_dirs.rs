@@ -29,13 +29,13 @@ pub const SPEC: Spec = Spec {
             "Read the client's properties from this file.",
         ),
         switch("describe", "REQUIRED: show the log directories."),
-        value("topic-list", "Topic list", "Show only these topics: a,b,c.").or(""),
+        value("topic-list", "Topic list", "Show only these topics: a,b,c.").with_default(""),
         value(
             "broker-list",
             "Broker list",
             "Show only these brokers: 0,1,2.",
         )
-        .or(""),
+        .with_default(""),
     ],
 };
 
@@ -63,14 +63,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     };
     let topics = list("topic-list")?;
     let id = |text: &String| {
-        let wrong = |_| format!("For input string: \"{text}\" (--broker-list takes numbers)");
-        text.parse::<i32>().map_err(wrong)
+        let invalid = |_| format!("For input string: \"{text}\" (--broker-list takes numbers)");
+        text.parse::<i32>().map_err(invalid)
     };
     let brokers = list("broker-list")?
         .iter()
         .map(id)
         .collect::<Result<_, _>>()?;
-    let mut properties = connect::of_flags(&options)?;
+    let mut properties = connect::properties_from_flags(&options)?;
     let id = properties.entry("client.id".into());
     id.or_insert_with(|| "log-dirs-tool".into());
     let client = connect::open(&properties)?;
@@ -88,13 +88,13 @@ async fn describe(
     requested: BTreeSet<i32>,
     topics: &BTreeSet<String>,
 ) -> Result<(), String> {
-    let shown = |error: Error| output::with_exception(&error);
+    let error_text = |error: Error| output::with_exception(&error);
     let cluster = client
         .retry("listNodes", async |client: &mut Client| {
             client.describe_cluster(false).await
         })
         .await
-        .map_err(shown)?;
+        .map_err(error_text)?;
     let known: BTreeSet<i32> = cluster
         .brokers
         .iter()
@@ -119,7 +119,7 @@ async fn describe(
             Error::check(response.error_code, None)?;
             Ok(response.results)
         });
-        found.insert(*broker, call.await.map_err(shown)?);
+        found.insert(*broker, call.await.map_err(error_text)?);
     }
     out(format_args!(
         "Received log directory information from brokers {}\n{}\n",

@@ -31,8 +31,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 pub async fn finalize(mut client: Client) -> Result<(), Error> {
     let (kind, name) = (ConfigResource::BROKER, "");
-    let known = resources::describe(&mut client, kind, name).await?;
-    if !known.iter().any(|config| *config.name == *unfinished::KEY) {
+    let configs = resources::describe(&mut client, kind, name).await?;
+    if !configs.iter().any(|config| *config.name == *unfinished::KEY) {
         out(
             "There is nothing to finalize: no migration from ZooKeeper is in progress.\n"
                 .to_owned(),
@@ -42,13 +42,13 @@ pub async fn finalize(mut client: Client) -> Result<(), Error> {
     resources::alter(&mut client, kind, name, [], [unfinished::KEY]).await?;
     out("The migration from ZooKeeper was finalized.\n".to_owned());
     for name in FEATURES {
-        raise(&mut client, name).await?;
+        upgrade_feature(&mut client, name).await?;
     }
     Ok(())
 }
 
 /// Upgrades a feature to its level in a new cluster.
-async fn raise(client: &mut Client, name: &'static str) -> Result<(), Error> {
+async fn upgrade_feature(client: &mut Client, name: &'static str) -> Result<(), Error> {
     let version = MetadataVersion::LATEST_PRODUCTION;
     let level = feature(name).map_or(0, |feature| feature.default_level(version));
     let request = UpdateFeaturesRequest {
@@ -63,14 +63,14 @@ async fn raise(client: &mut Client, name: &'static str) -> Result<(), Error> {
     };
     let mut tries = 0;
     loop {
-        let done = client.retry("updateFeatures", async |client: &mut Client| {
+        let result = client.retry("updateFeatures", async |client: &mut Client| {
             let connection = client.connection(Target::Controller).await?;
             let response = connection.call(&request).await?;
             Error::check(response.error_code, response.error_message.as_deref())?;
             let mut results = response.results.iter();
             results.try_for_each(|r| Error::check(r.error_code, r.error_message.as_deref()))
         });
-        match done.await {
+        match result.await {
             Ok(()) => {
                 out(format!("{name} was upgraded to {level}.\n"));
                 return Ok(());

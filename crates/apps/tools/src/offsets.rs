@@ -52,15 +52,15 @@ pub async fn look_up(
     requested: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ListedOffsets, Error> {
     let mut found = ListedOffsets::new();
-    let done = client.retry("listOffsets", async |client: &mut Client| {
-        let open: BTreeMap<&TopicPartition, i64> = requested
+    let result = client.retry("listOffsets", async |client: &mut Client| {
+        let pending: BTreeMap<&TopicPartition, i64> = requested
             .iter()
             .filter(|(tp, _)| !found.contains_key(*tp))
             .map(|(tp, time)| (tp, *time))
             .collect();
-        try_list_offsets(client, &open, &mut found).await
+        try_list_offsets(client, &pending, &mut found).await
     });
-    done.await?;
+    result.await?;
     Ok(found)
 }
 
@@ -76,7 +76,7 @@ async fn try_list_offsets(
         return Ok(());
     }
     client.metadata_once(Some(&topics), false).await?;
-    let mut later = None;
+    let mut retriable_error = None;
     let mut by_leader: BTreeMap<i32, BTreeMap<&Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
     for (tp, timestamp) in requested {
         match leader(client, tp) {
@@ -90,7 +90,7 @@ async fn try_list_offsets(
                     current_leader_epoch: -1,
                     timestamp: *timestamp,
                 }),
-            Err(error) => later = Some(error),
+            Err(error) => retriable_error = Some(error),
         }
     }
     for (leader, topics) in by_leader {
@@ -101,10 +101,10 @@ async fn try_list_offsets(
                 partitions,
             });
         if let Some(error) = query_leader(client, leader, topics.collect(), found).await? {
-            later = Some(error);
+            retriable_error = Some(error);
         }
     }
-    later.map_or(Ok(()), Err)
+    retriable_error.map_or(Ok(()), Err)
 }
 
 fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<i32, Error> {
@@ -126,14 +126,14 @@ async fn query_leader(
     for topic in &mut topics {
         let name = topic.name.clone();
         topic.partitions.retain(|partition| {
-            let known = version_min(partition.timestamp) <= version;
-            if !known {
+            let is_supported = version_min(partition.timestamp) <= version;
+            if !is_supported {
                 let what = format!("ListOffsets with the time {}", partition.timestamp);
                 let peer = connection.peer().to_owned();
                 let tp = (name.clone(), partition.partition_index);
-                found.insert(tp, Err(Error::Unsupported { peer, what }));
+                found.insert(tp, Err(Error::Unsupported { peer, description: what }));
             }
-            known
+            is_supported
         });
     }
     topics.retain(|topic| !topic.partitions.is_empty());
@@ -147,16 +147,16 @@ async fn query_leader(
         timeout_ms: client.config().request_timeout.as_millis() as i32,
     };
     let response = connection.call(&request).await?;
-    let mut later = None;
+    let mut retriable_error = None;
     for topic in &response.topics {
         for partition in &topic.partitions {
             let tp = (topic.name.detached(), partition.partition_index);
             match Error::check(partition.error_code, None) {
-                Err(error) if error.is_retriable() => later = Some(error),
+                Err(error) if error.is_retriable() => retriable_error = Some(error),
                 Err(error) => drop(found.insert(tp, Err(error))),
                 Ok(()) => drop(found.insert(tp, Ok(partition.offset))),
             }
         }
     }
-    Ok(later)
+    Ok(retriable_error)
 }

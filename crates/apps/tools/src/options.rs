@@ -34,30 +34,30 @@ pub const fn switch(name: &'static str, help: &'static str) -> Flag {
     }
 }
 
-/// A flag with a value, whose name in the help is `called`.
-pub const fn value(name: &'static str, called: &'static str, help: &'static str) -> Flag {
+/// A flag with a value, whose name in the help is `value_name`.
+pub const fn value(name: &'static str, value_name: &'static str, help: &'static str) -> Flag {
     Flag {
-        arg: Arg::Required(called),
+        arg: Arg::Required(value_name),
         ..switch(name, help)
     }
 }
 
 impl Flag {
-    pub const fn or(self, default: &'static str) -> Flag {
+    pub const fn with_default(self, default: &'static str) -> Flag {
         Flag {
             default: Some(default),
             ..self
         }
     }
 
-    pub const fn with(self, requires: &'static [&'static str]) -> Flag {
+    pub const fn available_if(self, requires: &'static [&'static str]) -> Flag {
         Flag { requires, ..self }
     }
 
     /// Makes the value optional.
     pub const fn optional(self) -> Flag {
         let arg = match self.arg {
-            Arg::Required(called) | Arg::Optional(called) => Arg::Optional(called),
+            Arg::Required(value_name) | Arg::Optional(value_name) => Arg::Optional(value_name),
             Arg::None => Arg::None,
         };
         Flag { arg, ..self }
@@ -95,7 +95,7 @@ impl Spec {
     pub fn parse(&self, args: &[String]) -> Result<Options, String> {
         let mut options = Options {
             spec: *self,
-            given: BTreeMap::new(),
+            values_by_flag: BTreeMap::new(),
             order: Vec::new(),
             operands: Vec::new(),
             count: args.len(),
@@ -130,7 +130,7 @@ impl Spec {
                 _ => {}
             }
             options.order.push(flag.name);
-            options.given.entry(flag.name).or_default().extend([value]);
+            options.values_by_flag.entry(flag.name).or_default().extend([value]);
         }
         options.check_available()?;
         Ok(options)
@@ -156,8 +156,8 @@ impl Spec {
     pub fn usage(&self) -> String {
         let head = |flag: &Flag| match flag.arg {
             Arg::None => format!("--{}", flag.name),
-            Arg::Required(called) => format!("--{} <{called}>", flag.name),
-            Arg::Optional(called) => format!("--{} [{called}]", flag.name),
+            Arg::Required(value_name) => format!("--{} <{value_name}>", flag.name),
+            Arg::Optional(value_name) => format!("--{} [{value_name}]", flag.name),
         };
         let mut flags: Vec<&Flag> = self.flags.iter().collect();
         flags.sort_by_key(|flag| flag.name);
@@ -205,7 +205,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 #[derive(Clone, Debug)]
 pub struct Options {
     spec: Spec,
-    given: BTreeMap<&'static str, Vec<Option<String>>>,
+    values_by_flag: BTreeMap<&'static str, Vec<Option<String>>>,
     /// Names in the order in which they were given.
     order: Vec<&'static str>,
     /// The arguments that are neither flags nor their values.
@@ -225,7 +225,7 @@ impl Options {
 
     pub fn has(&self, name: &str) -> bool {
         debug_assert!(self.spec.flag(name).is_some(), "{name} is not an option");
-        self.given.contains_key(name)
+        self.values_by_flag.contains_key(name)
     }
 
     pub fn operands(&self) -> &[String] {
@@ -234,7 +234,7 @@ impl Options {
 
     /// Kafka's tools ignore operands. Milena's own commands must not: `decommission --broker 4 5` would remove one
     /// broker only, and `restore -c FILE dry-run` would restore.
-    pub fn refuse_operands(&self) -> Result<(), String> {
+    pub fn reject_operands(&self) -> Result<(), String> {
         match self.operands.first() {
             Some(operand) => Err(format!("Unexpected argument {operand}")),
             None => Ok(()),
@@ -253,8 +253,8 @@ impl Options {
 
     /// Every value of a repeatable flag, in order.
     pub fn values(&self, name: &str) -> Vec<&str> {
-        let given = self.given.get(name).into_iter().flatten();
-        given.filter_map(Option::as_deref).collect()
+        let values = self.values_by_flag.get(name).into_iter().flatten();
+        values.filter_map(Option::as_deref).collect()
     }
 
     /// The value of a flag, or its default. It is an error if the flag was given twice.
@@ -271,8 +271,8 @@ impl Options {
     /// The value of a flag as a number.
     pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         let parse = |text: &str| {
-            let wrong = || format!("Cannot parse argument '{text}' of option {name}");
-            text.parse().map_err(|_| wrong())
+            let invalid = || format!("Cannot parse argument '{text}' of option {name}");
+            text.parse().map_err(|_| invalid())
         };
         self.value(name)?.map(parse).transpose()
     }
@@ -287,10 +287,10 @@ impl Options {
 
     /// Kafka's `checkInvalidArgs`: none of `others` may be combined with `used`.
     pub fn exclude(&self, used: &str, others: &[&str]) -> Result<(), String> {
-        let clash = others
+        let conflict = others
             .iter()
             .find(|other| **other != used && self.has(other));
-        match clash {
+        match conflict {
             Some(other) if self.has(used) => Err(format!(
                 "Option \"[{used}]\" can't be used with option \"[{other}]\""
             )),
@@ -299,23 +299,23 @@ impl Options {
     }
 
     fn check_available(&self) -> Result<(), String> {
-        let lacks = |flag: &&Flag| {
-            let alone = !flag.requires.iter().any(|need| self.given.contains_key(need));
-            self.given.contains_key(flag.name) && !flag.requires.is_empty() && alone
+        let is_unavailable = |flag: &&Flag| {
+            let is_unmet = !flag.requires.iter().any(|required| self.values_by_flag.contains_key(required));
+            self.values_by_flag.contains_key(flag.name) && !flag.requires.is_empty() && is_unmet
         };
-        let lacking: Vec<&str> = self
+        let unavailable: Vec<&str> = self
             .spec
             .flags
             .iter()
-            .filter(lacks)
+            .filter(is_unavailable)
             .map(|flag| flag.name)
             .collect();
-        if lacking.is_empty() || self.given.contains_key("help") {
+        if unavailable.is_empty() || self.values_by_flag.contains_key("help") {
             Ok(())
         } else {
             Err(format!(
                 "Option(s) [{}] are unavailable given other options on the command line",
-                lacking.join(", ")
+                unavailable.join(", ")
             ))
         }
     }

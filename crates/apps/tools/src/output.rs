@@ -32,7 +32,7 @@ impl From<String> for Stop {
 }
 
 /// Handles `--help` for a command that Kafka does not have: the help goes to stdout, and the status is 0.
-pub fn own_help(options: &Options) -> Result<(), Stop> {
+pub fn help_to_stdout(options: &Options) -> Result<(), Stop> {
     if options.has("help") {
         let spec = options.spec();
         out(format_args!("{}\n{}", spec.about, spec.usage()));
@@ -43,8 +43,8 @@ pub fn own_help(options: &Options) -> Result<(), Stop> {
 
 /// The value of `--config` or `-c`. The command stops if both are missing, or if there is `--help` or an operand.
 pub fn config_path(options: &Options) -> Result<&str, Stop> {
-    own_help(options)?;
-    options.refuse_operands()?;
+    help_to_stdout(options)?;
+    options.reject_operands()?;
     let path = options
         .value("config")?
         .or(options.value(CONFIG_SHORT.name)?);
@@ -52,8 +52,8 @@ pub fn config_path(options: &Options) -> Result<&str, Stop> {
 }
 
 /// Prints why a tool has stopped, and returns the exit status.
-pub fn finish(spec: &Spec, ended: Result<i32, Stop>) -> i32 {
-    match ended {
+pub fn finish(spec: &Spec, result: Result<i32, Stop>) -> i32 {
+    match result {
         Ok(status) | Err(Stop::Status(status)) => status,
         Err(Stop::Message(message)) => {
             err(format_args!("{message}\n"));
@@ -96,10 +96,10 @@ pub fn version() -> String {
 /// (they set `MILENA_SCRIPTS` to their folder), and this program otherwise.
 pub fn command(tool: &str) -> String {
     let program = std::env::args().next().unwrap_or_default();
-    command_of(std::env::var("MILENA_SCRIPTS").ok(), &program, tool)
+    command_line(std::env::var("MILENA_SCRIPTS").ok(), &program, tool)
 }
 
-fn command_of(scripts: Option<String>, program: &str, tool: &str) -> String {
+fn command_line(scripts: Option<String>, program: &str, tool: &str) -> String {
     let path = Path::new(program);
     let called_as = path.file_stem().and_then(|stem| stem.to_str());
     let is_link = called_as.is_some_and(|name| crate::NAMES.contains(&name));
@@ -164,7 +164,7 @@ pub fn log(level: &str, message: impl Display, logger: &str) {
 }
 
 /// The output of `--print-metrics`.
-pub fn metrics(metrics: &[Metric], client_id: &str) {
+pub fn print_metrics(metrics: &[Metric], client_id: &str) {
     let name =
         |metric: &Metric| format!("{}:{}:{{client-id={client_id}}}", metric.group, metric.name);
     let rows: Vec<(String, f64)> = metrics.iter().map(|m| (name(m), m.value)).collect();
@@ -178,7 +178,7 @@ pub fn metrics(metrics: &[Metric], client_id: &str) {
 
 /// `2026-11-23 13:42:29,123` (UTC).
 pub fn timestamp(millis: i64) -> String {
-    let time = UtcTime::of(Timestamp(millis));
+    let time = UtcTime::from_timestamp(Timestamp(millis));
     format!("{} {},{:03}", time.date(), time.clock(), time.millisecond)
 }
 
@@ -197,11 +197,11 @@ pub fn with_exception(error: &Error) -> String {
         }
         _ => "org.apache.kafka.common.KafkaException".into(),
     };
-    format!("{class}: {error}{}", because(error))
+    format!("{class}: {error}{}", timeout_cause(error))
 }
 
 /// The last line of a producing tool if records were not written.
-pub fn lost(records: u64) -> String {
+pub fn lost_records_message(records: u64) -> String {
     match records {
         1 => "1 record was not written".into(),
         _ => format!("{records} records were not written"),
@@ -209,7 +209,7 @@ pub fn lost(records: u64) -> String {
 }
 
 /// The last error before a timeout.
-pub fn because(error: &Error) -> String {
+pub fn timeout_cause(error: &Error) -> String {
     match error {
         Error::TimedOut {
             last: Some(last),
@@ -226,14 +226,14 @@ mod tests {
 
     #[test]
     fn a_hint_uses_the_command_form_that_started_the_tool() {
-        let of = |scripts: Option<&str>, program| {
-            command_of(scripts.map(str::to_owned), program, "kafka-topics")
+        let command = |scripts: Option<&str>, program| {
+            command_line(scripts.map(str::to_owned), program, "kafka-topics")
         };
-        assert_eq!(of(None, "milena"), "milena kafka-topics");
+        assert_eq!(command(None, "milena"), "milena kafka-topics");
         let built = "target/release/milena";
-        assert_eq!(of(None, built), "target/release/milena kafka-topics");
-        assert_eq!(of(Some("bin"), built), "bin/kafka-topics.sh");
-        assert_eq!(of(None, "/opt/kafka-groups"), "/opt/kafka-topics");
+        assert_eq!(command(None, built), "target/release/milena kafka-topics");
+        assert_eq!(command(Some("bin"), built), "bin/kafka-topics.sh");
+        assert_eq!(command(None, "/opt/kafka-groups"), "/opt/kafka-topics");
     }
 
     #[test]

@@ -21,17 +21,17 @@ struct OwnedDir {
 }
 
 impl OwnershipGuard {
-    pub fn of(config: &NodeConfig) -> OwnershipGuard {
+    pub fn new(config: &NodeConfig) -> OwnershipGuard {
         let dirs = config.log_dirs().iter().map(PathBuf::as_path);
         let dirs = dirs.chain([config.metadata_log_dir()]);
         let is_root = rustix::process::geteuid().is_root();
-        OwnershipGuard(dirs.filter(|_| is_root).filter_map(OwnedDir::of).collect())
+        OwnershipGuard(dirs.filter(|_| is_root).filter_map(OwnedDir::for_dir).collect())
     }
 }
 
 impl OwnedDir {
     /// A directory that does not exist yet belongs to the owner of its nearest ancestor.
-    fn of(dir: &Path) -> Option<OwnedDir> {
+    fn for_dir(dir: &Path) -> Option<OwnedDir> {
         let dir = std::path::absolute(dir).ok()?;
         let missing = dir.ancestors().take_while(|path| !path.exists()).last();
         let (existing, path) = match missing {
@@ -66,9 +66,9 @@ impl OwnedDir {
 
 impl Drop for OwnershipGuard {
     fn drop(&mut self) {
-        for owned in &self.0 {
-            if let Err(error) = owned.apply(&owned.path) {
-                let (user, group, path) = (owned.user, owned.group, owned.path.display());
+        for dir in &self.0 {
+            if let Err(error) = dir.apply(&dir.path) {
+                let (user, group, path) = (dir.user, dir.group, dir.path.display());
                 err(format_args!(
                     "Warning: cannot keep the owner of {path}: {error}. Run chown -R {user}:{group} on it.\n"
                 ));
@@ -89,12 +89,12 @@ mod tests {
             return;
         }
         let (dir, outside) = (temp.path().join("new/data"), temp.path().join("outside"));
-        let kept = OwnershipGuard(Vec::from_iter(OwnedDir::of(&dir)));
+        let guard = OwnershipGuard(Vec::from_iter(OwnedDir::for_dir(&dir)));
         fs::create_dir_all(dir.join("t-0")).unwrap();
         fs::write(dir.join("t-0/log"), "").unwrap();
         fs::write(&outside, "").unwrap();
         std::os::unix::fs::symlink(&outside, dir.join("link")).unwrap();
-        drop(kept);
+        drop(guard);
         let owner = |path: &Path| fs::metadata(path).map(|it| (it.uid(), it.gid())).unwrap();
         assert_eq!(owner(&temp.path().join("new")), (4242, 4243));
         assert_eq!(owner(&dir.join("t-0/log")), (4242, 4243));

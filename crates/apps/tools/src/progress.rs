@@ -18,51 +18,51 @@ static DRAWN: Mutex<bool> = Mutex::new(false);
 /// The completed and total bytes.
 #[derive(Debug, Default)]
 struct ByteCounts {
-    done: AtomicU64,
+    completed: AtomicU64,
     /// 0 if it is unknown.
-    all: AtomicU64,
+    total: AtomicU64,
 }
 
 /// Shows the progress until it is dropped.
 pub struct Progress {
-    done: Arc<ByteCounts>,
+    counts: Arc<ByteCounts>,
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Progress {
-    /// Begins to show the progress. `what` is a phrase like `Waiting for localhost:9092`.
-    pub fn of(what: &str) -> Progress {
-        let done = Arc::new(ByteCounts::default());
+    /// Begins to show the progress. `label` is a phrase like `Waiting for localhost:9092`.
+    pub fn start(label: &str) -> Progress {
+        let counts = Arc::new(ByteCounts::default());
         if !std::io::stderr().is_terminal() {
             return Progress {
-                done,
+                counts,
                 stop: None,
                 thread: None,
             };
         }
         let (stop, stopped) = channel();
-        let (what, seen) = (what.to_owned(), done.clone());
+        let (label, shared_counts) = (label.to_owned(), counts.clone());
         let draw = move || {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let mut pause = INITIAL_DELAY;
             while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(pause) {
                 pause = REDRAW_INTERVAL;
-                show(&line(&what, &seen, begun.elapsed()));
+                show(&line(&label, &shared_counts, started_at.elapsed()));
             }
             hide();
         };
         Progress {
-            done,
+            counts,
             stop: Some(stop),
             thread: Some(std::thread::spawn(draw)),
         }
     }
 
     /// Sets the completed and total bytes.
-    pub fn at(&self, done: u64, all: u64) {
-        self.done.all.store(all, Ordering::Relaxed);
-        self.done.done.store(done, Ordering::Relaxed);
+    pub fn set(&self, completed: u64, total: u64) {
+        self.counts.total.store(total, Ordering::Relaxed);
+        self.counts.completed.store(completed, Ordering::Relaxed);
     }
 }
 
@@ -78,25 +78,25 @@ impl Drop for Progress {
 
 /// Runs a request to a cluster, and shows on the terminal how long it takes.
 pub fn run<F: Future>(future: F) -> F::Output {
-    let _waiting = Progress::of("Waiting for the cluster");
+    let _waiting = Progress::start("Waiting for the cluster");
     milena_client::run(future)
 }
 
-fn line(what: &str, done: &ByteCounts, since: Duration) -> String {
-    let (at, all) = (
-        done.done.load(Ordering::Relaxed),
-        done.all.load(Ordering::Relaxed),
+fn line(label: &str, counts: &ByteCounts, elapsed: Duration) -> String {
+    let (completed, total) = (
+        counts.completed.load(Ordering::Relaxed),
+        counts.total.load(Ordering::Relaxed),
     );
-    let seconds = since.as_secs();
-    match all {
-        0 => format!("{what} for {seconds} s"),
-        all => {
+    let seconds = elapsed.as_secs();
+    match total {
+        0 => format!("{label} for {seconds} s"),
+        total => {
             let mib = |bytes: u64| bytes as f64 / 1_048_576.0;
-            let percent = at.min(all) * 100 / all;
+            let percent = completed.min(total) * 100 / total;
             format!(
-                "{what}: {:.0} of {:.0} MiB, {percent} %, {seconds} s",
-                mib(at),
-                mib(all)
+                "{label}: {:.0} of {:.0} MiB, {percent} %, {seconds} s",
+                mib(completed),
+                mib(total)
             )
         }
     }
@@ -125,13 +125,13 @@ mod tests {
 
     #[test]
     fn the_line_shows_the_progress() {
-        let done = ByteCounts::default();
+        let counts = ByteCounts::default();
         let after = Duration::from_millis(2300);
-        assert_eq!(line("Waiting", &done, after), "Waiting for 2 s");
-        done.all.store(4 << 20, Ordering::Relaxed);
-        done.done.store(1 << 20, Ordering::Relaxed);
+        assert_eq!(line("Waiting", &counts, after), "Waiting for 2 s");
+        counts.total.store(4 << 20, Ordering::Relaxed);
+        counts.completed.store(1 << 20, Ordering::Relaxed);
         assert_eq!(
-            line("Reading x", &done, after),
+            line("Reading x", &counts, after),
             "Reading x: 1 of 4 MiB, 25 %, 2 s"
         );
     }

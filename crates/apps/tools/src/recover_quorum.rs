@@ -99,7 +99,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let path = output::config_path(&options)?;
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
-    let _owners = OwnershipGuard::of(&config);
+    let _owners = OwnershipGuard::new(&config);
     let modes = ["list-logs", "restore-strays"];
     if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
         let mut others = modes.iter().chain(&[
@@ -113,7 +113,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         if let Some(other) = others.find(|other| *other != mode && options.has(other)) {
             return Err(format!("--{mode} cannot be combined with --{other}.").into());
         }
-        return on_broker(&config, options.value("restore-strays")?);
+        return run_on_broker(&config, options.value("restore-strays")?);
     }
     let paths = options
         .value("logs")?
@@ -152,11 +152,11 @@ fn recover(
     }
     out(if is_read_only { COPY_WARNING } else { WARNING });
     confirm(options, &recovery.cluster_id)?;
-    let generation = Generation::of(&recovery.contents.image);
+    let generation = Generation::from_image(&recovery.contents.image);
     let now = Timestamp(milena_client::now_millis());
     let apply = || recovery.apply(config, now).map_err(|e| e.to_string());
     let recovered = match bucket.filter(|_| !is_read_only) {
-        Some(bucket) => bucket.once(generation, (config, options.has("again")), apply)?,
+        Some(bucket) => bucket.recover_once(generation, (config, options.has("again")), apply)?,
         None => apply()?,
     };
     report(config, &recovered, is_read_only);
@@ -178,7 +178,7 @@ fn require_stopped(recovery: &Recovery, config: &NodeConfig) -> Result<(), Strin
 }
 
 /// Restores the stray logs of a topic or, without a topic, prints the list of logs.
-fn on_broker(config: &NodeConfig, topic: Option<&str>) -> Result<i32, Stop> {
+fn run_on_broker(config: &NodeConfig, topic: Option<&str>) -> Result<i32, Stop> {
     let broker = StoppedBroker::open(&OsDisk, config).map_err(|e| e.to_string())?;
     let Some(topic) = topic else {
         out(broker.list().map_err(|e| e.to_string())?);
@@ -248,8 +248,8 @@ fn describe(recovery: &Recovery) {
 
 fn confirm(options: &Options, cluster_id: &str) -> Result<(), String> {
     let mut input = String::new();
-    if let Some(given) = options.value("confirm")? {
-        input.push_str(given);
+    if let Some(value) = options.value("confirm")? {
+        input.push_str(value);
     } else if std::io::stdin().is_terminal() {
         out("\nType the cluster id to continue: ");
         let read = std::io::stdin().read_line(&mut input);

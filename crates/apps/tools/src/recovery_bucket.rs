@@ -22,17 +22,17 @@ impl Bucket {
     /// Returns `None` if the node has no remote storage, or after a warning if it cannot be read.
     pub fn read(config: &NodeConfig, recovery: &Recovery) -> Option<Bucket> {
         if !config.has_remote_storage() {
-            if Generation::of(&recovery.contents.image).is_some() {
-                warn_unread(&"this node's properties have no remote.storage.url");
+            if Generation::from_image(&recovery.contents.image).is_some() {
+                warn_unreadable(&"this node's properties have no remote.storage.url");
             }
             return None;
         }
         let remote = Opened::offline(config)
-            .map_err(|error| warn_unread(&error))
+            .map_err(|error| warn_unreadable(&error))
             .ok()?;
         let listing = Backup::list(&remote.storage, Some(&recovery.cluster_id));
-        let backups = within(&remote, listing)
-            .map_err(|error| warn_unread(&error))
+        let backups = with_timeout(&remote, listing)
+            .map_err(|error| warn_unreadable(&error))
             .ok()?;
         Some(Bucket { remote, backups })
     }
@@ -47,12 +47,12 @@ impl Bucket {
             let Some(time) = time else { continue };
             let mut topics = backup.topics();
             topics.retain(|name| contents.image.topics.id(name).is_none());
-            let lacking = match topics[..] {
+            let missing_topics = match topics[..] {
                 [] => String::new(),
                 _ => format!(" It has topics that this log lacks: {}.", topics.join(", ")),
             };
             out(format_args!(
-                "Warning: {} has a newer backup, of {}, in generation {}.{lacking} If the brokers' disks are lost or \
+                "Warning: {} has a newer backup, of {}, in generation {}.{missing_topics} If the brokers' disks are lost or \
                  as old as this log, use milena restore instead.\n",
                 self.remote.location,
                 output::timestamp(time.0),
@@ -64,16 +64,16 @@ impl Bucket {
     /// Heartbeats also show a cluster that this node cannot reach.
     pub fn require_stopped(&self) -> Result<(), String> {
         let stopped = require_stopped(&self.remote.storage, &self.backups);
-        match within(&self.remote, stopped) {
+        match with_timeout(&self.remote, stopped) {
             Err(Error::Refused(reason)) => return Err(format!("Nothing was changed: {reason}.")),
-            Err(error) => warn_unread(&error),
+            Err(error) => warn_unreadable(&error),
             Ok(()) => {}
         }
         Ok(())
     }
 
     /// Runs a recovery, unless another node has already continued the same generation.
-    pub fn once<T>(
+    pub fn recover_once<T>(
         &self,
         generation: Option<Generation>,
         (config, is_repeated): (&NodeConfig, bool),
@@ -87,16 +87,16 @@ impl Bucket {
         let storage = &self.remote.storage;
         storage.gate().open_for_command();
         let takeover = Takeover::new(storage, backup, config, is_repeated).of_quorum();
-        let begun = async {
+        let started = async {
             takeover.check().await?;
             takeover.begin().await
         };
-        let begun = match within(&self.remote, begun) {
+        let started = match with_timeout(&self.remote, started) {
             Err(Error::Refused(reason)) => return Err(format!("Nothing was changed: {reason}.")),
-            begun => begun,
+            started => started,
         };
         let recovered = recover()?;
-        if let Err(error) = begun.and_then(|()| within(&self.remote, takeover.complete())) {
+        if let Err(error) = started.and_then(|()| with_timeout(&self.remote, takeover.complete())) {
             out(format_args!(
                 "Warning: the bucket cannot prevent a recovery on a second node: {error}.\n"
             ));
@@ -105,12 +105,12 @@ impl Bucket {
     }
 }
 
-fn within<T>(remote: &Opened, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+fn with_timeout<T>(remote: &Opened, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let result = remote.block_on(async { tokio::time::timeout(TIMEOUT, request).await });
     result.unwrap_or_else(|_| Err(Error::Local("the store does not respond".into())))
 }
 
-fn warn_unread(reason: &dyn std::fmt::Display) {
+fn warn_unreadable(reason: &dyn std::fmt::Display) {
     out(format_args!(
         "Warning: cannot check the backups in remote storage: {reason}.\n"
     ));

@@ -36,27 +36,27 @@ pub const SPEC: Spec = Spec {
             "bytes",
             "Fetch at most this many bytes of a partition in one response.",
         )
-        .or("1048576"),
+        .with_default("1048576"),
         value(
             "max-wait-ms",
             "ms",
             "Let a broker wait at most this many milliseconds for new records.",
         )
-        .or("1000"),
+        .with_default("1000"),
         value(
             "topics-include",
             "Java regex (String)",
             "Compare the topics whose names match this regular expression.",
         )
-        .or(".*"),
+        .with_default(".*"),
         value(
             "time",
             "timestamp/-1(latest)/-2(earliest)",
             "Start at this timestamp (milliseconds since the epoch), at the latest offset (-1) or at the earliest \
              (-2).",
         )
-        .or("-1"),
-        value("report-interval-ms", "ms", "Print a line after each interval of this many milliseconds.").or("30000"),
+        .with_default("-1"),
+        value("report-interval-ms", "ms", "Print a line after each interval of this many milliseconds.").with_default("30000"),
     ],
 };
 
@@ -116,18 +116,18 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let found = offsets::look_up(&mut client, &requested)
             .await
             .map_err(failed)?;
-        let mut at: BTreeMap<TopicPartition, i64> = BTreeMap::new();
+        let mut positions: BTreeMap<TopicPartition, i64> = BTreeMap::new();
         for (tp, offset) in found {
-            at.insert(tp, offset.map_err(failed)?);
+            positions.insert(tp, offset.map_err(failed)?);
         }
         print_line("verification process is started");
-        let mut reported = Instant::now();
+        let mut reported_at = Instant::now();
         loop {
-            let read = read(&mut client, &replicas, &at, &limits).await;
-            let lag = compare(&replicas, &read, &mut at)?;
-            if reported.elapsed() > interval {
+            let fetched = fetch_all(&mut client, &replicas, &positions, &limits).await;
+            let lag = compare(&replicas, &fetched, &mut positions)?;
+            if reported_at.elapsed() > interval {
                 print_line(&format!("{lag} among {} partitions", replicas.len()));
-                reported = Instant::now();
+                reported_at = Instant::now();
             }
         }
     })
@@ -148,7 +148,7 @@ async fn replicas(
     let response = client.metadata("listTopics", None).await?;
     let mut replicas = BTreeMap::new();
     for topic in &response.topics {
-        let Some(name) = topic.name.as_ref().filter(|name| filter.takes(name)) else {
+        let Some(name) = topic.name.as_ref().filter(|name| filter.matches(name)) else {
             continue;
         };
         for partition in &topic.partitions {
@@ -176,23 +176,23 @@ struct ReplicaData {
 type FetchedReplicas = BTreeMap<TopicPartition, BTreeMap<i32, ReplicaData>>;
 
 /// Fetches from all brokers concurrently. A broker that does not respond has no batches.
-async fn read(
+async fn fetch_all(
     client: &mut Client,
     replicas: &BTreeMap<TopicPartition, BTreeSet<i32>>,
-    at: &BTreeMap<TopicPartition, i64>,
+    positions: &BTreeMap<TopicPartition, i64>,
     limits: &Limits,
 ) -> FetchedReplicas {
     let brokers: BTreeSet<i32> = replicas.values().flatten().copied().collect();
     let mut pending = Vec::new();
     for broker in brokers {
-        let has = replicas
+        let hosted = replicas
             .iter()
             .filter(|(_, brokers)| brokers.contains(&broker));
-        let partitions: Vec<&TopicPartition> = has.map(|(tp, _)| tp).collect();
+        let partitions: Vec<&TopicPartition> = hosted.map(|(tp, _)| tp).collect();
         let sent = match client.connection(Target::Node(broker)).await {
             Ok(connection) => {
                 let version = connection.version(ApiKey::Fetch).unwrap_or(0);
-                connection.send(&request(client, &partitions, at, limits, version))
+                connection.send(&request(client, &partitions, positions, limits, version))
             }
             Err(error) => Err(error),
         };
@@ -201,23 +201,23 @@ async fn read(
             Err(error) => connect::warn(&error),
         }
     }
-    let mut read = FetchedReplicas::new();
+    let mut fetched = FetchedReplicas::new();
     for (broker, sent) in pending {
         match sent.response().await {
-            Ok(response) => take(client, broker, response, &mut read),
+            Ok(response) => add_response(client, broker, response, &mut fetched),
             Err(error) => connect::warn(&error),
         }
     }
-    if read.is_empty() {
+    if fetched.is_empty() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    read
+    fetched
 }
 
 fn request(
     client: &Client,
     topic_partitions: &[&TopicPartition],
-    at: &BTreeMap<TopicPartition, i64>,
+    positions: &BTreeMap<TopicPartition, i64>,
     limits: &Limits,
     version: i16,
 ) -> FetchRequest {
@@ -230,7 +230,7 @@ fn request(
         });
         topic.partitions.push(FetchPartition {
             partition: tp.1,
-            fetch_offset: at[*tp].max(0),
+            fetch_offset: positions[*tp].max(0),
             partition_max_bytes: limits.partition_bytes,
             ..Default::default()
         });
@@ -252,7 +252,7 @@ fn request(
     request
 }
 
-fn take(client: &Client, broker: i32, response: FetchResponse, read: &mut FetchedReplicas) {
+fn add_response(client: &Client, broker: i32, response: FetchResponse, fetched: &mut FetchedReplicas) {
     for topic in response.responses {
         let name = if topic.topic.is_empty() {
             client.name_of_topic(topic.topic_id).cloned()
@@ -266,42 +266,42 @@ fn take(client: &Client, broker: i32, response: FetchResponse, read: &mut Fetche
                 _ => bytes::Bytes::new(),
             };
             // A trailing partial batch is fetched again in the next round.
-            let whole = batches(records).map_while(Result::ok);
-            let held = whole.map(|batch| BatchDigest {
+            let complete = batches(records).map_while(Result::ok);
+            let digests = complete.map(|batch| BatchDigest {
                 last_offset: batch.header().last_offset().0,
                 checksum: batch.header().crc(),
             });
             let response = ReplicaData {
                 high_watermark: partition.high_watermark,
-                batches: held.collect(),
+                batches: digests.collect(),
             };
             let tp = (name.clone(), partition.partition_index);
-            read.entry(tp).or_default().insert(broker, response);
+            fetched.entry(tp).or_default().insert(broker, response);
         }
     }
 }
 
-/// Compares the batches up to the high watermark, and sets the next offsets in `at`. Returns the
+/// Compares the batches up to the high watermark, and sets the next offsets in `positions`. Returns the
 /// largest lag as a phrase. It is an error if replicas have different offsets.
 fn compare(
     replicas: &BTreeMap<TopicPartition, BTreeSet<i32>>,
-    read: &FetchedReplicas,
-    at: &mut BTreeMap<TopicPartition, i64>,
+    fetched: &FetchedReplicas,
+    positions: &mut BTreeMap<TopicPartition, i64>,
 ) -> Result<String, Stop> {
     let mut largest = (-1, String::new());
     for (tp, brokers) in replicas {
         let none = BTreeMap::new();
-        let by_replica = read.get(tp).unwrap_or(&none);
-        let offset = at.get_mut(tp).expect("each partition has an offset");
+        let by_replica = fetched.get(tp).unwrap_or(&none);
+        let offset = positions.get_mut(tp).expect("each partition has an offset");
         if brokers.iter().all(|broker| by_replica.contains_key(broker)) {
-            let (next, complaints) = agree(by_replica);
+            let (next, mismatches) = compare_batches(by_replica);
             *offset = next.unwrap_or(*offset);
-            for complaint in &complaints {
-                print_line(&format!("partition {}-{}{}", tp.0, tp.1, complaint.text()));
+            for mismatch in &mismatches {
+                print_line(&format!("partition {}-{}{}", tp.0, tp.1, mismatch.text()));
             }
-            if complaints
+            if mismatches
                 .iter()
-                .any(|one| matches!(one, Mismatch::Offset(..)))
+                .any(|mismatch| matches!(mismatch, Mismatch::Offset(..)))
             {
                 return Err(Stop::Status(1));
             }
@@ -329,44 +329,44 @@ enum Mismatch {
 impl Mismatch {
     fn text(&self) -> String {
         match self {
-            Mismatch::Offset((one, offset), (other, theirs)) => format!(
-                ": replica {one}'s offset {offset} doesn't match replica {other}'s offset {theirs}"
+            Mismatch::Offset((replica, offset), (other, other_value)) => format!(
+                ": replica {replica}'s offset {offset} doesn't match replica {other}'s offset {other_value}"
             ),
-            Mismatch::Checksum(offset, (one, sum), (other, theirs)) => format!(
-                " has unmatched checksum at offset {offset}; replica {one}'s checksum {sum}; replica {other}'s checksum {theirs}"
+            Mismatch::Checksum(offset, (replica, checksum), (other, other_value)) => format!(
+                " has unmatched checksum at offset {offset}; replica {replica}'s checksum {checksum}; replica {other}'s checksum {other_value}"
             ),
         }
     }
 }
 
 /// The offset after the last batch that all replicas have below their high watermark, and the differences up to it.
-fn agree(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec<Mismatch>) {
-    let (mut next, mut complaints) = (None, Vec::new());
+fn compare_batches(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec<Mismatch>) {
+    let (mut next, mut mismatches) = (None, Vec::new());
     for index in 0.. {
-        let at = |(broker, data): (&i32, &ReplicaData)| {
+        let batch_at = |(broker, data): (&i32, &ReplicaData)| {
             let batch = data.batches.get(index)?;
             (batch.last_offset < data.high_watermark).then_some((*broker, *batch))
         };
-        let Some(held) = by_replica.iter().map(at).collect::<Option<Vec<_>>>() else {
+        let Some(digests) = by_replica.iter().map(batch_at).collect::<Option<Vec<_>>>() else {
             break;
         };
-        let Some(((first, ours), others)) = held.split_first() else {
+        let Some(((first, reference), others)) = digests.split_first() else {
             break;
         };
-        for (other, theirs) in others {
-            if ours.last_offset != theirs.last_offset {
-                let (one, other) = ((*first, ours.last_offset), (*other, theirs.last_offset));
-                complaints.push(Mismatch::Offset(one, other));
-                return (next, complaints);
+        for (other, candidate) in others {
+            if reference.last_offset != candidate.last_offset {
+                let (left, other) = ((*first, reference.last_offset), (*other, candidate.last_offset));
+                mismatches.push(Mismatch::Offset(left, other));
+                return (next, mismatches);
             }
-            if ours.checksum != theirs.checksum {
-                let (one, other) = ((*first, ours.checksum), (*other, theirs.checksum));
-                complaints.push(Mismatch::Checksum(ours.last_offset, one, other));
+            if reference.checksum != candidate.checksum {
+                let (left, other) = ((*first, reference.checksum), (*other, candidate.checksum));
+                mismatches.push(Mismatch::Checksum(reference.last_offset, left, other));
             }
         }
-        next = Some(ours.last_offset + 1);
+        next = Some(reference.last_offset + 1);
     }
-    (next, complaints)
+    (next, mismatches)
 }
 
 #[cfg(test)]
@@ -374,41 +374,41 @@ mod tests {
     use super::*;
 
     fn replica_data(high_watermark: i64, batches: &[(i64, u32)]) -> ReplicaData {
-        let held = |&(last_offset, checksum): &(i64, u32)| BatchDigest {
+        let digest = |&(last_offset, checksum): &(i64, u32)| BatchDigest {
             last_offset,
             checksum,
         };
         ReplicaData {
             high_watermark,
-            batches: batches.iter().map(held).collect(),
+            batches: batches.iter().map(digest).collect(),
         }
     }
 
     #[test]
     fn replicas_are_compared_up_to_their_common_offset() {
-        let one = replica_data(10, &[(3, 7), (6, 8), (9, 9)]);
+        let replica = replica_data(10, &[(3, 7), (6, 8), (9, 9)]);
         let behind = replica_data(7, &[(3, 7), (6, 8), (9, 9)]);
-        let both = BTreeMap::from([(1, one.clone()), (2, behind)]);
-        assert_eq!(agree(&both), (Some(7), vec![]));
-        let empty = BTreeMap::from([(1, one), (2, replica_data(10, &[]))]);
-        assert_eq!(agree(&empty), (None, vec![]));
+        let replicas = BTreeMap::from([(1, replica.clone()), (2, behind)]);
+        assert_eq!(compare_batches(&replicas), (Some(7), vec![]));
+        let empty = BTreeMap::from([(1, replica), (2, replica_data(10, &[]))]);
+        assert_eq!(compare_batches(&empty), (None, vec![]));
     }
 
     #[test]
     fn differences_are_reported() {
-        let one = replica_data(10, &[(3, 7), (6, 8)]);
-        let changed = BTreeMap::from([(1, one.clone()), (2, replica_data(10, &[(3, 1), (6, 8)]))]);
-        let (next, complaints) = agree(&changed);
+        let replica = replica_data(10, &[(3, 7), (6, 8)]);
+        let changed = BTreeMap::from([(1, replica.clone()), (2, replica_data(10, &[(3, 1), (6, 8)]))]);
+        let (next, mismatches) = compare_batches(&changed);
         assert_eq!(next, Some(7));
         assert_eq!(
-            complaints[0].text(),
+            mismatches[0].text(),
             " has unmatched checksum at offset 3; replica 1's checksum 7; replica 2's checksum 1"
         );
-        let moved = BTreeMap::from([(1, one), (2, replica_data(10, &[(3, 7), (5, 8)]))]);
-        let (next, complaints) = agree(&moved);
+        let moved = BTreeMap::from([(1, replica), (2, replica_data(10, &[(3, 7), (5, 8)]))]);
+        let (next, mismatches) = compare_batches(&moved);
         assert_eq!(next, Some(4));
         assert_eq!(
-            complaints[0].text(),
+            mismatches[0].text(),
             ": replica 1's offset 6 doesn't match replica 2's offset 5"
         );
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_admin::health::{abbreviated, counted};
+use milena_admin::health::{abbreviated, pluralize};
 use milena_backup::restore::{
     Backup, PartitionPlan, Plan, Source, Target, choose, remove, restore,
 };
@@ -151,7 +151,7 @@ fn restore_plan(
     if !target.is_read_only && !config.boolean(READ_ONLY) {
         remote.storage.gate().open_for_command();
     }
-    let _owners = OwnershipGuard::of(config);
+    let _owners = OwnershipGuard::new(config);
     let restored = restore(&remote.storage, plan, &target, Arc::new(OsDisk), config);
     remote.block_on(restored).map_err(failed)?;
     report(plan, &target, config);
@@ -199,7 +199,7 @@ fn list(backups: &[Backup]) {
             Some(_) if topics.is_empty() => "no topics".to_owned(),
             Some(_) => format!(
                 "{} ({})",
-                counted(topics.len(), "topic", "topics"),
+                pluralize(topics.len(), "topic", "topics"),
                 abbreviated(&topics)
             ),
         };
@@ -217,7 +217,7 @@ fn list(backups: &[Backup]) {
     }
 }
 
-fn describe_findings(plan: &Plan, of_store: &[String]) {
+fn describe_findings(plan: &Plan, store_warnings: &[String]) {
     for dropped in &plan.dropped_offsets {
         out(format_args!(
             "The offsets of group {} are dropped for the partitions of topic {} that are not restored.\n",
@@ -226,7 +226,7 @@ fn describe_findings(plan: &Plan, of_store: &[String]) {
     }
     let findings = &plan.findings;
     if findings.foreign_segments > 0 {
-        let segments = counted(
+        let segments = pluralize(
             findings.foreign_segments,
             "remote segment",
             "remote segments",
@@ -235,7 +235,7 @@ fn describe_findings(plan: &Plan, of_store: &[String]) {
             "Other generations have uploaded {segments}, which the restore leaves alone.\n"
         ));
     }
-    for warning in of_store.iter().chain(&findings.warnings) {
+    for warning in store_warnings.iter().chain(&findings.warnings) {
         out(format_args!("Warning: {warning}\n"));
     }
     for loss in &findings.losses {
@@ -245,7 +245,7 @@ fn describe_findings(plan: &Plan, of_store: &[String]) {
 
 fn load(path: &str, options: &Options, writes_node: bool) -> Result<NodeConfig, Stop> {
     let mut properties = settings::load(Path::new(path))?;
-    let own = properties
+    let configured_url = properties
         .get(URL)
         .map(|url| url.trim().trim_end_matches('/').to_owned());
     let from = options.value("from")?.map(|url| url.trim_end_matches('/'));
@@ -257,7 +257,7 @@ fn load(path: &str, options: &Options, writes_node: bool) -> Result<NodeConfig, 
         return Err(format!("Name the bucket with --from, or set {URL} in {path}.").into());
     }
     // The broker reads the remote segments from the location in its own file.
-    if from.is_some() && from != own.as_deref() && config.is_broker() && writes_node {
+    if from.is_some() && from != configured_url.as_deref() && config.is_broker() && writes_node {
         return Err(format!(
             "Set {URL} in {path} to the URL of --from: the broker reads its records there."
         )
@@ -333,7 +333,7 @@ fn summary(plan: &Plan, topic: &Topic) -> [String; 6] {
         Some(Source::Backup) => "backup",
         Some(Source::Nothing) | None => "empty",
     };
-    let sum = |of: fn(&&PartitionPlan) -> i64| partitions.iter().map(of).sum::<i64>().to_string();
+    let sum = |field: fn(&&PartitionPlan) -> i64| partitions.iter().map(field).sum::<i64>().to_string();
     [
         topic.name.to_string(),
         partitions.len().to_string(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_client::{Address, ClientConfig, Connection, reach};
+use milena_client::{Address, ClientConfig, Connection, connect};
 use milena_config::NodeConfig;
 use milena_node_dirs::recovery::LogContents;
 use milena_protocol::{ApiKey, DescribeClusterRequest};
@@ -37,7 +37,7 @@ pub async fn find(contents: &LogContents, config: &NodeConfig, id: &str) -> BTre
     for ((host, port), name) in known_addresses(contents, config) {
         let id = id.to_owned();
         probes.spawn(async move {
-            drop(reach(&host, port, TIMEOUT).await.ok()?);
+            drop(connect(&host, port, TIMEOUT).await.ok()?);
             let address = Address::new(host, port);
             let other = identify(&address).await.filter(|found| *found != id);
             other.is_none().then(|| format!("{name} at {address}"))
@@ -66,19 +66,19 @@ fn known_addresses(contents: &LogContents, config: &NodeConfig) -> BTreeMap<(Str
         add(host, *port, "a controller".into());
     }
     for voter in contents.voters.iter().flat_map(|voters| voters.iter()) {
-        for at in &voter.endpoints {
-            add(&at.host, at.port, format!("controller {}", voter.key.id));
+        for endpoint in &voter.endpoints {
+            add(&endpoint.host, endpoint.port, format!("controller {}", voter.key.id));
         }
     }
     let cluster = &contents.image.cluster;
     for controller in cluster.controllers.values() {
-        for at in controller.listeners.values() {
-            add(&at.host, at.port, format!("controller {}", controller.id));
+        for endpoint in controller.listeners.values() {
+            add(&endpoint.host, endpoint.port, format!("controller {}", controller.id));
         }
     }
     for broker in cluster.brokers.values() {
-        for at in broker.listeners.values() {
-            add(&at.host, at.port, format!("broker {}", broker.id));
+        for endpoint in broker.listeners.values() {
+            add(&endpoint.host, endpoint.port, format!("broker {}", broker.id));
         }
     }
     known

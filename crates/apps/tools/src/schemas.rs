@@ -28,7 +28,7 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
     let user = properties
         .get(&format!("{TLS_PREFIX}{USER_INFO}"))
         .or(properties.get(USER_INFO));
-    let login = user.map(|it| format!("Basic {}", STANDARD.encode(it)));
+    let authorization = user.map(|it| format!("Basic {}", STANDARD.encode(it)));
     let has_own_tls = properties
         .keys()
         .any(|it| it.starts_with("schema.registry.ssl."));
@@ -41,13 +41,13 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
         ..HttpOptions::default()
     });
     let resolver = Resolver::new(move |target| {
-        let (client, base, login) = (client.clone(), base.clone(), login.clone());
+        let (client, base, authorization) = (client.clone(), base.clone(), authorization.clone());
         Box::pin(async move {
             let url = Url::parse(&format!("{base}{target}")).map_err(|error| error.to_string())?;
             let mut request =
                 Request::get(url).response_bytes_max(2 * Limit::SchemaBytes.max() as u64);
-            if let Some(login) = &login {
-                request = request.secret_header("authorization", login);
+            if let Some(authorization) = &authorization {
+                request = request.secret_header("authorization", authorization);
             }
             let failed = |error| format!("the schema registry at {base} did not respond: {error}");
             let response = client.send(request).await.map_err(failed)?;

@@ -11,9 +11,9 @@ const FILES_MAX: usize = 100;
 
 /// Reads a properties file without invoking its config providers. [`resolve`] does that once all overrides are applied.
 pub fn read(path: &Path) -> Result<Properties, String> {
-    let wrong = |reason: String| format!("{}: {reason}", path.display());
-    let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
-    Properties::parse(&bytes).map_err(|error| wrong(error.to_string()))
+    let with_path = |reason: String| format!("{}: {reason}", path.display());
+    let bytes = std::fs::read(path).map_err(|error| with_path(error.to_string()))?;
+    Properties::parse(&bytes).map_err(|error| with_path(error.to_string()))
 }
 
 /// Reads a properties file and resolves its config provider placeholders.
@@ -25,14 +25,14 @@ pub fn load(path: &Path) -> Result<Properties, String> {
 }
 
 /// Adds the brokers whose properties files are in the same directory as this node's: they run on the same machine.
-pub fn look_beside(path: &Path, start: &mut ZooKeeperStart) {
+pub fn add_sibling_brokers(path: &Path, start: &mut ZooKeeperStart) {
     let folder = path
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty());
-    let beside = std::fs::read_dir(folder.unwrap_or(Path::new(".")));
-    let beside = beside.into_iter().flatten().flatten().take(FILES_MAX);
-    let files = beside.map(|entry| entry.path());
-    for file in files.filter(|file| file.extension().is_some_and(|end| end == "properties")) {
+    let entries = std::fs::read_dir(folder.unwrap_or(Path::new(".")));
+    let entries = entries.into_iter().flatten().flatten().take(FILES_MAX);
+    let files = entries.map(|entry| entry.path());
+    for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "properties")) {
         if let Ok(other) = read(&file) {
             start.share_machine_with(&other);
         }

@@ -94,12 +94,12 @@ fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
             out(format_args!("{}\n", Uuid::random(&mut connect::seed())));
             Ok(0)
         }
-        "version-mapping" => version_mapping(parsed.value("release-version")).map(shown),
+        "version-mapping" => version_mapping(parsed.value("release-version")).map(print_text),
         "feature-dependencies" => {
             let features = parsed.values("feature");
             let texts: Result<Vec<String>, String> =
                 features.into_iter().map(dependencies).collect();
-            texts.map(|texts| shown(texts.concat()))
+            texts.map(|texts| print_text(texts.concat()))
         }
         "info" => info(parsed),
         "back-to-zookeeper" => back_to_zookeeper::run(parsed, find),
@@ -108,7 +108,7 @@ fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     }
 }
 
-fn shown(text: String) -> i32 {
+fn print_text(text: String) -> i32 {
     out(text);
     0
 }
@@ -139,8 +139,8 @@ pub(crate) fn dependencies(argument: &str) -> Result<String, String> {
             "Invalid feature {argument}: name=level is expected"
         ));
     };
-    let wrong = || format!("Invalid version format: {level} for feature {name}");
-    let level: i16 = level.parse().map_err(|_| wrong())?;
+    let invalid = || format!("Invalid version format: {level} for feature {name}");
+    let level: i16 = level.parse().map_err(|_| invalid())?;
     if name == METADATA_VERSION {
         let known = MetadataVersion::from_level(level);
         let version = known.ok_or_else(|| format!("Unknown metadata.version {level}"))?;
@@ -182,7 +182,7 @@ fn format_command(parsed: &Parsed) -> Result<i32, String> {
     }
     let config = config(parsed)?;
     let request = request(parsed, &config)?;
-    let _owners = crate::ownership::OwnershipGuard::of(&config);
+    let _owners = crate::ownership::OwnershipGuard::new(&config);
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let now = Timestamp(milena_client::now_millis());
     let formatted = format(&disk, &request, &mut connect::seed(), now);
@@ -245,28 +245,28 @@ fn info(parsed: &Parsed) -> Result<i32, String> {
     directories.push(config.metadata_log_dir().to_path_buf());
     directories.sort();
     directories.dedup();
-    let (text, problems) = look(&directories);
+    let (text, problems) = describe_directories(&directories);
     out(text);
     Ok(i32::from(problems))
 }
 
 /// Describes the directories, and returns whether they have a problem.
-fn look(directories: &[PathBuf]) -> (String, bool) {
+fn describe_directories(directories: &[PathBuf]) -> (String, bool) {
     let (mut found, mut problems) = (Vec::new(), Vec::new());
     let mut first: Option<MetaProperties> = None;
     for directory in directories {
-        let shown = directory.display();
+        let path = directory.display();
         if !directory.is_dir() {
             problems.push(if directory.exists() {
-                format!("{shown} is not a directory")
+                format!("{path} is not a directory")
             } else {
-                format!("{shown} does not exist")
+                format!("{path} does not exist")
             });
             continue;
         }
-        found.push(shown.to_string());
+        found.push(path.to_string());
         match read(&directory.join(meta_properties::FILE)) {
-            Ok(None) => problems.push(format!("{shown} is not formatted.")),
+            Ok(None) => problems.push(format!("{path} is not formatted.")),
             Ok(Some(meta)) => match &first {
                 None => first = Some(meta),
                 Some(other) => problems.extend(mismatch(other, &meta)),
@@ -280,9 +280,9 @@ fn look(directories: &[PathBuf]) -> (String, bool) {
         );
     }
     let mut text = String::new();
-    let mut list = |one: &str, many: &str, items: &[String]| {
+    let mut list = |singular: &str, plural: &str, items: &[String]| {
         if !items.is_empty() {
-            let _ = writeln!(text, "{}:", if items.len() == 1 { one } else { many });
+            let _ = writeln!(text, "{}:", if items.len() == 1 { singular } else { plural });
             items.iter().for_each(|item| {
                 let _ = writeln!(text, "  {item}");
             });
@@ -308,26 +308,26 @@ fn look(directories: &[PathBuf]) -> (String, bool) {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Option<MetaProperties>, String> {
-    let wrong = |reason: String| format!("Error loading {}: {reason}", path.display());
+    let load_error = |reason: String| format!("Error loading {}: {reason}", path.display());
     match std::fs::read_to_string(path) {
         Ok(text) => {
             let meta = MetaProperties::parse(&text);
-            meta.map(Some).map_err(|error| wrong(error.to_string()))
+            meta.map(Some).map_err(|error| load_error(error.to_string()))
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(wrong(error.to_string())),
+        Err(error) => Err(load_error(error.to_string())),
     }
 }
 
 fn mismatch(first: &MetaProperties, other: &MetaProperties) -> Option<String> {
-    let what = if first.cluster_id != other.cluster_id {
+    let field = if first.cluster_id != other.cluster_id {
         "cluster IDs"
     } else if first.node_id != other.node_id {
         "node IDs"
     } else {
         return None;
     };
-    Some(format!("Mismatched {what} between storage directories."))
+    Some(format!("Mismatched {field} between storage directories."))
 }
 
 /// The file's keys, sorted.

@@ -30,7 +30,7 @@ pub const SPEC: Spec = Spec {
             "server to connect to",
             "Connect to these brokers, host:port[,host:port…].",
         )
-        .or("localhost:9092"),
+        .with_default("localhost:9092"),
         value(
             "input-topics",
             "list",
@@ -127,17 +127,17 @@ fn list(options: &Options, flag: &str) -> Vec<Str> {
 }
 
 /// `[a, b]`
-fn shown(names: &[Str]) -> String {
+fn format_list(names: &[Str]) -> String {
     let names: Vec<&str> = names.iter().map(Str::as_str).collect();
     format!("[{}]", names.join(", "))
 }
 
-fn failed(reason: impl std::fmt::Display) -> Stop {
+fn error_stop(reason: impl std::fmt::Display) -> Stop {
     Stop::Message(format!("ERROR: {reason}"))
 }
 
-fn refused(error: Error) -> Stop {
-    failed(output::with_exception(&error))
+fn request_failure(error: Error) -> Stop {
+    error_stop(output::with_exception(&error))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -150,26 +150,26 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
     properties.insert("bootstrap.servers".into(), servers.into());
     let group = options.value("application-id")?.unwrap_or_default();
-    let strategy = Strategy::of(&options, Some(group)).map_err(|failure| match failure {
+    let strategy = Strategy::from_options(&options, Some(group)).map_err(|failure| match failure {
         Failure::Usage(text) => Stop::Usage(text),
-        Failure::Exception { exception: thrown, .. } => failed(thrown),
+        Failure::Exception { exception: thrown, .. } => error_stop(thrown),
     })?;
     let mut client = connect::open(&properties)?;
     crate::progress::run(async {
         // List the groups first, because setting the offsets creates the group.
-        let groups = collect::list_all(&mut client).await.map_err(refused)?;
+        let groups = collect::list_all(&mut client).await.map_err(request_failure)?;
         let groups: Vec<String> = groups.into_iter().map(|group| group.id).collect();
         ensure_no_members(&mut client, group, options.has("force")).await?;
-        let response = client.metadata("listTopics", None).await.map_err(refused)?;
+        let response = client.metadata("listTopics", None).await.map_err(request_failure)?;
         let names = response.topics.iter().filter_map(|topic| topic.name.as_ref());
-        let there: BTreeSet<Str> = names.map(Str::detached).collect();
+        let existing: BTreeSet<Str> = names.map(Str::detached).collect();
         if options.has("dry-run") {
             out(
                 "----Dry run displays the actions which will be performed when running Streams Reset Tool----\n",
             );
         }
-        let all_found = reset(&mut client, &options, strategy, &there).await?;
-        delete_internal(&mut client, &options, &there, &groups).await?;
+        let all_found = reset(&mut client, &options, strategy, &existing).await?;
+        delete_internal(&mut client, &options, &existing, &groups).await?;
         Ok(i32::from(!all_found))
     })
 }
@@ -179,14 +179,14 @@ async fn ensure_no_members(client: &mut Client, group: &str, force: bool) -> Res
     let members = match collect::describe(client, group).await {
         Ok(described) => described.members,
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(()),
-        Err(error) => return Err(refused(error)),
+        Err(error) => return Err(request_failure(error)),
     };
     if members.is_empty() {
         return Ok(());
     }
     let ids: Vec<&str> = members.iter().map(|member| &member.id[..]).collect();
     if !force {
-        return Err(failed(format_args!(
+        return Err(error_stop(format_args!(
             "java.lang.IllegalStateException: Consumer group '{group}' is still active and has following members: [{}]. Make sure to stop all running application instances before running the reset tool. You can use option '--force' to remove active members from the group.",
             ids.join(", ")
         )));
@@ -196,35 +196,35 @@ async fn ensure_no_members(client: &mut Client, group: &str, force: bool) -> Res
     ));
     collect::remove_members(client, group, &ids)
         .await
-        .map_err(refused)
+        .map_err(request_failure)
 }
 
 /// Topics whose offsets are set.
 struct SelectedTopics {
     input: Vec<Str>,
-    between: Vec<Str>,
+    intermediate: Vec<Str>,
     all_found: bool,
 }
 
 /// The topics in the flags that exist.
-fn named(options: &Options, there: &BTreeSet<Str>) -> SelectedTopics {
+fn select_topics(options: &Options, existing: &BTreeSet<Str>) -> SelectedTopics {
     let input = list(options, "input-topics");
-    let between = list(options, "intermediate-topics");
-    if input.is_empty() && between.is_empty() {
+    let intermediate = list(options, "intermediate-topics");
+    if input.is_empty() && intermediate.is_empty() {
         out("No input or intermediate topics specified. Skipping seek.\n");
     }
-    for (how, topics) in [
+    for (action, topics) in [
         ("Reset-offsets for input", &input),
-        ("Seek-to-end for intermediate", &between),
+        ("Seek-to-end for intermediate", &intermediate),
     ] {
         if !topics.is_empty() {
-            out(format_args!("{how} topics {}\n", shown(topics)));
+            out(format_args!("{action} topics {}\n", format_list(topics)));
         }
     }
-    let is_there = |name: &Str| there.contains(name);
-    let (input, no_input): (_, Vec<Str>) = input.into_iter().partition(is_there);
-    let (between, none_between): (_, Vec<Str>) = between.into_iter().partition(is_there);
-    for (kind, missing) in [("input", &no_input), ("intermediate", &none_between)] {
+    let exists = |name: &Str| existing.contains(name);
+    let (input, missing_input): (_, Vec<Str>) = input.into_iter().partition(exists);
+    let (intermediate, missing_intermediate): (_, Vec<Str>) = intermediate.into_iter().partition(exists);
+    for (kind, missing) in [("input", &missing_input), ("intermediate", &missing_intermediate)] {
         if !missing.is_empty() {
             out(format_args!(
                 "Following {kind} topics are not found, skipping them\n"
@@ -236,8 +236,8 @@ fn named(options: &Options, there: &BTreeSet<Str>) -> SelectedTopics {
     }
     SelectedTopics {
         input,
-        between,
-        all_found: no_input.is_empty() && none_between.is_empty(),
+        intermediate,
+        all_found: missing_input.is_empty() && missing_intermediate.is_empty(),
     }
 }
 
@@ -246,19 +246,19 @@ async fn reset(
     client: &mut Client,
     options: &Options,
     strategy: Option<Strategy>,
-    there: &BTreeSet<Str>,
+    existing: &BTreeSet<Str>,
 ) -> Result<bool, Stop> {
     let SelectedTopics {
         input,
-        between,
+        intermediate,
         all_found,
-    } = named(options, there);
-    if input.is_empty() && between.is_empty() {
+    } = select_topics(options, existing);
+    if input.is_empty() && intermediate.is_empty() {
         return Ok(all_found);
     }
     let group = options.value("application-id")?.unwrap_or_default();
     let partitions = |topics: &[Str]| -> BTreeSet<TopicPartition> {
-        let of = |name: &Str| {
+        let partitions_of = |name: &Str| {
             let known = client.topic(name).cloned().unwrap_or_default();
             let name = name.clone();
             known
@@ -266,33 +266,33 @@ async fn reset(
                 .into_keys()
                 .map(move |index| (name.clone(), index))
         };
-        topics.iter().flat_map(of).collect()
+        topics.iter().flat_map(partitions_of).collect()
     };
-    let (input, between) = (partitions(&input), partitions(&between));
+    let (input, intermediate) = (partitions(&input), partitions(&intermediate));
     let mut plan = Plan::new();
     if !input.is_empty() {
         out(format_args!(
             "Following input topics offsets will be reset to (for consumer group {group})\n"
         ));
-        plan = plan_of(client, group, strategy, &input).await?;
+        plan = plan_offsets(client, group, strategy, &input).await?;
         for ((topic, partition), offset) in &plan {
             out(format_args!(
                 "Topic: {topic} Partition: {partition} Offset: {offset}\n"
             ));
         }
     }
-    if !between.is_empty() {
+    if !intermediate.is_empty() {
         out(format_args!(
             "Following intermediate topics offsets will be reset to end (for consumer group {group})\n"
         ));
-        let names = between.iter().map(|(topic, _)| topic);
+        let names = intermediate.iter().map(|(topic, _)| topic);
         names.for_each(|topic| out(format_args!("Topic: {topic}\n")));
-        plan.extend(look_up(client, &between, LATEST).await?);
+        plan.extend(look_up(client, &intermediate, LATEST).await?);
     }
     if !options.has("dry-run") {
         collect::commit(client, group, &plan)
             .await
-            .map_err(refused)?;
+            .map_err(request_failure)?;
     }
     out("Done.\n");
     Ok(all_found)
@@ -305,14 +305,14 @@ async fn look_up(
 ) -> Result<Plan, Stop> {
     let requested: BTreeMap<TopicPartition, i64> =
         partitions.iter().map(|tp| (tp.clone(), time)).collect();
-    let found = offsets::look_up(client, &requested).await.map_err(refused)?;
+    let found = offsets::look_up(client, &requested).await.map_err(request_failure)?;
     let offset =
-        |(tp, offset): (TopicPartition, Result<i64, Error>)| Ok((tp, offset.map_err(refused)?));
+        |(tp, offset): (TopicPartition, Result<i64, Error>)| Ok((tp, offset.map_err(request_failure)?));
     found.into_iter().map(offset).collect()
 }
 
 /// The new offsets of the group. The messages differ from those of `kafka-consumer-groups`.
-async fn plan_of(
+async fn plan_offsets(
     client: &mut Client,
     group: &str,
     strategy: Option<Strategy>,
@@ -323,22 +323,22 @@ async fn plan_of(
             return look_up(client, partitions, EARLIEST).await;
         }
         Some(Strategy::Latest) => return look_up(client, partitions, LATEST).await,
-        Some(Strategy::Time(time)) => return at(client, partitions, time).await,
+        Some(Strategy::Time(time)) => return offsets_at_time(client, partitions, time).await,
         Some(Strategy::Offset(offset)) => {
             partitions.iter().map(|tp| (tp.clone(), offset)).collect()
         }
-        Some(Strategy::Shift(by)) => {
-            let mut here = look_up(client, partitions, LATEST).await?;
-            let committed = collect::committed_by(client, group)
+        Some(Strategy::Shift(shift)) => {
+            let mut current = look_up(client, partitions, LATEST).await?;
+            let committed = collect::committed_offsets(client, group)
                 .await
-                .map_err(refused)?;
+                .map_err(request_failure)?;
             let known = committed
                 .into_iter()
                 .filter(|(tp, _)| partitions.contains(tp));
-            here.extend(known.map(|(tp, (offset, _))| (tp, offset)));
-            here.values_mut()
-                .for_each(|offset| *offset = offset.saturating_add(by));
-            here
+            current.extend(known.map(|(tp, (offset, _))| (tp, offset)));
+            current.values_mut()
+                .for_each(|offset| *offset = offset.saturating_add(shift));
+            current
         }
         Some(Strategy::File(plans)) => plans.into_values().flatten().collect(),
     };
@@ -349,16 +349,16 @@ async fn plan_of(
         let (start, end) = (starts[tp], end_offsets[tp]);
         let Some(&offset) = targets.get(tp) else {
             let text = format!("the file has no entry for {}-{}", tp.0, tp.1);
-            return Err(failed(text));
+            return Err(error_stop(text));
         };
-        let (bound, how) = match offset {
+        let (bound, violation) = match offset {
             _ if offset >= end => (end, "higher than latest"),
             _ if offset <= start => (start, "lower than earliest"),
             _ => (offset, ""),
         };
-        if !how.is_empty() {
+        if !violation.is_empty() {
             out(format_args!(
-                "New offset ({offset}) is {how} offset. Value will be set to {bound}\n"
+                "New offset ({offset}) is {violation} offset. Value will be set to {bound}\n"
             ));
         }
         plan.insert(tp.clone(), bound);
@@ -367,20 +367,20 @@ async fn plan_of(
 }
 
 /// The offset of the first record at or after a time, or else the end.
-async fn at(
+async fn offsets_at_time(
     client: &mut Client,
     partitions: &BTreeSet<TopicPartition>,
     time: i64,
 ) -> Result<Plan, Stop> {
     let mut plan = look_up(client, partitions, time).await?;
-    let none = plan.iter().filter(|(_, offset)| **offset < 0);
-    let none: BTreeSet<TopicPartition> = none.map(|(tp, _)| tp.clone()).collect();
-    for (topic, partition) in &none {
+    let without_offset = plan.iter().filter(|(_, offset)| **offset < 0);
+    let without_offset: BTreeSet<TopicPartition> = without_offset.map(|(tp, _)| tp.clone()).collect();
+    for (topic, partition) in &without_offset {
         out(format_args!(
             "Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.\n"
         ));
     }
-    plan.extend(look_up(client, &none, LATEST).await?);
+    plan.extend(look_up(client, &without_offset, LATEST).await?);
     Ok(plan)
 }
 
@@ -402,15 +402,15 @@ pub fn is_internal(name: &str, application: &str) -> bool {
             .and_then(|(_, rest)| rest.strip_suffix("-topic"));
         number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
     };
-    let own = name
+    let has_prefix = name
         .strip_prefix(application)
         .is_some_and(|rest| rest.starts_with('-'));
-    own && (suffixes.iter().any(|end| name.ends_with(end)) || joins.into_iter().any(numbered))
+    has_prefix && (suffixes.iter().any(|suffix| name.ends_with(suffix)) || joins.into_iter().any(numbered))
 }
 
 /// The topics that may belong to another application with a longer name. For example, `shop-v2-x-changelog` belongs to `shop-v2`
 /// if there is a group with this name, although `shop` could have such a topic, too.
-fn of_longer_names<'a>(
+fn owned_by_longer_names<'a>(
     topics: &'a [Str],
     application: &str,
     groups: &'a [String],
@@ -426,11 +426,11 @@ fn of_longer_names<'a>(
 
 /// Excludes the topics of other applications. If this application has no group, they cannot be distinguished, and the
 /// result is empty.
-fn narrowed(options: &Options, fitting: Vec<Str>, groups: &[String]) -> Result<Vec<Str>, Stop> {
+fn exclude_other_applications(options: &Options, candidates: Vec<Str>, groups: &[String]) -> Result<Vec<Str>, Stop> {
     let application = options.value("application-id")?.unwrap_or_default();
-    let known = groups.iter().any(|group| group == application);
-    if !known && !fitting.is_empty() {
-        let names: Vec<&str> = fitting.iter().map(Str::as_str).collect();
+    let has_group = groups.iter().any(|group| group == application);
+    if !has_group && !candidates.is_empty() {
+        let names: Vec<&str> = candidates.iter().map(Str::as_str).collect();
         output::err(format_args!(
             "There is no group '{application}', so these topics may belong to another application. None of them is deleted:\n{}\nTo delete them: {} --bootstrap-server {} --application-id {application} --internal-topics {}\n",
             names.join("\n"),
@@ -440,49 +440,49 @@ fn narrowed(options: &Options, fitting: Vec<Str>, groups: &[String]) -> Result<V
         ));
         return Err(Stop::Status(1));
     }
-    let others = of_longer_names(&fitting, application, groups);
+    let others = owned_by_longer_names(&candidates, application, groups);
     for (topic, group) in &others {
         output::err(format_args!(
             "Topic {topic} is not deleted: by its name it belongs to the group '{group}'.\n"
         ));
     }
     let others: Vec<Str> = others.into_iter().map(|(topic, _)| topic.clone()).collect();
-    let own = fitting.into_iter().filter(|topic| !others.contains(topic));
-    Ok(own.collect())
+    let remaining = candidates.into_iter().filter(|topic| !others.contains(topic));
+    Ok(remaining.collect())
 }
 
 async fn delete_internal(
     client: &mut Client,
     options: &Options,
-    there: &BTreeSet<Str>,
+    existing: &BTreeSet<Str>,
     groups: &[String],
 ) -> Result<(), Stop> {
     let application = options.value("application-id")?.unwrap_or_default();
-    let mut named = list(options, "input-topics");
-    named.extend(list(options, "intermediate-topics"));
-    let fitting = there.iter().filter(|name| !named.contains(name));
-    let fitting: Vec<Str> = fitting
+    let mut user_topics = list(options, "input-topics");
+    user_topics.extend(list(options, "intermediate-topics"));
+    let candidates = existing.iter().filter(|name| !user_topics.contains(name));
+    let candidates: Vec<Str> = candidates
         .filter(|name| is_internal(name, application))
         .cloned()
         .collect();
     let specified = list(options, "internal-topics");
     let (kind, topics) = match specified.is_empty() {
-        true => ("inferred", narrowed(options, fitting, groups)?),
-        false if specified.iter().all(|name| fitting.contains(name)) => ("specified", specified),
+        true => ("inferred", exclude_other_applications(options, candidates, groups)?),
+        false if specified.iter().all(|name| candidates.contains(name)) => ("specified", specified),
         false => {
-            return Err(failed(
+            return Err(error_stop(
                 "java.lang.IllegalArgumentException: Invalid topic specified in the --internal-topics option. Ensure that the topics specified are all internal topics. Do a dry run without the --internal-topics option to see the list of all internal topics that can be deleted.",
             ));
         }
     };
     out(format_args!(
         "Deleting {kind} internal topics {}\n",
-        shown(&topics)
+        format_list(&topics)
     ));
     if !options.has("dry-run") && !topics.is_empty() {
-        topics::delete_named(client, &topics)
+        topics::delete_by_name(client, &topics)
             .await
-            .map_err(refused)?;
+            .map_err(request_failure)?;
     }
     out("Done.\n");
     Ok(())
@@ -508,8 +508,8 @@ mod tests {
     fn a_topic_belongs_to_the_longest_matching_group() {
         let topics = ["shop-count-changelog", "shop-v2-count-changelog"].map(Str::copy);
         let groups = ["shop", "shop-v2", "shop-v"].map(String::from);
-        let others = of_longer_names(&topics, "shop", &groups);
+        let others = owned_by_longer_names(&topics, "shop", &groups);
         assert_eq!(others, [(&topics[1], &groups[1])]);
-        assert_eq!(of_longer_names(&topics, "shop-v2", &groups), []);
+        assert_eq!(owned_by_longer_names(&topics, "shop-v2", &groups), []);
     }
 }

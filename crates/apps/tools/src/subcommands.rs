@@ -78,7 +78,7 @@ impl Arg {
         }
     }
 
-    fn shown(&self) -> String {
+    fn display_name(&self) -> String {
         let long = self.name.to_string();
         match self.short {
             Some(short) => format!("--{long}/-{short}"),
@@ -87,9 +87,9 @@ impl Arg {
     }
 
     fn usage(&self) -> String {
-        let called = self.name.to_uppercase().replace('-', "_");
+        let value_name = self.name.to_uppercase().replace('-', "_");
         let value = if self.takes_value {
-            format!(" {called}")
+            format!(" {value_name}")
         } else {
             String::new()
         };
@@ -142,8 +142,8 @@ impl Parsed {
 }
 
 /// Prints an error on stderr, and returns the exit status.
-pub(crate) fn status(done: Result<i32, String>) -> i32 {
-    done.unwrap_or_else(|message| {
+pub(crate) fn status(result: Result<i32, String>) -> i32 {
+    result.unwrap_or_else(|message| {
         output::err(format_args!("{message}\n"));
         1
     })
@@ -185,19 +185,19 @@ impl Tool {
     pub fn parse(&self, args: &[String]) -> Result<Parsed, ParseError> {
         let mut parsed = Parsed::default();
         let mut words = args.iter();
-        self.take(None, &mut words, &mut parsed)?;
+        self.parse_flags(None, &mut words, &mut parsed)?;
         self.check_groups(None, &parsed)?;
         let Some(first) = words.next() else {
-            return Err(self.wrong(None, "too few arguments"));
+            return Err(self.usage_error(None, "too few arguments"));
         };
         let Some(command) = self.commands.iter().find(|command| command.name == first) else {
             let names = self.commands.iter().map(|c| format!("'{}'", c.name));
             let names = names.collect::<Vec<_>>().join(", ");
-            let what = format!("invalid choice: '{first}' (choose from {names})");
-            return Err(self.wrong(None, &what));
+            let message = format!("invalid choice: '{first}' (choose from {names})");
+            return Err(self.usage_error(None, &message));
         };
         parsed.command = command.name;
-        self.take(Some(command), &mut words, &mut parsed)?;
+        self.parse_flags(Some(command), &mut words, &mut parsed)?;
         self.check_groups(Some(command), &parsed)?;
         self.check_required(Some(command), &parsed)?;
         self.check_required(None, &parsed)?;
@@ -205,12 +205,12 @@ impl Tool {
     }
 
     /// The flags of a subcommand, or those before it.
-    fn known(&self, command: Option<&Command>) -> &'static [Arg] {
+    fn args_of(&self, command: Option<&Command>) -> &'static [Arg] {
         command.map_or(self.globals, |command| command.args)
     }
 
     /// Parses flags. Without a subcommand, it stops at the first argument that is not a flag.
-    fn take(
+    fn parse_flags(
         &self,
         command: Option<&Command>,
         words: &mut Words,
@@ -228,20 +228,20 @@ impl Tool {
                 Some((name, value)) if text.starts_with("--") => (name, Some(value.to_string())),
                 _ => (&text[..], None),
             };
-            let is_it = |arg: &&Arg| {
+            let matches_name = |arg: &&Arg| {
                 let short = arg.short.map(|short| format!("-{short}"));
                 name.strip_prefix("--") == Some(arg.name) || short.as_deref() == Some(name)
             };
-            let Some(arg) = self.known(command).iter().find(is_it) else {
-                let what = format!("unrecognized arguments: '{text}'");
-                return Err(self.wrong(command, &what));
+            let Some(arg) = self.args_of(command).iter().find(matches_name) else {
+                let message = format!("unrecognized arguments: '{text}'");
+                return Err(self.usage_error(command, &message));
             };
             let value = match (arg.takes_value, inline) {
                 (false, _) => String::new(),
                 (true, Some(value)) => value,
                 (true, None) => words.next().cloned().ok_or_else(|| {
-                    let what = format!("argument {}: expected one argument", arg.shown());
-                    self.wrong(command, &what)
+                    let message = format!("argument {}: expected one argument", arg.display_name());
+                    self.usage_error(command, &message)
                 })?,
             };
             parsed.given.entry(arg.name).or_default().push(value);
@@ -252,7 +252,7 @@ impl Tool {
     /// The groups of mutually exclusive flags, in table order.
     fn groups(&self, command: Option<&Command>) -> BTreeMap<u8, Vec<&'static Arg>> {
         let mut groups: BTreeMap<u8, Vec<&Arg>> = BTreeMap::new();
-        for arg in self.known(command) {
+        for arg in self.args_of(command) {
             if let Some(group) = arg.group {
                 groups.entry(group).or_default().push(arg);
             }
@@ -263,31 +263,31 @@ impl Tool {
     /// Checks that at most one flag of each group is given.
     fn check_groups(&self, command: Option<&Command>, parsed: &Parsed) -> Result<(), ParseError> {
         for args in self.groups(command).values() {
-            let given: Vec<&&Arg> = args.iter().filter(|arg| parsed.has(arg.name)).collect();
-            if given.len() > 1 {
-                let (second, first) = (given[1].shown(), given[0].shown());
-                let what = format!("argument {second}: not allowed with argument {first}");
-                return Err(self.wrong(command, &what));
+            let present: Vec<&&Arg> = args.iter().filter(|arg| parsed.has(arg.name)).collect();
+            if present.len() > 1 {
+                let (second, first) = (present[1].display_name(), present[0].display_name());
+                let message = format!("argument {second}: not allowed with argument {first}");
+                return Err(self.usage_error(command, &message));
             }
         }
         Ok(())
     }
 
     fn check_required(&self, command: Option<&Command>, parsed: &Parsed) -> Result<(), ParseError> {
-        let lacking = |arg: &&Arg| {
+        let is_missing = |arg: &&Arg| {
             let is_required = arg.required && !arg.unless.is_some_and(|other| parsed.has(other));
             arg.group.is_none() && is_required && !parsed.has(arg.name)
         };
-        if let Some(arg) = self.known(command).iter().find(lacking) {
-            let what = format!("argument {} is required", arg.shown());
-            return Err(self.wrong(command, &what));
+        if let Some(arg) = self.args_of(command).iter().find(is_missing) {
+            let message = format!("argument {} is required", arg.display_name());
+            return Err(self.usage_error(command, &message));
         }
         for args in self.groups(command).values() {
-            let given = args.iter().any(|arg| parsed.has(arg.name));
-            if !given && args.iter().any(|arg| arg.required) {
-                let names: Vec<String> = args.iter().map(|arg| arg.shown()).collect();
-                let what = format!("one of the arguments {} is required", names.join(" "));
-                return Err(self.wrong(command, &what));
+            let is_present = args.iter().any(|arg| parsed.has(arg.name));
+            if !is_present && args.iter().any(|arg| arg.required) {
+                let names: Vec<String> = args.iter().map(|arg| arg.display_name()).collect();
+                let message = format!("one of the arguments {} is required", names.join(" "));
+                return Err(self.usage_error(command, &message));
             }
         }
         Ok(())
@@ -301,31 +301,31 @@ impl Tool {
         kind: &str,
     ) -> Result<Option<T>, String> {
         let command = self.commands.iter().find(|c| c.name == parsed.command);
-        let mut known = self.known(command).iter().chain(self.globals);
-        let wrong = |text: &str| {
-            let shown = known.find(|arg| arg.name == name).map(Arg::shown);
-            let shown = shown.unwrap_or_default();
-            let what = format!(
-                "argument {shown}: could not convert '{text}' to {kind} (For input string: \"{text}\")"
+        let mut known = self.args_of(command).iter().chain(self.globals);
+        let invalid = |text: &str| {
+            let flag = known.find(|arg| arg.name == name).map(Arg::display_name);
+            let flag = flag.unwrap_or_default();
+            let message = format!(
+                "argument {flag}: could not convert '{text}' to {kind} (For input string: \"{text}\")"
             );
-            let (ParseError::Help(text) | ParseError::Invalid(text)) = self.wrong(command, &what);
+            let (ParseError::Help(text) | ParseError::Invalid(text)) = self.usage_error(command, &message);
             text.trim_end().to_owned()
         };
         let value = parsed.value(name);
         let number = value.map(|text| text.parse().map_err(|_| text));
-        number.transpose().map_err(wrong)
+        number.transpose().map_err(invalid)
     }
 
     /// The last line of an error, without the usage.
-    pub fn sentence<'a>(&self, text: &'a str) -> &'a str {
+    pub fn error_message<'a>(&self, text: &'a str) -> &'a str {
         let mark = format!("{}: error: ", self.name);
         let at = text.find(&mark).map_or(0, |at| at + mark.len());
         text[at..].trim_end()
     }
 
-    pub(crate) fn wrong(&self, command: Option<&Command>, what: &str) -> ParseError {
+    pub(crate) fn usage_error(&self, command: Option<&Command>, message: &str) -> ParseError {
         ParseError::Invalid(format!(
-            "{}{}: error: {what}\n",
+            "{}{}: error: {message}\n",
             self.usage(command),
             self.name
         ))
@@ -337,7 +337,7 @@ impl Tool {
             let _ = write!(text, " {}", command.name);
         }
         text.push_str(" [-h]");
-        let args = self.known(command);
+        let args = self.args_of(command);
         let mut last_group = None;
         for (at, arg) in args.iter().enumerate() {
             let next_group = args.get(at + 1).and_then(|next| next.group);
@@ -354,12 +354,12 @@ impl Tool {
             } else {
                 ""
             };
-            let shown = if arg.required || arg.group.is_some() {
+            let arg_usage = if arg.required || arg.group.is_some() {
                 arg.usage()
             } else {
                 format!("[{}]", arg.usage())
             };
-            let _ = write!(text, "{lead}{first}{shown}{last}");
+            let _ = write!(text, "{lead}{first}{arg_usage}{last}");
             last_group = arg.group;
         }
         if command.is_none() {
@@ -383,7 +383,7 @@ impl Tool {
                 text.push_str(&row(command.name, command.help));
             }
         }
-        let args = self.known(command);
+        let args = self.args_of(command);
         if command.is_some() || !args.is_empty() {
             text.push_str("options:\n");
             text.push_str(&row("-h, --help", "Print this help."));

@@ -119,7 +119,7 @@ fn command_lines() {
             "kafka-cluster" => subcommand(&cluster::TOOL, &args),
             "kafka-storage" => subcommand(&storage::TOOL, &args),
             "kafka-transactions" => match transactions::TOOL.parse(&args) {
-                Ok(parsed) => format!("{:?}", transactions::TransactionCommand::of(&parsed)),
+                Ok(parsed) => format!("{:?}", transactions::TransactionCommand::from_args(&parsed)),
                 Err(_) => subcommand(&transactions::TOOL, &args),
             },
             other => panic!("no tool {other}"),
@@ -136,12 +136,12 @@ fn offset_resets() {
         reset_offsets::csv::parse(&text.replace("\\n", "\n"), single)
     };
     check("offset_resets.txt", |line| {
-        let (what, rest) = line.split_once(' ').unwrap_or((line, ""));
-        match what {
+        let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
+        match command {
             "datetime" => render(reset_offsets::times::datetime(rest).map(output::timestamp)),
             "duration" => render(reset_offsets::times::duration(rest).map(|ms| format!("{ms} ms"))),
             "partitions" => render(
-                reset_offsets::partitions(rest)
+                reset_offsets::parse_partitions(rest)
                     .map(|topic_partitions| format!("{topic_partitions:?}")),
             ),
             "file" => {
@@ -165,7 +165,7 @@ fn offset_resets() {
                         result(ErrorCode::UnknownTopicOrPartition),
                     ),
                 ];
-                framed(&consumer_groups::change::deleted(&results.into()))
+                framed(&consumer_groups::change::deletion_table(&results.into()))
             }
             other => panic!("no {other}"),
         }
@@ -176,12 +176,12 @@ fn offset_resets() {
 #[test]
 fn reassignment_plans() {
     check("reassignment_plans.txt", |line| {
-        let shown = match line.strip_prefix("topics ") {
+        let result = match line.strip_prefix("topics ") {
             Some(text) => reassign::plan::topics(text).map(|topics| topics.join(" ")),
             None => reassign::plan::Plan::parse_to_execute(line)
                 .map(|plan| reassign::plan::json(&plan.assignment(), &plan.dirs)),
         };
-        match shown {
+        match result {
             Ok(text) => text,
             Err(failure) => format!("{failure:?}"),
         }
@@ -195,10 +195,10 @@ fn lines_become_records() {
     check("line_reader.txt", |line| {
         if let Some(properties) = line.strip_prefix("reader") {
             let pairs: Vec<&str> = properties.split_whitespace().collect();
-            let properties = connect::pairs(&pairs);
+            let properties = connect::parse_pairs(&pairs);
             return match LineReader::new("t", &properties) {
-                Ok(made) => {
-                    reader = Some(made);
+                Ok(created) => {
+                    reader = Some(created);
                     String::new()
                 }
                 Err(reason) => reason,
@@ -240,12 +240,12 @@ fn config_pairs() {
                 .map(|(key, value)| format!("{key} = {value:?}\n"));
             return pairs.collect();
         }
-        let named = |name: &str| configs::flags::Entities {
+        let entities = |name: &str| configs::flags::Entities {
             types: vec![kind.to_string()],
             names: vec![name.to_string()],
         };
         let added = pairs.into_iter().collect();
-        let check_keys = |name: &str| match configs::check_client_keys(&named(name), &added, &[]) {
+        let check_keys = |name: &str| match configs::check_client_keys(&entities(name), &added, &[]) {
             Ok(()) => "taken".to_string(),
             Err(reason) => reason,
         };
@@ -323,7 +323,7 @@ fn group_tables() {
                 listed("gc1", "Classic", "Empty"),
                 listed("a-group", "Consumer", "Stable"),
             ];
-            let has = |what: &str| words.iter().any(|word| word == what);
+            let has = |flag: &str| words.iter().any(|word| word == flag);
             return framed(&tables::listing(&groups, has("type"), has("state")));
         }
         let group = group(&words[1]);
@@ -381,7 +381,7 @@ fn topics() -> Vec<Topic> {
 #[test]
 fn topic_reports() {
     check("topic_reports.txt", |line| {
-        let has = |what: &str| words(line).iter().any(|word| word == what);
+        let has = |flag: &str| words(line).iter().any(|word| word == flag);
         let report = Report {
             under_replicated: has("under-replicated-partitions"),
             unavailable: has("unavailable-partitions"),
@@ -399,8 +399,8 @@ fn topic_reports() {
 #[test]
 fn partitions_and_offsets() {
     check("partitions.txt", |line| {
-        let (what, rest) = line.split_once(' ').unwrap();
-        match what {
+        let (command, rest) = line.split_once(' ').unwrap();
+        match command {
             "time" => get_offsets::time(rest).map_or_else(|reason| reason, |time| time.to_string()),
             "delete" => match delete_records::parse(rest) {
                 Ok(offsets) => format!("{offsets:?}"),
@@ -409,17 +409,17 @@ fn partitions_and_offsets() {
             _ => {
                 let args: Vec<String> = words(rest);
                 let selection = get_offsets::SPEC.parse(&args).unwrap();
-                let selection = match get_offsets::PartitionSelection::of(&selection) {
+                let selection = match get_offsets::PartitionSelection::from_options(&selection) {
                     Ok(selection) => selection,
                     Err(reason) => return reason,
                 };
                 let all = ["alpha", "delta"].map(|t| (0..6).map(move |p| (t, p)));
-                let taken = all
+                let selected = all
                     .into_iter()
                     .flatten()
-                    .filter(|(t, p)| selection.takes(t, *p));
-                let taken: Vec<String> = taken.map(|(t, p)| format!("{t}:{p}")).collect();
-                taken.join(" ")
+                    .filter(|(t, p)| selection.matches(t, *p));
+                let selected: Vec<String> = selected.map(|(t, p)| format!("{t}:{p}")).collect();
+                selected.join(" ")
             }
         }
     });
@@ -478,7 +478,7 @@ fn cluster_tables() {
             "groups" => {
                 let args: Vec<String> = words[1..].to_vec();
                 let options = groups::SPEC.parse(&args).unwrap();
-                let filter = groups::Filter::of(&options).unwrap();
+                let filter = groups::Filter::from_options(&options).unwrap();
                 let listed = |id: &str, group_type: &str, protocol: &str| GroupListing {
                     id: id.to_string(),
                     group_type: group_type.to_string(),
@@ -532,7 +532,7 @@ fn update(words: &[String]) -> String {
     let mut args = vec!["--bootstrap-server".to_string(), "h:1".to_string()];
     args.extend_from_slice(words);
     let parsed = features::TOOL.parse(&args).unwrap();
-    match features::update::Update::of(parsed.command, &parsed) {
+    match features::update::Update::from_args(parsed.command, &parsed) {
         Err(reason) => reason,
         Ok(update) => {
             let lines = update

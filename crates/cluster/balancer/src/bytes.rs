@@ -23,7 +23,7 @@ pub(crate) struct Band {
 }
 
 impl Band {
-    pub fn of(placement: &Placement) -> Band {
+    pub fn around_mean(placement: &Placement) -> Band {
         let mean = placement.mean(|broker| broker.bytes);
         let tolerance = (mean / 10).max(TOLERANCE_BYTES_MIN);
         Band {
@@ -69,7 +69,7 @@ pub(crate) fn relieve_full_brokers(placement: &mut Placement) {
 
 /// Takes the broker that is furthest outside the band, and pairs it with the brokers at the other extreme.
 pub(crate) fn even_out(placement: &mut Placement) {
-    let band = Band::of(placement);
+    let band = Band::around_mean(placement);
     let typical_bytes = placement.mean(|broker| broker.bytes)
         / placement.mean(|broker| broker.replicas.into()).max(1);
     let mut brokers = placement.targets.clone();
@@ -99,14 +99,14 @@ pub(crate) fn even_out(placement: &mut Placement) {
         let Some(Exchange {
             heavy,
             light,
-            given,
+            sent,
             returned,
         }) = exchange
         else {
             brokers.swap_remove(position);
             continue;
         };
-        placement.transfer(given, heavy, light);
+        placement.transfer(sent, heavy, light);
         if let Some(returned) = returned {
             placement.transfer(returned, light, heavy);
         }
@@ -120,16 +120,16 @@ fn pairs_with(
     worst: BrokerIndex,
 ) -> Vec<(BrokerIndex, BrokerIndex)> {
     const PARTNERS_PER_RACK: usize = 3;
-    let own = placement.brokers[worst].bytes;
-    let is_heavy = band.surplus(own) > 0;
+    let own_bytes = placement.brokers[worst].bytes;
+    let is_heavy = band.surplus(own_bytes) > 0;
     let mut partners = Vec::new();
     for _ in 0..PARTNERS_PER_RACK {
         let next = placement.lowest_of_each_rack(|broker| {
             let other = placement.brokers[broker].bytes;
             let gap = if is_heavy {
-                own.saturating_sub(other)
+                own_bytes.saturating_sub(other)
             } else {
-                other.saturating_sub(own)
+                other.saturating_sub(own_bytes)
             };
             (gap > (band.high - band.low) / 4 && !partners.contains(&broker))
                 .then_some(Reverse(gap))
@@ -151,7 +151,7 @@ fn pairs_with(
 struct Exchange {
     heavy: BrokerIndex,
     light: BrokerIndex,
-    given: PartitionIndex,
+    sent: PartitionIndex,
     returned: Option<PartitionIndex>,
 }
 
@@ -187,14 +187,14 @@ impl Pair<'_> {
             ..
         } = *self;
         let sizes = [self.needed(), self.needed() + self.typical_bytes, u64::MAX];
-        let mut givens: Vec<_> = sizes
+        let mut candidates: Vec<_> = sizes
             .into_iter()
             .flat_map(|bytes| self.candidates(heavy, light, ANY_TOPIC, bytes))
             .collect();
-        givens.sort_unstable();
-        givens.dedup();
-        let exchanges = givens.into_iter().flat_map(|given| {
-            let partition = placement.partition(given);
+        candidates.sort_unstable();
+        candidates.dedup();
+        let exchanges = candidates.into_iter().flat_map(|sent| {
+            let partition = placement.partition(sent);
             let bytes = partition.bytes.saturating_sub(self.needed());
             let topics = [partition.topic, ANY_TOPIC].into_iter();
             let returns = topics.flat_map(move |topic| self.candidates(light, heavy, topic, bytes));
@@ -203,7 +203,7 @@ impl Pair<'_> {
                 .map(move |returned| Exchange {
                     heavy,
                     light,
-                    given,
+                    sent,
                     returned,
                 })
         });
@@ -237,23 +237,23 @@ impl Pair<'_> {
         let Exchange {
             heavy,
             light,
-            given,
+            sent,
             returned,
         } = exchange;
         let placement = self.placement;
-        let given_bytes = placement.partition(given).bytes;
+        let sent_bytes = placement.partition(sent).bytes;
         let returned_bytes = returned.map_or(0, |returned| placement.partition(returned).bytes);
-        let shifted = given_bytes.checked_sub(returned_bytes)?;
+        let shifted = sent_bytes.checked_sub(returned_bytes)?;
         let gain = shifted.min(self.gap().checked_sub(shifted)?);
         let is_worthwhile =
-            gain > (given_bytes + returned_bytes).max(self.typical_bytes) / GAIN_DIVISOR;
+            gain > (sent_bytes + returned_bytes).max(self.typical_bytes) / GAIN_DIVISOR;
         let fits = placement.brokers[light].can_grow_by(shifted)
-            && placement.brokers[light].dirs.fit(given_bytes)
+            && placement.brokers[light].dirs.fit(sent_bytes)
             && placement.brokers[heavy].dirs.fit(returned_bytes);
         if !is_worthwhile || !fits || !self.keeps_counts_even(exchange) {
             return None;
         }
-        let cost = placement.cost(given, heavy, light)
+        let cost = placement.cost(sent, heavy, light)
             + returned.map_or(0, |returned| placement.cost(returned, light, heavy));
         Some(cost as f64 / gain.min(self.needed()).max(1) as f64)
     }
@@ -262,23 +262,23 @@ impl Pair<'_> {
         let Exchange {
             heavy,
             light,
-            given,
+            sent,
             returned,
         } = exchange;
         let placement = self.placement;
         match returned {
             Some(returned)
-                if placement.partition(returned).topic == placement.partition(given).topic =>
+                if placement.partition(returned).topic == placement.partition(sent).topic =>
             {
                 true
             }
             Some(returned) => {
-                placement.keeps_topic_even(given, heavy, light)
+                placement.keeps_topic_even(sent, heavy, light)
                     && placement.keeps_topic_even(returned, light, heavy)
             }
             None => {
                 placement.brokers[heavy].replicas > placement.brokers[light].replicas
-                    && placement.keeps_topic_even(given, heavy, light)
+                    && placement.keeps_topic_even(sent, heavy, light)
             }
         }
     }

@@ -35,15 +35,15 @@ fn is_uneven(placement: &Placement, topic: TopicIndex) -> bool {
         .filter(|(broker, _)| placement.brokers[**broker].accepts_replicas())
         .map(|(_, count)| *count);
     let is_everywhere = counts.clone().count() == placement.targets.len();
-    let least = counts.clone().min().filter(|_| is_everywhere).unwrap_or(0);
-    counts.max().is_some_and(|max| max >= least + 2)
+    let min = counts.clone().min().filter(|_| is_everywhere).unwrap_or(0);
+    counts.max().is_some_and(|max| max >= min + 2)
 }
 
 /// Moves replicas of `topic` from the broker that has most to one that has fewest. `counts` has each broker's number.
 fn even_out(placement: &mut Placement, topic: TopicIndex, mut counts: Vec<u32>) {
     let goal = Goal {
         topic,
-        band: Band::of(placement),
+        band: Band::around_mean(placement),
         mean_replicas: placement.mean(|broker| broker.replicas.into()),
     };
     let mut sources = placement.targets.clone();

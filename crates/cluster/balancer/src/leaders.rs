@@ -30,8 +30,8 @@ pub(crate) fn even_out(placement: &mut Placement) {
         counts,
         leader_partitions,
     };
-    leaders.hand_over_directly();
-    leaders.hand_over_in_chains();
+    leaders.transfer_directly();
+    leaders.transfer_in_chains();
 }
 
 impl Leaders<'_> {
@@ -47,7 +47,7 @@ impl Leaders<'_> {
         followers.filter(|broker| self.placement.brokers[*broker].accepts_replicas())
     }
 
-    fn hand_over(&mut self, partition: PartitionIndex, to: BrokerIndex) {
+    fn transfer_leadership(&mut self, partition: PartitionIndex, to: BrokerIndex) {
         let replicas = &mut self.placement.partitions[partition as usize].replicas;
         let from = replicas[0];
         let position = replicas
@@ -62,7 +62,7 @@ impl Leaders<'_> {
     }
 
     /// Hands partitions from brokers above the mean to brokers below it, which removes most of the imbalance.
-    fn hand_over_directly(&mut self) {
+    fn transfer_directly(&mut self) {
         let targets = &self.placement.targets;
         let mean = targets
             .iter()
@@ -85,12 +85,12 @@ impl Leaders<'_> {
                 && self.counts[to] < mean
                 && self.counts[leader] > mean
             {
-                self.hand_over(partition, to);
+                self.transfer_leadership(partition, to);
             }
         }
     }
 
-    fn hand_over_in_chains(&mut self) {
+    fn transfer_in_chains(&mut self) {
         let mut sources: BTreeSet<BrokerIndex> = self.placement.targets.iter().copied().collect();
         while let Some(from) = sources
             .iter()
@@ -100,7 +100,7 @@ impl Leaders<'_> {
             match self.chain_from(from) {
                 Ok(chain) => chain
                     .into_iter()
-                    .for_each(|(partition, to)| self.hand_over(partition, to)),
+                    .for_each(|(partition, to)| self.transfer_leadership(partition, to)),
                 // None of these has more leaders than `from`, and none reaches a broker that `from` does not reach.
                 Err(reached) => sources.retain(|broker| !reached.contains(broker)),
             }

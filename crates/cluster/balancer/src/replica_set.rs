@@ -52,15 +52,15 @@ impl ReplicaSet {
 
     /// The replicas of a topic or of [`ANY_TOPIC`], ordered by how close their size is to `bytes`.
     pub fn nearest(&self, topic: TopicIndex, bytes: u64) -> impl Iterator<Item = PartitionIndex> {
-        let at = |bytes, partition| Replica {
+        let key = |bytes, partition| Replica {
             topic,
             bytes,
             partition,
         };
-        let mut below = self.0.range(at(0, 0)..at(bytes, 0)).rev().peekable();
+        let mut below = self.0.range(key(0, 0)..key(bytes, 0)).rev().peekable();
         let mut above = self
             .0
-            .range(at(bytes, 0)..=at(u64::MAX, PartitionIndex::MAX))
+            .range(key(bytes, 0)..=key(u64::MAX, PartitionIndex::MAX))
             .peekable();
         iter::from_fn(move || {
             let next = match (below.peek(), above.peek()) {

@@ -17,7 +17,7 @@ use milena_protocol::{
 };
 
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
-use crate::refusal::fields;
+use crate::refusal::error_fields;
 use crate::{Controller, Refusal};
 
 /// A DeleteAcls request with more filters than this indexes the ACLs first.
@@ -48,7 +48,7 @@ fn invalid(text: impl Into<String>) -> Refusal {
 
 impl Controller {
     /// Without an authorizer, ACLs would not be enforced.
-    fn need_authorizer(&self) -> Result<(), Refusal> {
+    fn require_authorizer(&self) -> Result<(), Refusal> {
         let text = "No Authorizer is configured.";
         if self.layers.fixed().has_authorizer() {
             Ok(())
@@ -58,7 +58,7 @@ impl Controller {
     }
 
     pub(crate) fn create_acls(&mut self, request: &CreateAclsRequest) -> Result<Decision, Refusal> {
-        self.need_authorizer()?;
+        self.require_authorizer()?;
         let version = self.state.image.metadata_version();
         let mut new = BTreeSet::new();
         let mut records = RecordList::default();
@@ -72,7 +72,7 @@ impl Controller {
                     records.push(record, 0);
                 }
             }
-            let (error_code, error_message) = fields(&checked);
+            let (error_code, error_message) = error_fields(&checked);
             results.push(AclCreationResult {
                 error_code,
                 error_message,
@@ -99,16 +99,16 @@ impl Controller {
     }
 
     pub(crate) fn delete_acls(&self, request: &DeleteAclsRequest) -> Result<Decision, Refusal> {
-        self.need_authorizer()?;
+        self.require_authorizer()?;
         let acls = self.state.image.security.acls.values();
         let mut search = AclSearch::new(acls.map(|acl| &**acl).collect(), request.filters.len());
         let mut results = Vec::with_capacity(request.filters.len());
         for filter in &request.filters {
-            let (matching, refused) = match AclFilter::try_from(filter) {
+            let (matching, result) = match AclFilter::try_from(filter) {
                 Ok(filter) => (search.find(&filter)?, Ok(())),
                 Err(text) => (Vec::new(), Err(invalid(text))),
             };
-            let (error_code, error_message) = fields(&refused);
+            let (error_code, error_message) = error_fields(&result);
             results.push(DeleteAclsFilterResult {
                 error_code,
                 error_message,
@@ -219,9 +219,9 @@ fn matching_acl(acl: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
 
 fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), Refusal> {
     let unknown = "UNKNOWN";
-    let wrong = |what: &str, name: Option<&'static str>| {
+    let invalid_field = |field: &str, name: Option<&'static str>| {
         Err(invalid(format!(
-            "Invalid {what} {}",
+            "Invalid {field} {}",
             name.unwrap_or(unknown)
         )))
     };
@@ -233,22 +233,22 @@ fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), Refusal> {
         _ if acl.resource_name.is_empty() => return Err(invalid("Invalid empty resource name")),
         None | Some(ResourceType::Any) => {
             let kind = ResourceType::from_code(acl.resource_type).map(ResourceType::name);
-            return wrong("resourceType", kind);
+            return invalid_field("resourceType", kind);
         }
         Some(_) => {}
     }
     match PatternType::from_code(acl.resource_pattern_type) {
         Some(PatternType::Literal | PatternType::Prefixed) => {}
-        other => return wrong("patternType", other.map(PatternType::name)),
+        other => return invalid_field("patternType", other.map(PatternType::name)),
     }
     match AclOperation::from_code(acl.operation) {
-        None => return wrong("operation", None),
-        Some(AclOperation::Any) => return wrong("operation", Some(AclOperation::Any.name())),
+        None => return invalid_field("operation", None),
+        Some(AclOperation::Any) => return invalid_field("operation", Some(AclOperation::Any.name())),
         Some(_) => {}
     }
     match Permission::from_code(acl.permission_type) {
         Some(Permission::Allow | Permission::Deny) => {}
-        other => return wrong("permissionType", other.map(Permission::name)),
+        other => return invalid_field("permissionType", other.map(Permission::name)),
     }
     if !acl.principal.contains(':') {
         return Err(invalid(format!(
@@ -281,13 +281,13 @@ pub(crate) fn refused_creations(
     creations: &[AclCreation],
     refusal: &Refusal,
 ) -> CreateAclsResponse {
-    let (error_code, error_message) = fields(&Err(refusal.clone()));
-    let refused = |_| AclCreationResult {
+    let (error_code, error_message) = error_fields(&Err(refusal.clone()));
+    let error_result = |_| AclCreationResult {
         error_code,
         error_message: error_message.clone(),
     };
     CreateAclsResponse {
-        results: creations.iter().map(refused).collect(),
+        results: creations.iter().map(error_result).collect(),
         ..CreateAclsResponse::default()
     }
 }
@@ -296,14 +296,14 @@ pub(crate) fn refused_deletions(
     filters: &[DeleteAclsFilter],
     refusal: &Refusal,
 ) -> DeleteAclsResponse {
-    let (error_code, error_message) = fields(&Err(refusal.clone()));
-    let refused = |_| DeleteAclsFilterResult {
+    let (error_code, error_message) = error_fields(&Err(refusal.clone()));
+    let error_result = |_| DeleteAclsFilterResult {
         error_code,
         error_message: error_message.clone(),
         ..DeleteAclsFilterResult::default()
     };
     DeleteAclsResponse {
-        filter_results: filters.iter().map(refused).collect(),
+        filter_results: filters.iter().map(error_result).collect(),
         ..DeleteAclsResponse::default()
     }
 }

@@ -47,18 +47,18 @@ impl Controller {
             record.broker_epoch = same.epoch;
         } else {
             let stored = existing.as_ref().map_or(-2, |broker| broker.epoch);
-            let known = ctx.version >= 3 && stored == request.previous_broker_epoch;
+            let epoch_matches = ctx.version >= 3 && stored == request.previous_broker_epoch;
             // A migrated broker has no previous epoch in this cluster, and sends 0 after a clean shutdown.
-            let known = known
+            let epoch_matches = epoch_matches
                 || existing.is_none()
                     && request.previous_broker_epoch == 0
                     && self.state.image.configs.is_migration_unfinished();
-            let clean = known || planted(Plant::Kip966);
+            let clean = epoch_matches || planted(Plant::Kip966);
             let in_sync = !self.state.index.in_isr(request.broker_id).is_empty();
-            self.comparing
-                .on_registration(request, existing.as_deref(), known, in_sync);
+            self.log_comparison
+                .on_registration(request, existing.as_deref(), epoch_matches, in_sync);
             if !clean {
-                self.note_doubtful_isrs(request.broker_id);
+                self.mark_isrs_in_doubt(request.broker_id);
             }
             self.clean_up_after(request.broker_id, clean, &mut records);
             record.broker_epoch = self.state.next_offset.0;
@@ -86,7 +86,7 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::InconsistentClusterId, text));
         }
         if let Some(existing) = self.state.broker(request.broker_id) {
-            let alive = !takes_the_place_of(existing, request, ctx)
+            let alive = !replaces_exited_process(existing, request, ctx)
                 && self
                     .heartbeats
                     .has_session(existing.id, existing.epoch, now);
@@ -219,14 +219,14 @@ impl Controller {
 
     /// Records the partitions whose last in-sync replica may have lost records. Without ELR, that replica stays in the
     /// ISR.
-    fn note_doubtful_isrs(&mut self, broker: i32) {
+    fn mark_isrs_in_doubt(&mut self, broker: i32) {
         if self.state.image.features.elr_enabled() || planted(Plant::LessMayLead) {
             return;
         }
         for key in self.state.index.in_isr(broker) {
             let partition = self.state.partition(key);
             if partition.is_some_and(|p| p.isr[..] == [broker] && p.replicas.len() > 1) {
-                self.comparing.doubt_isr_of(key);
+                self.log_comparison.mark_isr_in_doubt(key);
             }
         }
     }
@@ -283,7 +283,7 @@ impl Controller {
             self.directories_cordoned(broker, epoch, cordoned, &mut records);
         }
         if next == BrokerState::ControlledShutdown {
-            self.leaving = Some(broker);
+            self.stopping_broker = Some(broker);
         }
         let response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= registered_at,
@@ -310,8 +310,8 @@ impl Controller {
                 self.update_leaders(event, self.state.index.leaderless(), records);
             }
             BrokerState::ControlledShutdown => {
-                let announced = self.state.broker(broker);
-                if announced.is_none_or(|b| !b.in_controlled_shutdown) {
+                let registration = self.state.broker(broker);
+                if registration.is_none_or(|b| !b.in_controlled_shutdown) {
                     let mut change = registration_change(broker, epoch);
                     change.in_controlled_shutdown = IN_CONTROLLED_SHUTDOWN;
                     records.push(change, 1);
@@ -385,23 +385,23 @@ pub(crate) fn registration_change(broker: i32, epoch: i64) -> BrokerRegistration
 /// Whether the broker's previous process has certainly exited, although its session has not expired. This holds if the
 /// new broker runs in the controller's process, or if it has the same address and log directories and the previous
 /// process has no open connection.
-fn takes_the_place_of(
+fn replaces_exited_process(
     existing: &Broker,
     request: &BrokerRegistrationRequest,
     ctx: &RequestContext,
 ) -> bool {
-    let is_there = |listener: &Listener| {
+    let is_registered = |listener: &Listener| {
         let endpoint = existing.listeners.get(&listener.name);
         endpoint.is_some_and(|e| e.host == listener.host && e.port == listener.port)
     };
-    let same_address = !request.listeners.is_empty() && request.listeners.iter().all(is_there);
+    let same_address = !request.listeners.is_empty() && request.listeners.iter().all(is_registered);
     let mut directories = existing.directories.iter();
     let same_disk = directories.any(|id| request.log_dirs.contains(id));
-    let succeeds = ctx.earlier_hung_up && same_address && same_disk;
-    if succeeds && !ctx.own {
+    let is_successor = ctx.previous_disconnected && same_address && same_disk;
+    if is_successor && !ctx.is_local {
         reached("a broker takes the place of its earlier process");
     }
-    ctx.own || succeeds
+    ctx.is_local || is_successor
 }
 
 fn check_feature(name: &str, finalized: i16, range: VersionRange) -> Result<(), Refusal> {

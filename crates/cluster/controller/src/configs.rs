@@ -15,7 +15,7 @@ use milena_protocol::{
 use milena_protocol::{alter_configs_response, incremental_alter_configs_response};
 
 use crate::decision::{Decision, RecordList};
-use crate::refusal::fields;
+use crate::refusal::error_fields;
 use crate::{Controller, Refusal, RequestContext};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -73,7 +73,7 @@ impl Controller {
         let responses = responses
             .into_iter()
             .map(|((resource_type, resource_name), result)| {
-                let (error_code, error_message) = fields(&result);
+                let (error_code, error_message) = error_fields(&result);
                 AlterConfigsResourceResponse {
                     error_code,
                     error_message,
@@ -121,7 +121,7 @@ impl Controller {
         let responses = responses
             .into_iter()
             .map(|((resource_type, resource_name), result)| {
-                let (error_code, error_message) = fields(&result);
+                let (error_code, error_message) = error_fields(&result);
                 AlterConfigsResourceResponse {
                     error_code,
                     error_message,
@@ -144,26 +144,26 @@ impl Controller {
         ctx: &RequestContext,
     ) -> (Results, RecordList) {
         let mut seen = BTreeSet::new();
-        let again = requested.iter().map(|(named, _)| named);
-        let duplicates: BTreeSet<ResourceKey> = again.filter(|n| !seen.insert(*n)).cloned().collect();
-        let twice = || {
+        let keys = requested.iter().map(|(key, _)| key);
+        let duplicates: BTreeSet<ResourceKey> = keys.filter(|n| !seen.insert(*n)).cloned().collect();
+        let duplicate = || {
             Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 "Duplicate resource.",
             ))
         };
-        let mut responses: Results = duplicates.iter().map(|n| (n.clone(), twice())).collect();
+        let mut responses: Results = duplicates.iter().map(|n| (n.clone(), duplicate())).collect();
         let mut records = RecordList::default();
-        for (named, what) in requested.into_iter().filter(|(n, _)| !duplicates.contains(n)) {
-            let result = known_kind(named.0).and_then(|kind| {
-                let resource = ConfigResource::new(named.0, named.1.clone());
+        for (key, input) in requested.into_iter().filter(|(n, _)| !duplicates.contains(n)) {
+            let result = known_kind(key.0).and_then(|kind| {
+                let resource = ConfigResource::new(key.0, key.1.clone());
                 let current = self.current(&resource);
-                let changes = changes(kind, &current, what)?;
-                let made = self.alter_resource(&resource, &current, changes, ctx)?;
+                let changes = changes(kind, &current, input)?;
+                let new_records = self.alter_resource(&resource, &current, changes, ctx)?;
                 self.check_exists(&resource)?;
-                Ok(made)
+                Ok(new_records)
             });
-            responses.push((named, result.map(|made| records.append(made))));
+            responses.push((key, result.map(|new_records| records.append(new_records))));
         }
         (responses, records)
     }
@@ -328,9 +328,9 @@ impl Controller {
         &self,
         topic: &CreatableTopic,
     ) -> Vec<CreatableTopicConfigs> {
-        let own = topic.configs.iter();
-        let own = own.filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())));
-        let mut entries = self.layers.effective_topic(&own.collect());
+        let overrides = topic.configs.iter();
+        let overrides = overrides.filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())));
+        let mut entries = self.layers.effective_topic(&overrides.collect());
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         let config = |entry: milena_config::ConfigEntry| CreatableTopicConfigs {
             name: Str::from(entry.name),

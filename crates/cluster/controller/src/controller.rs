@@ -9,7 +9,7 @@ use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
 use milena_protocol::MetadataRecord;
 use milena_quota::Allowance;
 
-use crate::comparing::LogComparison;
+use crate::log_comparison::LogComparison;
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX};
 use crate::heartbeats::Heartbeats;
 use crate::placement::UsableBroker;
@@ -45,17 +45,17 @@ pub struct Controller {
     pub(crate) layers: Layers,
     pub(crate) state: ControllerState,
     pub(crate) heartbeats: Heartbeats,
-    pub(crate) comparing: LogComparison,
+    pub(crate) log_comparison: LogComparison,
     pub(crate) tokens: TokenIndex,
     pub(crate) prng: Prng,
     pub(crate) kraft_version: i16,
     /// Why the quorum cannot raise `kraft.version` now.
-    pub(crate) static_because: Option<String>,
+    pub(crate) kraft_upgrade_blocker: Option<String>,
     /// The mutation quota of the next request's client; `None` if no quota applies.
     allowance: Option<Allowance>,
-    pub(crate) is_followed: bool,
+    pub(crate) has_followers: bool,
     /// The broker whose last heartbeat began its controlled shutdown, until the end of the batch is known.
-    pub(crate) leaving: Option<i32>,
+    pub(crate) stopping_broker: Option<i32>,
     pub(crate) timers: Timers,
     epoch: Option<i32>,
     /// The known active controller, while this node is a standby.
@@ -75,15 +75,15 @@ impl Controller {
             bootstrap: options.bootstrap,
             heartbeats: Heartbeats::new(Duration::ZERO, &image, Instant::ZERO),
             state: ControllerState::new(image, Offset::ZERO),
-            comparing: LogComparison::default(),
+            log_comparison: LogComparison::default(),
             tokens: TokenIndex::new(None, &Image::default()),
             layers: Layers::new(config),
             prng: Prng::new(options.seed),
             kraft_version: 0,
-            static_because: None,
+            kraft_upgrade_blocker: None,
             allowance: None,
-            is_followed: true,
-            leaving: None,
+            has_followers: true,
+            stopping_broker: None,
             timers: Timers::default(),
             epoch: None,
             leader: None,
@@ -97,9 +97,9 @@ impl Controller {
         self.heartbeats = Heartbeats::new(self.session_timeout(), &image, now);
         self.tokens = TokenIndex::new(self.layers.fixed().token_secret(), &image);
         self.state = ControllerState::new(image, next_offset);
-        self.begin_comparing();
-        self.leaving = None;
-        self.lay_configs();
+        self.start_log_comparison();
+        self.stopping_broker = None;
+        self.apply_dynamic_configs();
     }
 
     pub(crate) fn session_timeout(&self) -> Duration {
@@ -107,7 +107,7 @@ impl Controller {
     }
 
     /// Applies the dynamic broker configuration. Invalid values are ignored; the broker on this node logs them.
-    fn lay_configs(&mut self) {
+    fn apply_dynamic_configs(&mut self) {
         let configs = |resource| -> BTreeMap<String, String> {
             let values = self.state.image.configs.get(&resource);
             values
@@ -116,8 +116,8 @@ impl Controller {
                 .collect()
         };
         let default = configs(ConfigResource::default_broker());
-        let own = configs(ConfigResource::broker(self.node_id));
-        self.layers = self.layers.with_dynamic(&default, &own).0;
+        let per_broker = configs(ConfigResource::broker(self.node_id));
+        self.layers = self.layers.with_dynamic(&default, &per_broker).0;
     }
 
     /// Becomes active, since this node leads the quorum in `epoch`. `committed` has all records below the start of the
@@ -135,7 +135,7 @@ impl Controller {
         self.epoch = Some(epoch);
         self.leader = Some(self.node_id);
         self.timers = Timers::start(self, now.mono);
-        if self.comparing.is_needed() {
+        if self.log_comparison.is_needed() {
             self.timers.compare_logs_at(now.mono);
         }
         self.activation(in_transaction)
@@ -152,8 +152,8 @@ impl Controller {
 
     /// Sets the reason, if any, why the quorum cannot raise `kraft.version`. The owner calls this before
     /// UpdateFeatures.
-    pub fn set_static_because(&mut self, reason: Option<String>) {
-        self.static_because = reason;
+    pub fn set_kraft_upgrade_blocker(&mut self, reason: Option<String>) {
+        self.kraft_upgrade_blocker = reason;
     }
 
     /// Sets the ids of the quorum's latest voter set. The owner calls this before UnregisterController.
@@ -173,7 +173,7 @@ impl Controller {
     }
 
     /// Charges created or deleted partitions to the client's quota. Fails if the quota is exceeded.
-    pub(crate) fn spend(&mut self, partitions: usize) -> Result<(), Refusal> {
+    pub(crate) fn charge_quota(&mut self, partitions: usize) -> Result<(), Refusal> {
         let allowance = self.allowance.as_mut();
         if allowance.is_none_or(|allowance| allowance.take(partitions as f64)) {
             Ok(())
@@ -188,8 +188,8 @@ impl Controller {
     }
 
     /// Sets whether other nodes read the metadata log. The owner calls this before [`Controller::tick`].
-    pub fn set_followed(&mut self, is_followed: bool) {
-        self.is_followed = is_followed;
+    pub fn set_has_followers(&mut self, has_followers: bool) {
+        self.has_followers = has_followers;
     }
 
     /// The epoch in which this controller is active; `None` if it is not.
@@ -210,15 +210,15 @@ impl Controller {
         now: Now,
     ) -> Decision {
         if self.epoch.is_none() {
-            return refuse::all(request, &self.not_controller(), ctx.version);
+            return refuse::whole_request(request, &self.not_controller(), ctx.version);
         }
         let decision = self.decide(request, ctx, now);
         match decision {
-            Err(refusal) => refuse::all(request, &refusal, ctx.version),
+            Err(refusal) => refuse::whole_request(request, &refusal, ctx.version),
             Ok(decision) if decision.atomic && decision.records.len() > RECORDS_PER_BATCH_MAX => {
                 let text = "Unable to perform excessively large batch operation.";
                 let refusal = Refusal::new(ErrorCode::PolicyViolation, text);
-                refuse::all(request, &refusal, ctx.version)
+                refuse::whole_request(request, &refusal, ctx.version)
             }
             Ok(decision) => decision,
         }
@@ -271,7 +271,7 @@ impl Controller {
     pub fn replay(&mut self, record: &MetadataRecord, offset: Offset) -> Result<(), ReplayError> {
         use MetadataRecord as R;
         self.state.replay(record, offset)?;
-        self.compare_again_after(record);
+        self.schedule_comparison_after(record);
         self.tokens.replay(record);
         match record {
             R::RegisterBroker(r) => {
@@ -284,7 +284,7 @@ impl Controller {
                 let fenced = broker.is_some_and(|b| b.fenced);
                 self.heartbeats.register(r.broker_id, fenced);
             }
-            R::Config(r) if r.resource_type == ConfigResource::BROKER => self.lay_configs(),
+            R::Config(r) if r.resource_type == ConfigResource::BROKER => self.apply_dynamic_configs(),
             _ => {}
         }
         Ok(())
@@ -294,7 +294,7 @@ impl Controller {
     /// `next_offset`.
     pub fn batch_end(&mut self, next_offset: Offset) {
         self.state.next_offset = next_offset;
-        if let Some(broker) = self.leaving.take() {
+        if let Some(broker) = self.stopping_broker.take() {
             self.heartbeats
                 .set_shutdown_offset(broker, next_offset.0 - 1);
         }
@@ -320,6 +320,6 @@ impl Controller {
                 fenced,
             })
         };
-        self.heartbeats.staying().filter_map(usable).collect()
+        self.heartbeats.not_stopping().filter_map(usable).collect()
     }
 }

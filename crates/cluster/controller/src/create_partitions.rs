@@ -8,7 +8,7 @@ use milena_protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::create_topics::{all_fenced, duplicate_names};
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
-use crate::refusal::fields;
+use crate::refusal::error_fields;
 use crate::{Controller, Refusal};
 
 impl Controller {
@@ -17,25 +17,25 @@ impl Controller {
         request: &CreatePartitionsRequest,
     ) -> Result<Decision, Refusal> {
         let duplicates = duplicate_names(request.topics.iter().map(|t| &t.name));
-        let single = request
+        let unique = request
             .topics
             .iter()
             .filter(|t| !duplicates.contains(&t.name));
-        let topics: Vec<&CreatePartitionsTopic> = single.collect();
+        let topics: Vec<&CreatePartitionsTopic> = unique.collect();
         self.check_added_count(&topics)?;
-        let twice = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+        let duplicate = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
         let mut results: Vec<CreatePartitionsTopicResult> = duplicates
             .iter()
             .map(|name| CreatePartitionsTopicResult {
                 name: name.clone(),
-                error_code: twice.code.code(),
-                error_message: twice.message.clone(),
+                error_code: duplicate.code.code(),
+                error_message: duplicate.message.clone(),
             })
             .collect();
         let mut records = RecordList::default();
         for topic in topics {
             let added = self.add_partitions(topic);
-            let (error_code, error_message) = fields(&added.map(|made| records.append(made)));
+            let (error_code, error_message) = error_fields(&added.map(|new_records| records.append(new_records)));
             results.push(CreatePartitionsTopicResult {
                 name: topic.name.clone(),
                 error_code,
@@ -55,8 +55,8 @@ impl Controller {
     fn check_added_count(&self, topics: &[&CreatePartitionsTopic]) -> Result<(), Refusal> {
         let added = |requested: &&CreatePartitionsTopic| {
             let topic = self.state.image.topics.named(&requested.name);
-            let present = topic.map_or(requested.count as i64, |t| t.partitions.len() as i64);
-            (requested.count as i64 - present).max(0)
+            let current = topic.map_or(requested.count as i64, |t| t.partitions.len() as i64);
+            (requested.count as i64 - current).max(0)
         };
         if topics.iter().map(added).sum::<i64>() > RECORDS_PER_BATCH_MAX as i64 {
             let text = "Excessively large number of additional partitions per request.";
@@ -68,16 +68,16 @@ impl Controller {
     fn add_partitions(&mut self, requested: &CreatePartitionsTopic) -> Result<RecordList, Refusal> {
         let topic = self.state.image.topics.named(&requested.name).cloned();
         let topic = topic.ok_or_else(|| Refusal::bare(ErrorCode::UnknownTopicOrPartition))?;
-        let present = topic.partitions.len() as i32;
+        let current = topic.partitions.len() as i32;
         let invalid = |text| Refusal::new(ErrorCode::InvalidPartitions, text);
-        if requested.count == present {
+        if requested.count == current {
             return Err(invalid(format!(
-                "Topic already has {present} partition(s)."
+                "Topic already has {current} partition(s)."
             )));
         }
-        if requested.count < present {
+        if requested.count < current {
             return Err(invalid(format!(
-                "The topic {} currently has {present} partition(s); {} would not be an increase.",
+                "The topic {} currently has {current} partition(s); {} would not be an increase.",
                 requested.name, requested.count
             )));
         }
@@ -90,7 +90,7 @@ impl Controller {
         }
         let key = TopicIdPartition::new(topic.id, 0);
         let factor = self.state.partition(key).map_or(1, |p| p.replicas.len());
-        let added = (requested.count - present) as usize;
+        let added = (requested.count - current) as usize;
         let partitions = match &requested.assignments {
             Some(assignments) if assignments.len() != added => {
                 let text = format!(
@@ -102,7 +102,7 @@ impl Controller {
             }
             Some(assignments) => {
                 let replicas = assignments.iter().map(|a| &a.broker_ids[..]);
-                self.assigned(replicas, present, factor)?
+                self.assigned(replicas, current, factor)?
             }
             None => {
                 let invalid = |text| Refusal::new(ErrorCode::InvalidReplicationFactor, text);
@@ -110,9 +110,9 @@ impl Controller {
                 self.placed_partitions(&placed, factor as i16)?
             }
         };
-        self.spend(added)?;
+        self.charge_quota(added)?;
         let mut records = RecordList::default();
-        for (index, partition) in (present..).zip(&partitions) {
+        for (index, partition) in (current..).zip(&partitions) {
             self.push_partition(topic.id, index, partition, &mut records);
         }
         Ok(records)

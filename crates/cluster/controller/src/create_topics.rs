@@ -23,32 +23,32 @@ impl Controller {
         ctx: &RequestContext,
     ) -> Result<Decision, Refusal> {
         let duplicates = duplicate_names(request.topics.iter().map(|t| &t.name));
-        let is_single = |t: &&CreatableTopic| {
+        let is_valid = |t: &&CreatableTopic| {
             !duplicates.contains(&t.name) && *t.name != *CLUSTER_METADATA_TOPIC
         };
-        let topics: Vec<&CreatableTopic> = request.topics.iter().filter(is_single).collect();
+        let topics: Vec<&CreatableTopic> = request.topics.iter().filter(is_valid).collect();
         self.check_partition_count(&topics)?;
         let mut records = RecordList::default();
         let mut results = Vec::new();
         for topic in topics {
             let created = self.create_topic(topic, ctx);
             results.push(match created {
-                Ok((result, made)) => {
-                    records.append(made);
+                Ok((result, new_records)) => {
+                    records.append(new_records);
                     result
                 }
-                Err(refusal) => refused(&topic.name, &refusal),
+                Err(refusal) => error_result(&topic.name, &refusal),
             });
         }
         let invalid = |text: String| Refusal::new(ErrorCode::InvalidRequest, text);
-        let twice = invalid("Duplicate topic name.".to_owned());
-        results.extend(duplicates.iter().map(|name| refused(name, &twice)));
+        let duplicate = invalid("Duplicate topic name.".to_owned());
+        results.extend(duplicates.iter().map(|name| error_result(name, &duplicate)));
         let internal = Str::from_static(CLUSTER_METADATA_TOPIC);
         let is_requested = request.topics.iter().any(|t| t.name == internal);
         if is_requested && !duplicates.contains(&internal) {
             let text =
                 format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
-            results.push(refused(&internal, &invalid(text)));
+            results.push(error_result(&internal, &invalid(text)));
         }
         if request.validate_only {
             records = RecordList::default();
@@ -67,7 +67,7 @@ impl Controller {
     fn check_partition_count(&self, topics: &[&CreatableTopic]) -> Result<(), Refusal> {
         let count = |t: &&CreatableTopic| match (t.assignments.len(), t.num_partitions) {
             (0, -1) => self.default_partitions().max(0) as usize,
-            (0, given) => given.max(0) as usize,
+            (0, requested) => requested.max(0) as usize,
             (assigned, _) => assigned,
         };
         if topics.iter().map(count).sum::<usize>() > RECORDS_PER_BATCH_MAX {
@@ -89,7 +89,7 @@ impl Controller {
         } else {
             self.assigned_partitions(topic)?
         };
-        self.spend(partitions.len())?;
+        self.charge_quota(partitions.len())?;
         let id = Uuid::random(&mut self.prng);
         let mut records = RecordList::default();
         let record = TopicRecord {
@@ -153,8 +153,8 @@ impl Controller {
         for assignment in &topic.assignments {
             let index = assignment.partition_index;
             if partitions.contains_key(&index) {
-                let what = "Found multiple manual partition assignments for partition";
-                return Err(invalid(format!("{what} {index}")));
+                let prefix = "Found multiple manual partition assignments for partition";
+                return Err(invalid(format!("{prefix} {index}")));
             }
             self.check_manual_assignment(&assignment.broker_ids, replication_factor)?;
             replication_factor = Some(assignment.broker_ids.len());
@@ -179,11 +179,11 @@ impl Controller {
         }
         let count = match topic.num_partitions {
             -1 => self.default_partitions(),
-            given => given,
+            requested => requested,
         };
         let replication_factor = match topic.replication_factor {
             -1 => self.layers.fixed().int("default.replication.factor") as i16,
-            given => given,
+            requested => requested,
         };
         let placed = self.place(count as usize, replication_factor);
         let placed = placed.map_err(|reason| cannot_replicate(replication_factor, &reason))?;
@@ -308,7 +308,7 @@ pub(crate) fn duplicate_names<'a>(names: impl Iterator<Item = &'a Str>) -> BTree
     names.filter(|name| !seen.insert(*name)).cloned().collect()
 }
 
-fn refused(name: &Str, refusal: &Refusal) -> CreatableTopicResult {
+fn error_result(name: &Str, refusal: &Refusal) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.clone(),
         error_code: refusal.code.code(),

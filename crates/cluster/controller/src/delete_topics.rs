@@ -20,7 +20,7 @@ struct RequestedTopics {
 }
 
 impl RequestedTopics {
-    fn of(request: &DeleteTopicsRequest) -> RequestedTopics {
+    fn from_request(request: &DeleteTopicsRequest) -> RequestedTopics {
         let mut requested = RequestedTopics::default();
         for name in &request.topic_names {
             requested.add_name(name);
@@ -29,23 +29,23 @@ impl RequestedTopics {
             match (&topic.name, topic.topic_id.is_zero()) {
                 (None, true) => {
                     let text = "Neither topic name nor id were specified.";
-                    requested.refuse(None, Uuid::ZERO, invalid(text));
+                    requested.reject(None, Uuid::ZERO, invalid(text));
                 }
                 (None, false) => requested.add_id(topic.topic_id),
                 (Some(name), true) => requested.add_name(name),
                 (Some(name), false) => {
                     let text = "You may not specify both topic name and topic id.";
-                    requested.refuse(Some(name), topic.topic_id, invalid(text));
+                    requested.reject(Some(name), topic.topic_id, invalid(text));
                 }
             }
         }
         for name in requested.duplicate_names.clone() {
             requested.names.remove(&name);
-            requested.refuse(Some(&name), Uuid::ZERO, invalid("Duplicate topic name."));
+            requested.reject(Some(&name), Uuid::ZERO, invalid("Duplicate topic name."));
         }
         for id in requested.duplicate_ids.clone() {
             requested.ids.remove(&id);
-            requested.refuse(None, id, invalid("Duplicate topic id."));
+            requested.reject(None, id, invalid("Duplicate topic id."));
         }
         requested
     }
@@ -62,7 +62,7 @@ impl RequestedTopics {
         }
     }
 
-    fn refuse(&mut self, name: Option<&Str>, topic_id: Uuid, refusal: Refusal) {
+    fn reject(&mut self, name: Option<&Str>, topic_id: Uuid, refusal: Refusal) {
         self.results.push(DeletableTopicResult {
             name: name.cloned(),
             topic_id,
@@ -88,14 +88,14 @@ impl Controller {
             }
             return Err(Refusal::bare(ErrorCode::TopicDeletionDisabled));
         }
-        let mut requested = RequestedTopics::of(request);
+        let mut requested = RequestedTopics::from_request(request);
         let found = self.resolve(&mut requested);
         let mut records = RecordList::default();
         for (topic_id, name) in found {
             let topic = self.state.topic(topic_id);
             let partitions = topic.map_or(0, |topic| topic.partitions.len());
-            if let Err(refusal) = self.spend(partitions) {
-                requested.refuse(Some(&name), topic_id, refusal);
+            if let Err(refusal) = self.charge_quota(partitions) {
+                requested.reject(Some(&name), topic_id, refusal);
                 continue;
             }
             records.push(RemoveTopicRecord { topic_id }, 0);
@@ -121,20 +121,20 @@ impl Controller {
                 Some(topic) => drop(found.insert(id, topic.name.clone())),
                 None => {
                     let unknown = Refusal::with_default_text(ErrorCode::UnknownTopicId);
-                    requested.refuse(None, id, unknown);
+                    requested.reject(None, id, unknown);
                 }
             }
         }
         for name in std::mem::take(&mut requested.names) {
             let Some(id) = self.state.image.topics.id(&name) else {
                 let unknown = Refusal::with_default_text(ErrorCode::UnknownTopicOrPartition);
-                requested.refuse(Some(&name), Uuid::ZERO, unknown);
+                requested.reject(Some(&name), Uuid::ZERO, unknown);
                 continue;
             };
             if requested.duplicate_ids.contains(&id) || found.remove(&id).is_some() {
                 requested.duplicate_ids.insert(id);
                 let text = "The provided topic name maps to an ID that was already supplied.";
-                requested.refuse(Some(&name), id, invalid(text));
+                requested.reject(Some(&name), id, invalid(text));
                 continue;
             }
             found.insert(id, name);

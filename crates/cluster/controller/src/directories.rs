@@ -29,7 +29,7 @@ impl Controller {
             return;
         };
         let known = registration.directories.iter().copied();
-        let (failed, left): (Vec<Uuid>, Vec<Uuid>) = known.partition(|d| offline.contains(d));
+        let (failed, online): (Vec<Uuid>, Vec<Uuid>) = known.partition(|d| offline.contains(d));
         if failed.is_empty() || !self.version().supports_directory_assignment() {
             return;
         }
@@ -39,7 +39,7 @@ impl Controller {
             self.update_leaders(removed(broker), partitions, records);
         }
         let mut change = registration_change(broker, epoch);
-        change.log_dirs = left;
+        change.log_dirs = online;
         records.push(change, 2);
     }
 

@@ -7,7 +7,7 @@ use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChange
 
 use crate::decision::{Decision, RecordList};
 use crate::partition_change::{ChangeEnv, ElectionKind, PartitionChangeBuilder};
-use crate::refusal::fields;
+use crate::refusal::error_fields;
 use crate::{Controller, Refusal};
 
 /// The maximum number of leader changes per timer run.
@@ -47,15 +47,15 @@ impl Controller {
             |replica: i32| is_live(replica) && self.state.has_online_replica(partition, replica);
         let topic = self.state.topic(key.topic_id)?;
         let image = &self.state.image;
-        let given = ChangeEnv {
+        let env = ChangeEnv {
             can_lead: &can_lead,
             default_directory: &|broker| self.state.default_directory(broker),
             version: image.metadata_version(),
             elr_enabled: image.features.elr_enabled(),
             min_isr: self.effective_min_isr(topic),
-            isr_in_doubt: self.comparing.doubts_isr_of(key),
+            isr_in_doubt: self.log_comparison.is_isr_in_doubt(key),
         };
-        let mut change = PartitionChangeBuilder::new(partition, key.topic_id, key.partition, given);
+        let mut change = PartitionChangeBuilder::new(partition, key.topic_id, key.partition, env);
         edit(&mut change);
         change.build()
     }
@@ -103,7 +103,7 @@ impl Controller {
         let mut elect = |topic: &str, partition_id: i32| {
             let result = self.elect_leader(topic, partition_id, election);
             let result = result.map(|(record, version)| records.push(record, version));
-            let (error_code, error_message) = fields(&result);
+            let (error_code, error_message) = error_fields(&result);
             PartitionResult {
                 partition_id,
                 error_code,

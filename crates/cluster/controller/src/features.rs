@@ -47,12 +47,12 @@ impl Controller {
                     results: results.collect(),
                     ..UpdateFeaturesResponse::default()
                 };
-                let made = if request.validate_only {
+                let accepted = if request.validate_only {
                     RecordList::default()
                 } else {
                     records
                 };
-                let mut decision = Decision::records(made).with_response(response).atomic();
+                let mut decision = Decision::records(accepted).with_response(response).atomic();
                 let mut updates = request.feature_updates.iter();
                 decision.raises_kraft_version = !request.validate_only
                     && updates.any(|u| {
@@ -144,14 +144,14 @@ impl Controller {
     /// Returns a reason if this node or a registered node does not support the level.
     fn unsupported(&self, name: &str, level: i16) -> Option<String> {
         let local = supported_features().get(name).copied().unwrap_or_default();
-        let reason = outside(level, &format!("Local controller {}", self.node_id), local);
+        let reason = range_error(level, &format!("Local controller {}", self.node_id), local);
         if reason.is_some() {
             return reason;
         }
         let cluster = &self.state.image.cluster;
         for broker in cluster.brokers.values() {
             let range = broker.features.get(name).copied().unwrap_or_default();
-            let reason = outside(level, &format!("Broker {}", broker.id), range);
+            let reason = range_error(level, &format!("Broker {}", broker.id), range);
             if reason.is_some() {
                 return reason;
             }
@@ -167,7 +167,7 @@ impl Controller {
         let others = cluster.controllers.values();
         for other in others.filter(|c| c.id != self.node_id) {
             let range = other.features.get(name).copied().unwrap_or_default();
-            let reason = outside(level, &format!("Controller {}", other.id), range);
+            let reason = range_error(level, &format!("Controller {}", other.id), range);
             if reason.is_some() {
                 return reason;
             }
@@ -180,9 +180,9 @@ impl Controller {
     }
 
     fn check_metadata_version(&self, level: i16, upgrade_type: i8) -> Result<(), Refusal> {
-        let refuse = |text| Err(Refusal::new(ErrorCode::InvalidUpdateVersion, text));
+        let reject = |text| Err(Refusal::new(ErrorCode::InvalidUpdateVersion, text));
         let Some(new) = MetadataVersion::from_level(level) else {
-            return refuse(format!(
+            return reject(format!(
                 "Invalid metadata.version {level}. Valid versions are from {} to {}.",
                 MetadataVersion::MINIMUM.level(),
                 MetadataVersion::LATEST_TESTING.level()
@@ -199,7 +199,7 @@ impl Controller {
                  information."
             }
         };
-        refuse(format!(
+        reject(format!(
             "Unsupported metadata.version downgrade from {} to {level}. {reason}",
             current.level()
         ))
@@ -221,7 +221,7 @@ impl Controller {
             return Ok(());
         }
         if level != self.kraft_version
-            && let Some(reason) = &self.static_because
+            && let Some(reason) = &self.kraft_upgrade_blocker
         {
             return Err(invalid(reason));
         }
@@ -230,18 +230,18 @@ impl Controller {
     }
 }
 
-fn outside(level: i16, who: &str, range: VersionRange) -> Option<String> {
+fn range_error(level: i16, node: &str, range: VersionRange) -> Option<String> {
     if range.contains(level) {
         return None;
     }
     if range.max == 0 {
-        return Some(format!("{who} does not support this feature."));
+        return Some(format!("{node} does not support this feature."));
     }
     if range.min == range.max {
-        return Some(format!("{who} only supports versions {}", range.min));
+        return Some(format!("{node} only supports versions {}", range.min));
     }
     Some(format!(
-        "{who} only supports versions {}-{}",
+        "{node} only supports versions {}-{}",
         range.min, range.max
     ))
 }
@@ -254,7 +254,7 @@ fn check_dependencies(
     let known = feature(name).and_then(|f| f.level(level));
     let known = known.ok_or_else(|| format!("No feature:{name} with feature level {level}"))?;
     for (other, needed) in known.dependencies {
-        if proposed.get(other).is_none_or(|has| has < needed) {
+        if proposed.get(other).is_none_or(|actual| actual < needed) {
             return Err(format!(
                 "{name} could not be set to {level} because it depends on {other} level {needed}"
             ));

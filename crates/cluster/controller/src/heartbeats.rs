@@ -33,7 +33,7 @@ struct KnownBroker {
 }
 
 impl KnownBroker {
-    fn leaving(&self) -> bool {
+    fn is_stopping(&self) -> bool {
         self.shutdown_offset >= 0
     }
 }
@@ -108,8 +108,8 @@ impl Heartbeats {
     /// Expires the sessions of a broker whose process has probably exited: it sent no heartbeat since its connection
     /// was lost or, if that time is unknown, it is silent. Returns whether there was a session.
     pub fn presume_exited(&mut self, broker: i32, lost_at: Option<Instant>, now: Instant) -> bool {
-        let of_broker = self.contacts.range((broker, i64::MIN)..=(broker, i64::MAX));
-        let silent = of_broker.filter(|(_, at)| match lost_at {
+        let sessions = self.contacts.range((broker, i64::MIN)..=(broker, i64::MAX));
+        let silent = sessions.filter(|(_, at)| match lost_at {
             Some(lost_at) => **at <= lost_at,
             None => self.is_silent(**at, now),
         });
@@ -129,7 +129,7 @@ impl Heartbeats {
     }
 
     /// The time until the oldest session expires.
-    pub fn until_next_end(&self, now: Instant) -> Duration {
+    pub fn until_next_expiry(&self, now: Instant) -> Duration {
         let oldest = self.contacts.values().min().copied().unwrap_or(now);
         // A session expires after its timeout, not exactly at it.
         (oldest + self.session_timeout).since(now) + Duration::from_millis(1)
@@ -184,16 +184,16 @@ impl Heartbeats {
     /// Records the end offset of the batch that began a controlled shutdown. Later calls are ignored.
     pub fn set_shutdown_offset(&mut self, broker: i32, offset: i64) {
         if let Some(known) = self.brokers.get_mut(&broker)
-            && !known.leaving()
+            && !known.is_stopping()
         {
             known.shutdown_offset = offset;
         }
     }
 
     /// Brokers that are not stopping, and whether they are fenced.
-    pub fn staying(&self) -> impl Iterator<Item = (i32, bool)> + '_ {
-        let staying = self.brokers.iter().filter(|(_, known)| !known.leaving());
-        staying.map(|(id, known)| (*id, known.fenced))
+    pub fn not_stopping(&self) -> impl Iterator<Item = (i32, bool)> + '_ {
+        let brokers = self.brokers.iter().filter(|(_, known)| !known.is_stopping());
+        brokers.map(|(id, known)| (*id, known.fenced))
     }
 
     /// The current and the next state of a broker after its heartbeat. `None` if the broker was never registered.
@@ -203,10 +203,10 @@ impl Heartbeats {
         heartbeat: Heartbeat,
     ) -> Option<(BrokerState, BrokerState)> {
         let known = self.brokers.get(&broker)?;
-        Some(if known.leaving() {
+        Some(if known.is_stopping() {
             (
                 BrokerState::ControlledShutdown,
-                self.when_leaving(known, heartbeat),
+                self.when_stopping(known, heartbeat),
             )
         } else if known.fenced {
             (BrokerState::Fenced, when_fenced(heartbeat))
@@ -216,8 +216,8 @@ impl Heartbeats {
     }
 
     /// A stopping broker may exit when it leads no partition, and all active brokers know the new leaders.
-    fn when_leaving(&self, known: &KnownBroker, heartbeat: Heartbeat) -> BrokerState {
-        let active = self.brokers.values().filter(|h| !h.fenced && !h.leaving());
+    fn when_stopping(&self, known: &KnownBroker, heartbeat: Heartbeat) -> BrokerState {
+        let active = self.brokers.values().filter(|h| !h.fenced && !h.is_stopping());
         let lowest = active.map(|h| h.metadata_offset).min().unwrap_or(i64::MAX);
         if !heartbeat.has_leaderships && known.shutdown_offset <= lowest {
             return BrokerState::ShutdownNow;

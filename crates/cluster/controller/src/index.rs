@@ -8,13 +8,13 @@ use milena_protocol::AccessControlEntryRecord;
 
 use crate::acls::{AclContent, content};
 
-/// Invariant: it is equal to [`Index::of`] the current image.
+/// Invariant: it is equal to [`Index::from_image`] the current image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     /// Partitions by the brokers in their ISR.
     in_isr: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
     in_elr: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
-    leads: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
+    by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>>,
     leaderless: BTreeSet<TopicIdPartition>,
     /// Partitions whose leader is not the preferred replica, or that have no leader.
     imbalanced: BTreeSet<TopicIdPartition>,
@@ -28,7 +28,7 @@ pub(crate) struct Index {
 }
 
 /// The name of a topic in metrics, where dots and underscores are the same.
-pub(crate) fn unified(name: &str) -> Option<String> {
+pub(crate) fn normalized(name: &str) -> Option<String> {
     let collides = name.contains(['.', '_']);
     collides.then(|| name.replace('.', "_"))
 }
@@ -47,7 +47,7 @@ fn remove<K: Ord, V: Ord>(map: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V
 }
 
 impl Index {
-    pub fn of(image: &Image) -> Index {
+    pub fn from_image(image: &Image) -> Index {
         let mut index = Index::default();
         for topic in image.topics.iter() {
             index.add_topic(&topic.name);
@@ -77,14 +77,14 @@ impl Index {
     }
 
     pub fn add_topic(&mut self, name: &str) {
-        if let Some(unified) = unified(name) {
-            add(&mut self.colliding, unified, name.to_owned());
+        if let Some(normalized) = normalized(name) {
+            add(&mut self.colliding, normalized, name.to_owned());
         }
     }
 
     pub fn remove_topic(&mut self, name: &str) {
-        if let Some(unified) = unified(name) {
-            remove(&mut self.colliding, &unified, &name.to_owned());
+        if let Some(normalized) = normalized(name) {
+            remove(&mut self.colliding, &normalized, &name.to_owned());
         }
     }
 
@@ -104,7 +104,7 @@ impl Index {
         }
         match partition.leader {
             NO_LEADER => drop(self.leaderless.insert(key)),
-            leader => add(&mut self.leads, leader, key),
+            leader => add(&mut self.by_leader, leader, key),
         }
         if !partition.has_preferred_leader() {
             self.imbalanced.insert(key);
@@ -124,7 +124,7 @@ impl Index {
         for directory in &partition.directories {
             remove(&mut self.in_directory, directory, &key);
         }
-        remove(&mut self.leads, &partition.leader, &key);
+        remove(&mut self.by_leader, &partition.leader, &key);
         self.leaderless.remove(&key);
         self.imbalanced.remove(&key);
         self.reassigning.remove(&key);
@@ -168,7 +168,7 @@ impl Index {
     }
 
     pub fn leads_any(&self, broker: i32) -> bool {
-        self.leads.contains_key(&broker)
+        self.by_leader.contains_key(&broker)
     }
 
     pub fn leaderless(&self) -> Vec<TopicIdPartition> {
@@ -198,6 +198,6 @@ impl Index {
 
     /// An existing topic with the same name in metrics, which may be this topic itself.
     pub fn colliding(&self, name: &str) -> Option<&String> {
-        self.colliding.get(&unified(name)?)?.first()
+        self.colliding.get(&normalized(name)?)?.first()
     }
 }

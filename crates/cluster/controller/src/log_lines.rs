@@ -26,7 +26,7 @@ const PARTITIONS_NAMED_MAX: usize = 5;
 pub struct LogLine {
     pub text: String,
     /// Whether records may be lost.
-    pub warns: bool,
+    pub is_warning: bool,
 }
 
 impl Controller {
@@ -34,7 +34,7 @@ impl Controller {
     pub fn log_lines(&self, records: &[(MetadataRecord, i16)]) -> Vec<LogLine> {
         let mut change_log = ChangeLog::default();
         for (record, _) in records {
-            change_log.take(&self.state, record);
+            change_log.record(&self.state, record);
         }
         change_log.lines(&self.state)
     }
@@ -68,11 +68,11 @@ struct ChangeLog {
     /// Partitions by their new leader.
     by_leader: BTreeMap<i32, Partitions>,
     unclean: Partitions,
-    replaced: Vec<String>,
+    reassigned: Vec<String>,
 }
 
 impl ChangeLog {
-    fn take(&mut self, state: &ControllerState, record: &MetadataRecord) {
+    fn record(&mut self, state: &ControllerState, record: &MetadataRecord) {
         use MetadataRecord as R;
         match record {
             R::Topic(r) => {
@@ -142,8 +142,8 @@ impl ChangeLog {
         let topic = state.topic(record.topic_id);
         let topic = topic.map(|topic| topic.name.clone()).unwrap_or_default();
         let add_to = |partitions: &mut Partitions| {
-            let of_topic = partitions.entry(topic.clone()).or_default();
-            of_topic.push(record.partition_id);
+            let ids = partitions.entry(topic.clone()).or_default();
+            ids.push(record.partition_id);
         };
         if record.leader != NO_LEADER_CHANGE {
             let key = TopicIdPartition::new(record.topic_id, record.partition_id);
@@ -157,7 +157,7 @@ impl ChangeLog {
         }
         if let Some(replicas) = &record.replicas {
             let partition = record.partition_id;
-            self.replaced
+            self.reassigned
                 .push(format!("{topic}-{partition} to {replicas:?}"));
         }
     }
@@ -185,11 +185,11 @@ impl ChangeLog {
     }
 
     fn lines(self, state: &ControllerState) -> Vec<LogLine> {
-        let of = |is_new: bool| {
+        let added_topics = |is_new: bool| {
             let added = self.added.iter().filter(move |(_, a)| a.is_new == is_new);
             added.map(|(id, added)| (*id, added))
         };
-        let created = of(true).map(|(id, topic)| {
+        let created = added_topics(true).map(|(id, topic)| {
             format!(
                 "{} (id {id}, {}, replication factor {})",
                 topic.name,
@@ -197,24 +197,24 @@ impl ChangeLog {
                 topic.replicas
             )
         });
-        let grown = of(false).map(|(id, topic)| {
+        let grown = added_topics(false).map(|(id, topic)| {
             let before = state.topic(id).map_or(0, |topic| topic.partitions.len());
-            let now = before + topic.partitions;
-            format!("{} (from {before} to {now})", topic.name)
+            let after = before + topic.partitions;
+            format!("{} (from {before} to {after})", topic.name)
         });
         let configs = self.configs.iter().map(|(resource, changes)| {
             let named = resource_name(resource);
-            format!("{named}: {}", named_of(changes))
+            format!("{named}: {}", list_items(changes))
         });
         let by_leader = self.by_leader.iter().map(|(leader, partitions)| match *leader {
             NO_LEADER => format!("no leader for {}", by_topic(partitions)),
             leader => format!("broker {leader} leads {}", by_topic(partitions)),
         });
         let mut lines = Vec::new();
-        let mut add_line = |what: &str, things: Vec<String>| {
-            if !things.is_empty() {
-                let text = format!("{what}: {}", named_of(&things));
-                lines.push(LogLine { text, warns: false });
+        let mut add_line = |label: &str, items: Vec<String>| {
+            if !items.is_empty() {
+                let text = format!("{label}: {}", list_items(&items));
+                lines.push(LogLine { text, is_warning: false });
             }
         };
         add_line("topics were created", created.collect());
@@ -226,8 +226,8 @@ impl ChangeLog {
         add_line("ACLs were changed", self.acls);
         add_line("delegation tokens were changed", self.tokens);
         add_line("features were changed", self.features);
-        add_line("replicas were reassigned", self.replaced);
-        let plain = |text| LogLine { text, warns: false };
+        add_line("replicas were reassigned", self.reassigned);
+        let plain = |text| LogLine { text, is_warning: false };
         lines.extend(self.brokers.into_iter().map(plain));
         lines.extend(by_leader.map(plain));
         if !self.unclean.is_empty() {
@@ -235,7 +235,7 @@ impl ChangeLog {
                 "unclean election: the new leader was not in sync, and records that only other replicas have may be lost: {}",
                 by_topic(&self.unclean)
             );
-            lines.push(LogLine { text, warns: true });
+            lines.push(LogLine { text, is_warning: true });
         }
         lines
     }
@@ -277,7 +277,7 @@ fn by_topic(partitions: &Partitions) -> String {
         ..=PARTITIONS_NAMED_MAX => ids.iter().map(|id| format!("{topic}-{id}")).collect(),
         count => vec![format!("{count} partitions of {topic}")],
     });
-    named_of(&named.collect::<Vec<_>>())
+    list_items(&named.collect::<Vec<_>>())
 }
 
 fn registration_change(record: &BrokerRegistrationChangeRecord) -> Option<String> {
@@ -315,18 +315,18 @@ fn quota(record: &ClientQuotaRecord) -> String {
     format!("{} {} {value}", entity.join(","), record.key)
 }
 
-fn counted(count: usize, what: &str) -> String {
+fn counted(count: usize, noun: &str) -> String {
     match count {
-        1 => format!("1 {what}"),
-        count => format!("{count} {what}s"),
+        1 => format!("1 {noun}"),
+        count => format!("{count} {noun}s"),
     }
 }
 
 /// Lists the first items and counts the rest.
-pub fn named_of(things: &[impl Display]) -> String {
-    let named = things.iter().take(NAMED_MAX).map(ToString::to_string);
+pub fn list_items(items: &[impl Display]) -> String {
+    let named = items.iter().take(NAMED_MAX).map(ToString::to_string);
     let named = named.collect::<Vec<_>>().join(", ");
-    match things.len().saturating_sub(NAMED_MAX) {
+    match items.len().saturating_sub(NAMED_MAX) {
         0 => named,
         more => format!("{named} and {more} more"),
     }
@@ -346,9 +346,9 @@ mod tests {
         let mut change_log = ChangeLog::default();
         records
             .iter()
-            .for_each(|record| change_log.take(state, record));
+            .for_each(|record| change_log.record(state, record));
         let lines = change_log.lines(state).into_iter();
-        let shown = |line: LogLine| format!("{}{}", if line.warns { "! " } else { "" }, line.text);
+        let shown = |line: LogLine| format!("{}{}", if line.is_warning { "! " } else { "" }, line.text);
         lines.map(shown).collect()
     }
 
@@ -450,6 +450,6 @@ mod tests {
     #[test]
     fn a_long_log_line_counts_the_omitted_items() {
         let names: Vec<usize> = (0..NAMED_MAX + 7).collect();
-        assert!(named_of(&names).ends_with("99 and 7 more"));
+        assert!(list_items(&names).ends_with("99 and 7 more"));
     }
 }

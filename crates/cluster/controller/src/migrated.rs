@@ -32,10 +32,10 @@ impl Controller {
             return RecordList::default();
         }
         let mut partitions = image.topics.by_name().flat_map(|t| t.partitions.values());
-        let is_whole = |p: &std::sync::Arc<milena_metadata::Partition>| {
+        let is_fully_replicated = |p: &std::sync::Arc<milena_metadata::Partition>| {
             p.has_leader() && p.isr.len() == p.replicas.len()
         };
-        if !partitions.all(is_whole) {
+        if !partitions.all(is_fully_replicated) {
             return RecordList::default();
         }
         let level = feature(ELR_VERSION).map_or(0, |feature| feature.supported().max);

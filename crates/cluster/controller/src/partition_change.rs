@@ -58,7 +58,7 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     partition: &'a Partition,
     topic_id: Uuid,
     partition_id: i32,
-    given: ChangeEnv<'a>,
+    env: ChangeEnv<'a>,
     pub election: ElectionKind,
     pub isr: Vec<i32>,
     pub replicas: Vec<i32>,
@@ -84,13 +84,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         partition: &'a Partition,
         topic_id: Uuid,
         partition_id: i32,
-        given: ChangeEnv<'a>,
+        env: ChangeEnv<'a>,
     ) -> PartitionChangeBuilder<'a> {
         let replicas = partition.replicas.iter().copied();
         PartitionChangeBuilder {
             topic_id,
             partition_id,
-            given,
+            env,
             election: ElectionKind::Online,
             isr: partition.isr.clone(),
             replicas: partition.replicas.clone(),
@@ -119,11 +119,11 @@ impl<'a> PartitionChangeBuilder<'a> {
             ..PartitionChangeRecord::default()
         };
         self.complete_reassignment();
-        self.settle_elr();
+        self.update_elr();
         self.elect(&mut record);
         self.bump_epoch_for_reassignment(&mut record);
         self.write_elr(&mut record);
-        let may_be_empty = self.given.elr_enabled || !self.isr.is_empty();
+        let may_be_empty = self.env.elr_enabled || !self.isr.is_empty();
         if record.isr.is_none() && may_be_empty && self.isr != self.partition.isr {
             record.isr = Some(self.isr.clone());
         }
@@ -133,12 +133,12 @@ impl<'a> PartitionChangeBuilder<'a> {
         if self.recovery != self.partition.leader_recovery_state {
             record.leader_recovery_state = self.recovery.value();
         }
-        let nothing = PartitionChangeRecord {
+        let unchanged = PartitionChangeRecord {
             partition_id: self.partition_id,
             topic_id: self.topic_id,
             ..PartitionChangeRecord::default()
         };
-        (record != nothing).then(|| (record, self.given.version.partition_record_version()))
+        (record != unchanged).then(|| (record, self.env.version.partition_record_version()))
     }
 
     fn complete_reassignment(&mut self) {
@@ -155,11 +155,11 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// Updates the ELR. While the ISR is too small, its old members stay eligible, except after an unclean shutdown
     /// (KIP-966). A broker that is no replica any more leaves the ELR. Kafka 4.4.0 keeps it, although it can never
     /// lead.
-    fn settle_elr(&mut self) {
-        if !self.given.elr_enabled {
+    fn update_elr(&mut self) {
+        if !self.env.elr_enabled {
             return;
         }
-        if self.isr.len() >= self.given.min_isr {
+        if self.isr.len() >= self.env.min_isr {
             self.elr.clear();
             return;
         }
@@ -209,7 +209,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         if let Some(leader) = self.last_known_leader() {
             return unclean(leader);
         }
-        let live = |r: &i32| (self.given.can_lead)(*r);
+        let live = |r: &i32| (self.env.can_lead)(*r);
         if let Some(leader) = self.longest.filter(live) {
             reached("the longest of the compared logs leads");
             return unclean(leader);
@@ -223,17 +223,17 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     fn is_in_sync(&self, replica: i32) -> bool {
         let eligible = self.isr.is_empty() && self.elr.contains(&replica);
-        let in_sync = self.isr.contains(&replica) && !self.given.isr_in_doubt;
-        (in_sync || eligible) && (self.given.can_lead)(replica)
+        let in_sync = self.isr.contains(&replica) && !self.env.isr_in_doubt;
+        (in_sync || eligible) && (self.env.can_lead)(replica)
     }
 
     /// The last leader, if ISR and ELR are empty and there is no other replica.
     fn last_known_leader(&self) -> Option<i32> {
         let empty = self.isr.is_empty() && self.elr.is_empty();
-        let alone = self.replicas.len() == 1 || planted(Plant::LessMayLead);
-        let may = self.given.elr_enabled && empty && alone;
+        let is_only_replica = self.replicas.len() == 1 || planted(Plant::LessMayLead);
+        let allowed = self.env.elr_enabled && empty && is_only_replica;
         match self.partition.last_known_elr[..] {
-            [only] if may && (self.given.can_lead)(only) => {
+            [only] if allowed && (self.env.can_lead)(only) => {
                 reached("the only replica leads after a crash");
                 Some(only)
             }
@@ -250,7 +250,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     fn bump_epoch_for_isr_shrink(&self, record: &mut PartitionChangeRecord) {
-        if !self.given.version.bumps_leader_epoch_on_isr_shrink() {
+        if !self.env.version.bumps_leader_epoch_on_isr_shrink() {
             return;
         }
         let Some(isr) = &record.isr else {
@@ -263,7 +263,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     fn write_elr(&mut self, record: &mut PartitionChangeRecord) {
-        if record.isr.is_some() || !self.given.elr_enabled {
+        if record.isr.is_some() || !self.env.elr_enabled {
             self.elr.clear();
         }
         if self.elr != self.partition.elr {
@@ -273,7 +273,7 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     /// Keeps the last leader in `last_known_elr` while the partition has no leader (KIP-966).
     fn write_last_known_leader(&self, record: &mut PartitionChangeRecord) {
-        if !self.given.elr_enabled {
+        if !self.env.elr_enabled {
             return;
         }
         let remembered = !self.partition.last_known_elr.is_empty();
@@ -286,9 +286,9 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     fn write_assignment(&self, record: &mut PartitionChangeRecord) {
         if !self.replicas.is_empty() {
-            if self.given.version.supports_directory_assignment() {
+            if self.env.version.supports_directory_assignment() {
                 let known = |r: &i32| self.directories.get(r).copied();
-                let directory = |r| known(r).unwrap_or_else(|| (self.given.default_directory)(*r));
+                let directory = |r| known(r).unwrap_or_else(|| (self.env.default_directory)(*r));
                 let directories: Vec<Uuid> = self.replicas.iter().map(directory).collect();
                 if directories != self.partition.directories {
                     record.directories = Some(directories);
@@ -331,7 +331,7 @@ mod tests {
     ) -> Option<Partition> {
         let can_lead = |r| live.contains(&r);
         let default_directory = |_| TOPIC;
-        let given = ChangeEnv {
+        let env = ChangeEnv {
             can_lead: &can_lead,
             default_directory: &default_directory,
             version: MetadataVersion::LATEST_PRODUCTION,
@@ -339,7 +339,7 @@ mod tests {
             min_isr: 2,
             isr_in_doubt: false,
         };
-        let mut change = PartitionChangeBuilder::new(partition, TOPIC, 0, given);
+        let mut change = PartitionChangeBuilder::new(partition, TOPIC, 0, env);
         edit(&mut change);
         let (record, version) = change.build()?;
         assert_eq!(version, 2);
@@ -349,24 +349,24 @@ mod tests {
     #[test]
     fn a_shrinking_isr_leaves_eligible_replicas_and_the_last_leader() {
         let start = partition(&[1, 2, 3], &[1, 2, 3], 1);
-        let one = after(&start, &[1], |c| c.isr = vec![1]).unwrap();
+        let shrunk = after(&start, &[1], |c| c.isr = vec![1]).unwrap();
         assert_eq!(
-            (&one.isr[..], &one.elr[..], one.leader),
+            (&shrunk.isr[..], &shrunk.elr[..], shrunk.leader),
             (&[1][..], &[2, 3][..], 1)
         );
-        let none = after(&one, &[], |c| c.isr = vec![]).unwrap();
-        assert_eq!((&none.isr[..], &none.elr[..]), (&[][..], &[1, 2, 3][..]));
+        let offline = after(&shrunk, &[], |c| c.isr = vec![]).unwrap();
+        assert_eq!((&offline.isr[..], &offline.elr[..]), (&[][..], &[1, 2, 3][..]));
         assert_eq!(
-            (none.leader, &none.last_known_elr[..]),
+            (offline.leader, &offline.last_known_elr[..]),
             (NO_LEADER, &[1][..])
         );
-        let back = after(&none, &[2], |_| ()).unwrap();
+        let restored = after(&offline, &[2], |_| ()).unwrap();
         assert_eq!(
-            (back.leader, &back.isr[..], &back.elr[..]),
+            (restored.leader, &restored.isr[..], &restored.elr[..]),
             (2, &[2][..], &[1, 3][..])
         );
-        assert!(back.last_known_elr.is_empty());
-        assert_eq!(back.leader_recovery_state, LeaderRecoveryState::Recovered);
+        assert!(restored.last_known_elr.is_empty());
+        assert_eq!(restored.leader_recovery_state, LeaderRecoveryState::Recovered);
     }
 
     #[test]
@@ -382,16 +382,16 @@ mod tests {
             (NO_LEADER, 0, 0)
         );
         assert_eq!(stopped.last_known_elr, [1]);
-        let back = after(&stopped, &[1], |_| ()).unwrap();
-        assert_eq!((back.leader, &back.isr[..]), (1, &[1][..]));
-        assert_eq!(back.leader_recovery_state, LeaderRecoveryState::Recovering);
-        let recovered = after(&back, &[1], |c| c.recovery = LeaderRecoveryState::Recovered);
+        let restored = after(&stopped, &[1], |_| ()).unwrap();
+        assert_eq!((restored.leader, &restored.isr[..]), (1, &[1][..]));
+        assert_eq!(restored.leader_recovery_state, LeaderRecoveryState::Recovering);
+        let recovered = after(&restored, &[1], |c| c.recovery = LeaderRecoveryState::Recovered);
         let recovered = recovered.unwrap();
         assert_eq!(
             recovered.leader_recovery_state,
             LeaderRecoveryState::Recovered
         );
-        assert_eq!(recovered.leader_epoch, back.leader_epoch);
+        assert_eq!(recovered.leader_epoch, restored.leader_epoch);
     }
 
     #[test]

@@ -224,16 +224,16 @@ mod tests {
 
     #[test]
     fn a_replica_that_cannot_be_placed_gives_kafkas_error() {
-        let refused = |brokers: &[UsableBroker], factor| {
+        let error_of = |brokers: &[UsableBroker], factor| {
             place(brokers, 1, factor, &mut Prng::new(1)).unwrap_err()
         };
         assert_eq!(
-            refused(&brokers(1, 0, &[]), 3),
+            error_of(&brokers(1, 0, &[]), 3),
             "The target replication factor of 3 cannot be reached because only 1 broker(s) are \
              registered or some brokers have all their log directories cordoned."
         );
         assert_eq!(
-            refused(&brokers(1, 0, &[0]), 1),
+            error_of(&brokers(1, 0, &[0]), 1),
             "All brokers are currently fenced, or have all their log directories cordoned."
         );
     }

@@ -13,7 +13,7 @@ use milena_protocol::{
 };
 
 use crate::decision::{Decision, RecordList};
-use crate::refusal::fields;
+use crate::refusal::error_fields;
 use crate::{Controller, Refusal};
 
 const USER: &str = "user";
@@ -53,7 +53,7 @@ fn entity_of(parts: &[EntityData]) -> QuotaEntity {
     map.into_iter().collect()
 }
 
-fn shown(entity: &QuotaEntity) -> String {
+fn format_entity(entity: &QuotaEntity) -> String {
     let part =
         |(kind, name): &(Str, Option<Str>)| format!("{kind}={}", name.as_deref().unwrap_or("null"));
     let parts: Vec<String> = entity.iter().map(part).collect();
@@ -74,7 +74,7 @@ fn ops_of(entry: &EntryData, entity: &QuotaEntity) -> Result<Ops, Refusal> {
 }
 
 fn duplicate(entity: &QuotaEntity) -> Refusal {
-    invalid(format!("Ignoring duplicate entity {}", shown(entity)))
+    invalid(format!("Ignoring duplicate entity {}", format_entity(entity)))
 }
 
 /// The keys that are valid for an entity.
@@ -122,9 +122,9 @@ fn check_value(keys: &[(&str, NumberKind)], key: &str, value: f64) -> Result<(),
     if value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
-    let too_large = |what| {
+    let too_large = |kind| {
         Err(invalid(format!(
-            "Proposed value for {key} is too large for {what}."
+            "Proposed value for {key} is too large for {kind}."
         )))
     };
     match kind {
@@ -148,8 +148,8 @@ impl Controller {
                 *result = Err(duplicate(&entity));
                 continue;
             }
-            let made = ops_of(entry, &entity).and_then(|ops| self.quota_records(&entity, ops));
-            results.insert(entity, made.map(|made| records.append(made)));
+            let new_records = ops_of(entry, &entity).and_then(|ops| self.quota_records(&entity, ops));
+            results.insert(entity, new_records.map(|new_records| records.append(new_records)));
         }
         if request.validate_only {
             records = RecordList::default();
@@ -192,7 +192,7 @@ impl Controller {
 }
 
 fn entry(entity: &QuotaEntity, result: &Result<(), Refusal>) -> response::EntryData {
-    let (error_code, error_message) = fields(result);
+    let (error_code, error_message) = error_fields(result);
     let part = |(kind, name): &(Str, Option<Str>)| response::EntityData {
         entity_type: kind.clone(),
         entity_name: name.clone(),
@@ -205,15 +205,15 @@ fn entry(entity: &QuotaEntity, result: &Result<(), Refusal>) -> response::EntryD
 }
 
 /// The response if the whole request is rejected.
-pub(crate) fn refused(
+pub(crate) fn error_response(
     request: &AlterClientQuotasRequest,
     refusal: &Refusal,
 ) -> AlterClientQuotasResponse {
     let entries = request.entries.iter();
-    let refused = Err(refusal.clone());
+    let error = Err(refusal.clone());
     AlterClientQuotasResponse {
         entries: entries
-            .map(|e| entry(&entity_of(&e.entity), &refused))
+            .map(|e| entry(&entity_of(&e.entity), &error))
             .collect(),
         ..AlterClientQuotasResponse::default()
     }

@@ -19,7 +19,7 @@ use milena_protocol::{
 
 use crate::decision::{Decision, RecordList};
 use crate::partition_change::ElectionKind;
-use crate::refusal::fields;
+use crate::refusal::error_fields;
 use crate::{Controller, Refusal};
 
 /// The replicas and the ISR after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
@@ -72,7 +72,7 @@ impl Controller {
                         records.push(change, version);
                     }
                 });
-                let (error_code, error_message) = fields(&result);
+                let (error_code, error_message) = error_fields(&result);
                 partitions.push(ReassignablePartitionResponse {
                     partition_index: target.partition_index,
                     error_code,

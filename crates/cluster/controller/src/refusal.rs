@@ -1,7 +1,7 @@
 //! An error code with its message, like Kafka's `ApiError`.
 
 use milena_base::ErrorCode;
-use milena_protocol::{Str, denial};
+use milena_protocol::{Str, authorization_message};
 
 /// The reason why all or part of a request is rejected. It is returned to the client and not logged as an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,12 +50,12 @@ pub(crate) fn default_text(code: ErrorCode) -> &'static str {
         ErrorCode::UnsupportedVersion => "The version of API is not supported.",
         ErrorCode::TopicDeletionDisabled => "Topic deletion is disabled.",
         ErrorCode::NoReassignmentInProgress => "No partition reassignment is in progress.",
-        other => denial(other).unwrap_or(other.name()),
+        other => authorization_message(other).unwrap_or(other.name()),
     }
 }
 
 /// The `error_code` and `error_message` of one item.
-pub(crate) fn fields(result: &Result<(), Refusal>) -> (i16, Option<Str>) {
+pub(crate) fn error_fields(result: &Result<(), Refusal>) -> (i16, Option<Str>) {
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
         Err(refusal) => (refusal.code.code(), refusal.message.clone()),

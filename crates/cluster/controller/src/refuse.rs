@@ -25,56 +25,56 @@ use crate::refusal::default_text;
 use crate::{ControllerResponse, ControllerRequest, Decision, Refusal, acls, quotas, scram, tokens};
 
 /// A response with the error in every error field. `version` is the request version.
-pub(crate) fn all(request: &ControllerRequest, refusal: &Refusal, version: i16) -> Decision {
+pub(crate) fn whole_request(request: &ControllerRequest, refusal: &Refusal, version: i16) -> Decision {
     use ControllerRequest as R;
     let (code, text) = (refusal.code.code(), refusal.message.clone());
     let response: ControllerResponse = match request {
-        R::CreateTopics(r) => r.refused(code, text).into(),
+        R::CreateTopics(r) => r.error_response(code, text).into(),
         R::DeleteTopics(r) => delete_topics(r, code, version).into(),
-        R::CreatePartitions(r) => r.refused(code, text).into(),
-        R::AlterPartition(r) => r.refused(code, text).into(),
-        R::AlterPartitionReassignments(r) => r.refused(code, text).into(),
-        R::ListPartitionReassignments(r) => r.refused(code, text).into(),
+        R::CreatePartitions(r) => r.error_response(code, text).into(),
+        R::AlterPartition(r) => r.error_response(code, text).into(),
+        R::AlterPartitionReassignments(r) => r.error_response(code, text).into(),
+        R::ListPartitionReassignments(r) => r.error_response(code, text).into(),
         R::ElectLeaders(r) => {
-            let mut response = r.refused(code, text);
+            let mut response = r.error_response(code, text);
             if version == 0 {
                 response.error_code = 0; // This response has no error field.
             }
             response.into()
         }
-        R::IncrementalAlterConfigs(r) => r.refused(code, text).into(),
-        R::AlterConfigs(r) => r.refused(code, text).into(),
-        R::AlterClientQuotas(r) => quotas::refused(r, refusal).into(),
-        R::AlterUserScramCredentials(r) => scram::refused(r, refusal).into(),
-        R::BrokerRegistration(r) => r.refused(code, text).into(),
-        R::BrokerHeartbeat(r) => r.refused(code, text).into(),
-        R::UnregisterBroker(r) => r.refused(code, text).into(),
+        R::IncrementalAlterConfigs(r) => r.error_response(code, text).into(),
+        R::AlterConfigs(r) => r.error_response(code, text).into(),
+        R::AlterClientQuotas(r) => quotas::error_response(r, refusal).into(),
+        R::AlterUserScramCredentials(r) => scram::error_response(r, refusal).into(),
+        R::BrokerRegistration(r) => r.error_response(code, text).into(),
+        R::BrokerHeartbeat(r) => r.error_response(code, text).into(),
+        R::UnregisterBroker(r) => r.error_response(code, text).into(),
         R::ControllerRegistration(r) => {
             let text = Str::from_static(default_text(refusal.code));
-            r.refused(code, Some(text)).into()
+            r.error_response(code, Some(text)).into()
         }
-        R::UnregisterController(r) => r.refused(code, text).into(),
-        R::AllocateProducerIds(r) => r.refused(code, text).into(),
-        R::UpdateFeatures(r) => r.refused(code, text).into(),
-        R::AssignReplicasToDirs(r) => r.refused(code, text).into(),
+        R::UnregisterController(r) => r.error_response(code, text).into(),
+        R::AllocateProducerIds(r) => r.error_response(code, text).into(),
+        R::UpdateFeatures(r) => r.error_response(code, text).into(),
+        R::AssignReplicasToDirs(r) => r.error_response(code, text).into(),
         R::CreateAcls(r) => acls::refused_creations(&r.creations, refusal).into(),
         R::DeleteAcls(r) => acls::refused_deletions(&r.filters, refusal).into(),
-        R::CreateDelegationToken(_) => tokens::refused(code).into(),
-        R::RenewDelegationToken(r) => r.refused(code, text).into(),
-        R::ExpireDelegationToken(r) => r.refused(code, text).into(),
+        R::CreateDelegationToken(_) => tokens::error_response(code).into(),
+        R::RenewDelegationToken(r) => r.error_response(code, text).into(),
+        R::ExpireDelegationToken(r) => r.error_response(code, text).into(),
     };
     Decision::response(response)
 }
 
 trait RefuseAll: Request {
-    fn refused(&self, code: i16, text: Option<Str>) -> Self::Response;
+    fn error_response(&self, code: i16, text: Option<Str>) -> Self::Response;
 }
 
 /// Responses with a top-level error code and an optional message.
 macro_rules! refused_at_the_top {
     ($($request:ident $response:ident ($($text:ident)?),)*) => {
         $(impl RefuseAll for $request {
-            fn refused(&self, error_code: i16, _text: Option<Str>) -> $response {
+            fn error_response(&self, error_code: i16, _text: Option<Str>) -> $response {
                 $response {
                     error_code,
                     $($text: _text,)?
@@ -126,7 +126,7 @@ fn delete_topics(request: &DeleteTopicsRequest, code: i16, version: i16) -> Dele
 }
 
 impl RefuseAll for CreateTopicsRequest {
-    fn refused(&self, error_code: i16, error_message: Option<Str>) -> CreateTopicsResponse {
+    fn error_response(&self, error_code: i16, error_message: Option<Str>) -> CreateTopicsResponse {
         let result = |name: &Str| create_topics_response::CreatableTopicResult {
             name: name.clone(),
             error_code,
@@ -141,7 +141,7 @@ impl RefuseAll for CreateTopicsRequest {
 }
 
 impl RefuseAll for CreatePartitionsRequest {
-    fn refused(&self, error_code: i16, error_message: Option<Str>) -> CreatePartitionsResponse {
+    fn error_response(&self, error_code: i16, error_message: Option<Str>) -> CreatePartitionsResponse {
         let result = |name: &Str| create_partitions_response::CreatePartitionsTopicResult {
             name: name.clone(),
             error_code,
@@ -155,7 +155,7 @@ impl RefuseAll for CreatePartitionsRequest {
 }
 
 impl RefuseAll for AlterPartitionReassignmentsRequest {
-    fn refused(
+    fn error_response(
         &self,
         error_code: i16,
         error_message: Option<Str>,
@@ -185,7 +185,7 @@ impl RefuseAll for AlterPartitionReassignmentsRequest {
 }
 
 impl RefuseAll for ListPartitionReassignmentsRequest {
-    fn refused(
+    fn error_response(
         &self,
         error_code: i16,
         error_message: Option<Str>,
@@ -215,7 +215,7 @@ impl RefuseAll for ListPartitionReassignmentsRequest {
 }
 
 impl RefuseAll for ElectLeadersRequest {
-    fn refused(&self, error_code: i16, error_message: Option<Str>) -> ElectLeadersResponse {
+    fn error_response(&self, error_code: i16, error_message: Option<Str>) -> ElectLeadersResponse {
         use elect_leaders_response::{PartitionResult, ReplicaElectionResult};
         let partition = |partition_id: &i32| PartitionResult {
             partition_id: *partition_id,
@@ -238,7 +238,7 @@ impl RefuseAll for ElectLeadersRequest {
 macro_rules! refused_configs {
     ($request:ident $response:ident $module:ident) => {
         impl RefuseAll for $request {
-            fn refused(&self, error_code: i16, error_message: Option<Str>) -> $response {
+            fn error_response(&self, error_code: i16, error_message: Option<Str>) -> $response {
                 let responses =
                     self.resources
                         .iter()

@@ -156,16 +156,16 @@ pub struct RequestContext {
     /// listeners.
     pub forwarded: bool,
     /// Whether the request comes from the controller's own process.
-    pub own: bool,
+    pub is_local: bool,
     /// For a registration: whether the broker's earlier process has no open connection.
-    pub earlier_hung_up: bool,
+    pub previous_disconnected: bool,
 }
 
 impl ControllerRequest {
     /// Builds the error response for this request, as Kafka does. `version` is the request version.
-    pub fn refused(&self, code: ErrorCode, version: i16) -> ControllerResponse {
+    pub fn error_response(&self, code: ErrorCode, version: i16) -> ControllerResponse {
         let text = default_text(code);
-        let decision = refuse::all(self, &Refusal::new(code, text), version);
+        let decision = refuse::whole_request(self, &Refusal::new(code, text), version);
         decision.response.expect("a refusal answers")
     }
 }

@@ -15,7 +15,7 @@ use milena_protocol::{
 };
 
 use crate::decision::{Decision, RecordList};
-use crate::refusal::fields;
+use crate::refusal::error_fields;
 use crate::{Controller, Refusal};
 
 /// The change of one user, or the reason for refusing it.
@@ -25,7 +25,7 @@ enum UserChange<'a> {
     Rejected(Refusal),
 }
 
-fn known(user: &str, mechanism: i8) -> Result<ScramMechanism, Refusal> {
+fn validate_user(user: &str, mechanism: i8) -> Result<ScramMechanism, Refusal> {
     if user.is_empty() {
         let text = "Username must not be empty";
         return Err(Refusal::new(ErrorCode::UnacceptableCredential, text));
@@ -89,7 +89,7 @@ impl Controller {
     }
 
     fn check_deletion(&self, deletion: &ScramCredentialDeletion) -> Result<(), Refusal> {
-        known(&deletion.name, deletion.mechanism)?;
+        validate_user(&deletion.name, deletion.mechanism)?;
         let key = (deletion.mechanism, deletion.name.clone());
         if self.state.image.security.scram.contains_key(&key) {
             Ok(())
@@ -101,7 +101,7 @@ impl Controller {
 }
 
 fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<(), Refusal> {
-    known(&upsertion.name, upsertion.mechanism)?;
+    validate_user(&upsertion.name, upsertion.mechanism)?;
     let text = match upsertion.iterations {
         few if few < ScramMechanism::ITERATIONS_MIN => "Too few iterations",
         many if many > ScramMechanism::ITERATIONS_MAX => "Too many iterations",
@@ -136,7 +136,7 @@ fn credential(upsertion: &ScramCredentialUpsertion) -> UserScramCredentialRecord
 }
 
 fn result_of(user: &Str, result: &Result<(), Refusal>) -> AlterUserScramCredentialsResult {
-    let (error_code, error_message) = fields(result);
+    let (error_code, error_message) = error_fields(result);
     AlterUserScramCredentialsResult {
         user: user.clone(),
         error_code,
@@ -145,7 +145,7 @@ fn result_of(user: &Str, result: &Result<(), Refusal>) -> AlterUserScramCredenti
 }
 
 /// The response if the whole request is rejected, with each user once.
-pub(crate) fn refused(
+pub(crate) fn error_response(
     request: &AlterUserScramCredentialsRequest,
     refusal: &Refusal,
 ) -> AlterUserScramCredentialsResponse {
@@ -153,11 +153,11 @@ pub(crate) fn refused(
     let users: std::collections::BTreeSet<&Str> = deletions
         .chain(request.upsertions.iter().map(|u| &u.name))
         .collect();
-    let refused = Err(refusal.clone());
+    let error = Err(refusal.clone());
     AlterUserScramCredentialsResponse {
         results: users
             .into_iter()
-            .map(|user| result_of(user, &refused))
+            .map(|user| result_of(user, &error))
             .collect(),
         ..AlterUserScramCredentialsResponse::default()
     }

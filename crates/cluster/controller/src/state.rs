@@ -25,7 +25,7 @@ impl ControllerState {
     pub fn new(image: Image, next_offset: Offset) -> ControllerState {
         let brokers = image.cluster.brokers.values();
         ControllerState {
-            index: Index::of(&image),
+            index: Index::from_image(&image),
             registered_at: brokers.map(|b| (b.id, b.epoch)).collect(),
             image,
             next_offset,
@@ -165,7 +165,7 @@ impl ControllerState {
 
     /// Panics if the index differs from the image, or if a partition has an impossible state.
     pub fn check(&self) {
-        assert_eq!(self.index, Index::of(&self.image), "the index has drifted");
+        assert_eq!(self.index, Index::from_image(&self.image), "the index has drifted");
         for topic in self.image.topics.iter() {
             for (id, partition) in &topic.partitions {
                 check_partition(partition, &format!("{}-{id}", topic.name));

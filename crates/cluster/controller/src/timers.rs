@@ -126,8 +126,8 @@ impl Controller {
             let (records, more) = self.run(task, now, wall);
             let wait = match task {
                 _ if more => RERUN_DELAY,
-                Task::FenceStaleBroker => self.heartbeats.until_next_end(now),
-                Task::CompareLogs => self.comparing.next_check.since(now),
+                Task::FenceStaleBroker => self.heartbeats.until_next_expiry(now),
+                Task::CompareLogs => self.log_comparison.next_check.since(now),
                 _ => interval,
             };
             self.timers.0[due].2 = now + wait;
@@ -141,7 +141,7 @@ impl Controller {
         match task {
             Task::WriteNoOp => {
                 let mut records = RecordList::default();
-                if self.is_followed {
+                if self.has_followers {
                     records.push(NoOpRecord::default(), 0);
                 }
                 (records, false)

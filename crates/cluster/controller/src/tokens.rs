@@ -98,11 +98,11 @@ impl Controller {
         ctx: &RequestContext,
         now: Timestamp,
     ) -> Decision {
-        let made = self.create_token(request, ctx, now);
-        made.unwrap_or_else(|refusal| {
+        let result = self.create_token(request, ctx, now);
+        result.unwrap_or_else(|refusal| {
             Decision::response(CreateDelegationTokenResponse {
                 error_code: refusal.code.code(),
-                ..named(request, ctx)
+                ..base_response(request, ctx)
             })
         })
     }
@@ -122,12 +122,12 @@ impl Controller {
             return Err(Refusal::bare(ErrorCode::InvalidPrincipalType));
         }
         let config = self.layers.fixed();
-        let life_max = config.long("delegation.token.max.lifetime.ms");
-        let life = match request.max_lifetime_ms {
-            requested if requested > 0 => requested.min(life_max),
-            _ => life_max,
+        let lifetime_max = config.long("delegation.token.max.lifetime.ms");
+        let lifetime = match request.max_lifetime_ms {
+            requested if requested > 0 => requested.min(lifetime_max),
+            _ => lifetime_max,
         };
-        let max_timestamp = now.0.saturating_add(life);
+        let max_timestamp = now.0.saturating_add(lifetime);
         let renewed_after = config.long("delegation.token.expiry.time.ms");
         let renewers = request.renewers.iter();
         let record = DelegationTokenRecord {
@@ -147,9 +147,9 @@ impl Controller {
             max_timestamp_ms: record.max_timestamp,
             token_id: record.token_id.clone(),
             hmac: Bytes::from(secret.hmac(&record.token_id)),
-            ..named(request, ctx)
+            ..base_response(request, ctx)
         };
-        Ok(one(record).with_response(response))
+        Ok(single_record(record).with_response(response))
     }
 
     pub(crate) fn renew_token(
@@ -220,7 +220,7 @@ fn check_owner(token: &DelegationTokenRecord, ctx: &RequestContext) -> Result<()
     }
 }
 
-fn one(record: impl Into<MetadataRecord>) -> Decision {
+fn single_record(record: impl Into<MetadataRecord>) -> Decision {
     let mut records = RecordList::default();
     records.push(record, 0);
     Decision::records(records).atomic()
@@ -228,7 +228,7 @@ fn one(record: impl Into<MetadataRecord>) -> Decision {
 
 fn removal(token_id: &Str) -> Decision {
     let token_id = token_id.clone();
-    one(RemoveDelegationTokenRecord { token_id })
+    single_record(RemoveDelegationTokenRecord { token_id })
 }
 
 /// Sets a token's expiry time, limited by its maximum lifetime.
@@ -238,7 +238,7 @@ fn expires_at(token: &DelegationTokenRecord, requested_ms: i64) -> (Decision, i6
         expiration_timestamp,
         ..token.clone()
     };
-    (one(record), expiration_timestamp)
+    (single_record(record), expiration_timestamp)
 }
 
 /// The owner of a requested token: the principal in the request, or else the requester.
@@ -253,7 +253,7 @@ fn owner(request: &CreateDelegationTokenRequest, ctx: &RequestContext) -> Str {
 }
 
 /// The response if the request is rejected before it is processed.
-pub(crate) fn refused(error_code: i16) -> CreateDelegationTokenResponse {
+pub(crate) fn error_response(error_code: i16) -> CreateDelegationTokenResponse {
     CreateDelegationTokenResponse {
         error_code,
         ..CreateDelegationTokenResponse::default()
@@ -261,7 +261,7 @@ pub(crate) fn refused(error_code: i16) -> CreateDelegationTokenResponse {
 }
 
 /// A response with the requester and the owner.
-fn named(
+fn base_response(
     request: &CreateDelegationTokenRequest,
     ctx: &RequestContext,
 ) -> CreateDelegationTokenResponse {

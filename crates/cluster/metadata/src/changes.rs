@@ -34,7 +34,7 @@ impl Changes {
     }
 
     /// Records which parts of `image` the record will change.
-    pub(crate) fn note(&mut self, image: &Image, record: &MetadataRecord) {
+    pub(crate) fn track(&mut self, image: &Image, record: &MetadataRecord) {
         use MetadataRecord as R;
         match record {
             R::FeatureLevel(r) => drop(self.features.insert(r.name.detached())),
@@ -51,7 +51,7 @@ impl Changes {
             R::ClearElr(r) => self
                 .partitions
                 .extend(image.topics.with_elr(r).unwrap_or_default()),
-            R::RemoveTopic(r) => self.note_removal(image, r.topic_id),
+            R::RemoveTopic(r) => self.track_removal(image, r.topic_id),
             R::Config(r) => {
                 let name = r.resource_name.detached();
                 self.configs
@@ -72,7 +72,7 @@ impl Changes {
         }
     }
 
-    fn note_removal(&mut self, image: &Image, id: Uuid) {
+    fn track_removal(&mut self, image: &Image, id: Uuid) {
         self.topics.insert(id);
         let Some(topic) = image.topics.get(id) else {
             return;

@@ -114,16 +114,16 @@ impl Broker {
 
     fn to_record(&self, version: MetadataVersion) -> Result<VersionedRecord, Loss> {
         if !self.directories.is_empty() && !version.supports_directory_assignment() {
-            let what = "the online log directories of one or more brokers";
-            return Err(Loss(what.to_owned()));
+            let lost = "the online log directories of one or more brokers";
+            return Err(Loss(lost.to_owned()));
         }
         if self.cordoned_directories.is_some() && !version.supports_cordoned_log_dirs() {
-            let what = "the cordoned log directories of one or more brokers";
-            return Err(Loss(what.to_owned()));
+            let lost = "the cordoned log directories of one or more brokers";
+            return Err(Loss(lost.to_owned()));
         }
         if self.migrating_zk && version < MetadataVersion::V3_4_IV0 {
-            let what = "the isMigratingZkBroker state of one or more brokers";
-            return Err(Loss(what.to_owned()));
+            let lost = "the isMigratingZkBroker state of one or more brokers";
+            return Err(Loss(lost.to_owned()));
         }
         let endpoint = |(name, e): (&Str, &Endpoint)| register_broker_record::BrokerEndpoint {
             name: name.clone(),
@@ -263,12 +263,12 @@ impl Cluster {
             0 => None,
             1 => Some(true),
             -1 => Some(false),
-            other => return Err(strange(record.broker_id, "fenced", other)),
+            other => return Err(invalid_field(record.broker_id, "fenced", other)),
         };
         let shutting_down = match record.in_controlled_shutdown {
             0 => None,
             1 => Some(true),
-            other => return Err(strange(record.broker_id, "inControlledShutdown", other)),
+            other => return Err(invalid_field(record.broker_id, "inControlledShutdown", other)),
         };
         let broker = self.broker_mut(record.broker_id, record.broker_epoch)?;
         broker.fenced = fenced.unwrap_or(broker.fenced);
@@ -329,7 +329,7 @@ impl Cluster {
     }
 }
 
-fn strange(id: i32, field: &str, value: i8) -> ReplayError {
+fn invalid_field(id: i32, field: &str, value: i8) -> ReplayError {
     ReplayError::new(format!("broker {id}: invalid value {value} for {field}"))
 }
 

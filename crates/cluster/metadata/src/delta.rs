@@ -46,7 +46,7 @@ impl Delta {
     }
 
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
-        self.changes.note(&self.image, record);
+        self.changes.track(&self.image, record);
         self.image.replay(record)
     }
 

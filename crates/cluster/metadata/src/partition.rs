@@ -78,9 +78,9 @@ impl Partition {
     /// The partition after a change. Each change raises the partition epoch. If the record names a leader, even the
     /// same one, the leader epoch increases, too.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Partition, ReplayError> {
-        let keep = |new: &Option<Vec<i32>>, old: &Vec<i32>| new.as_ref().unwrap_or(old).clone();
-        let replicas = keep(&change.replicas, &self.replicas);
-        let named = change.directories.as_ref().unwrap_or(&self.directories);
+        let or_current = |new: &Option<Vec<i32>>, old: &Vec<i32>| new.as_ref().unwrap_or(old).clone();
+        let replicas = or_current(&change.replicas, &self.replicas);
+        let listed = change.directories.as_ref().unwrap_or(&self.directories);
         let (leader, leader_epoch) = match change.leader {
             NO_LEADER_CHANGE => (self.leader, self.leader_epoch),
             leader => (leader, self.leader_epoch + 1),
@@ -90,13 +90,13 @@ impl Partition {
             value => recovery_state(value)?,
         };
         Ok(Partition {
-            directories: directories(named, replicas.len())?,
+            directories: directories(listed, replicas.len())?,
             replicas,
-            isr: keep(&change.isr, &self.isr),
-            removing_replicas: keep(&change.removing_replicas, &self.removing_replicas),
-            adding_replicas: keep(&change.adding_replicas, &self.adding_replicas),
-            elr: keep(&change.eligible_leader_replicas, &self.elr),
-            last_known_elr: keep(&change.last_known_elr, &self.last_known_elr),
+            isr: or_current(&change.isr, &self.isr),
+            removing_replicas: or_current(&change.removing_replicas, &self.removing_replicas),
+            adding_replicas: or_current(&change.adding_replicas, &self.adding_replicas),
+            elr: or_current(&change.eligible_leader_replicas, &self.elr),
+            last_known_elr: or_current(&change.last_known_elr, &self.last_known_elr),
             leader,
             leader_recovery_state,
             leader_epoch,
@@ -158,8 +158,8 @@ impl Partition {
             .iter()
             .any(|d| *d != Uuid::DIRECTORY_MIGRATING)
         {
-            let what = "the directory assignment state of one or more replicas";
-            return Err(Loss(what.to_owned()));
+            let lost = "the directory assignment state of one or more replicas";
+            return Err(Loss(lost.to_owned()));
         }
         Ok((record, version.partition_record_version()))
     }
@@ -184,15 +184,15 @@ fn recovery_state(value: i8) -> Result<LeaderRecoveryState, ReplayError> {
 }
 
 /// The log directory of each replica. If the record has none, as before 3.7-IV2, all are `MIGRATING`.
-fn directories(named: &[Uuid], replicas: usize) -> Result<Vec<Uuid>, ReplayError> {
-    if named.iter().all(|d| *d == Uuid::DIRECTORY_MIGRATING) {
+fn directories(listed: &[Uuid], replicas: usize) -> Result<Vec<Uuid>, ReplayError> {
+    if listed.iter().all(|d| *d == Uuid::DIRECTORY_MIGRATING) {
         return Ok(vec![Uuid::DIRECTORY_MIGRATING; replicas]);
     }
-    if named.len() != replicas {
+    if listed.len() != replicas {
         return Err(ReplayError::new(format!(
             "{} directories for {replicas} replicas",
-            named.len()
+            listed.len()
         )));
     }
-    Ok(named.to_vec())
+    Ok(listed.to_vec())
 }

@@ -28,13 +28,13 @@ pub struct Security {
 
 impl Security {
     pub(crate) fn replay_acl(&mut self, record: &AccessControlEntryRecord) {
-        let own = AccessControlEntryRecord {
+        let copy = AccessControlEntryRecord {
             resource_name: record.resource_name.detached(),
             principal: record.principal.detached(),
             host: record.host.detached(),
             ..record.clone()
         };
-        self.acls.insert(record.id, Arc::new(own));
+        self.acls.insert(record.id, Arc::new(copy));
     }
 
     pub(crate) fn replay_acl_removal(
@@ -47,7 +47,7 @@ impl Security {
     }
 
     pub(crate) fn replay_scram(&mut self, record: &UserScramCredentialRecord) {
-        let own = UserScramCredentialRecord {
+        let copy = UserScramCredentialRecord {
             name: record.name.detached(),
             mechanism: record.mechanism,
             salt: Bytes::copy_from_slice(&record.salt),
@@ -55,8 +55,8 @@ impl Security {
             server_key: Bytes::copy_from_slice(&record.server_key),
             iterations: record.iterations,
         };
-        let key = (record.mechanism, own.name.clone());
-        self.scram.insert(key, Arc::new(own));
+        let key = (record.mechanism, copy.name.clone());
+        self.scram.insert(key, Arc::new(copy));
     }
 
     pub(crate) fn replay_scram_removal(&mut self, record: &RemoveUserScramCredentialRecord) {
@@ -64,14 +64,14 @@ impl Security {
     }
 
     pub(crate) fn replay_token(&mut self, record: &DelegationTokenRecord) {
-        let own = DelegationTokenRecord {
+        let copy = DelegationTokenRecord {
             owner: record.owner.detached(),
             requester: record.requester.detached(),
             renewers: record.renewers.iter().map(Str::detached).collect(),
             token_id: record.token_id.detached(),
             ..record.clone()
         };
-        self.tokens.insert(own.token_id.clone(), Arc::new(own));
+        self.tokens.insert(copy.token_id.clone(), Arc::new(copy));
     }
 
     pub(crate) fn replay_token_removal(&mut self, record: &RemoveDelegationTokenRecord) {
@@ -117,12 +117,12 @@ pub struct AclFilter<'a> {
 
 impl AclFilter<'_> {
     pub fn matches(&self, acl: &AccessControlEntryRecord) -> bool {
-        let is = |expected: Option<&str>, text: &Str| expected.is_none_or(|expected| *text == *expected);
+        let matches = |expected: Option<&str>, text: &Str| expected.is_none_or(|expected| *text == *expected);
         [ResourceType::Any.code(), acl.resource_type].contains(&self.resource_type.code())
             && [AclOperation::Any.code(), acl.operation].contains(&self.operation.code())
             && [Permission::Any.code(), acl.permission_type].contains(&self.permission.code())
-            && is(self.principal, &acl.principal)
-            && is(self.host, &acl.host)
+            && matches(self.principal, &acl.principal)
+            && matches(self.host, &acl.host)
             && self.has_pattern(acl)
     }
 
@@ -135,8 +135,8 @@ impl AclFilter<'_> {
             // Matches every pattern that applies to the name.
             (PatternType::Match, Some(expected)) if is_literal => name == expected || name == WILDCARD,
             (PatternType::Match, Some(expected)) => expected.starts_with(name),
-            (one, expected) => {
-                one.code() == acl.pattern_type && expected.is_none_or(|expected| name == expected)
+            (pattern, expected) => {
+                pattern.code() == acl.pattern_type && expected.is_none_or(|expected| name == expected)
             }
         }
     }

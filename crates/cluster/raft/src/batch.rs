@@ -86,7 +86,7 @@ impl ControlRecord {
     }
 
     fn decode(key: &[u8], value: Bytes) -> Result<ControlRecord, Fault> {
-        let refuse = |error| Fault::corrupt(format!("a control record can't be read: {error}"));
+        let corrupt = |error| Fault::corrupt(format!("a control record can't be read: {error}"));
         Ok(match ControlType::of_key(key) {
             Some(ControlType::LeaderChange) => {
                 // The first two bytes of each body are its version. The fields that version 1 adds are not needed here.
@@ -94,22 +94,22 @@ impl ControlRecord {
                     .first_chunk::<2>()
                     .map_or(0, |v| i16::from_be_bytes(*v));
                 let version = version.clamp(0, LeaderChangeMessage::MAX_VERSION);
-                let message = LeaderChangeMessage::from_bytes(value, version).map_err(refuse)?;
+                let message = LeaderChangeMessage::from_bytes(value, version).map_err(corrupt)?;
                 ControlRecord::LeaderChange(message)
             }
             Some(ControlType::SnapshotHeader) => {
-                let record = SnapshotHeaderRecord::from_bytes(value, 0).map_err(refuse)?;
+                let record = SnapshotHeaderRecord::from_bytes(value, 0).map_err(corrupt)?;
                 ControlRecord::SnapshotHeader {
                     last_contained_log_timestamp: Timestamp(record.last_contained_log_timestamp),
                 }
             }
             Some(ControlType::SnapshotFooter) => ControlRecord::SnapshotFooter,
             Some(ControlType::KRaftVersion) => {
-                let record = KRaftVersionRecord::from_bytes(value, 0).map_err(refuse)?;
+                let record = KRaftVersionRecord::from_bytes(value, 0).map_err(corrupt)?;
                 ControlRecord::KRaftVersion(record.kraft_version)
             }
             Some(ControlType::KRaftVoters) => {
-                ControlRecord::Voters(VotersRecord::from_bytes(value, 0).map_err(refuse)?)
+                ControlRecord::Voters(VotersRecord::from_bytes(value, 0).map_err(corrupt)?)
             }
             Some(ControlType::Abort | ControlType::Commit) | None => ControlRecord::Other,
         })
@@ -210,7 +210,7 @@ pub fn walk(bytes: Bytes) -> impl Iterator<Item = Result<MetadataBatch, Fault>> 
 
 fn read_batch(batch: Batch) -> Result<MetadataBatch, Fault> {
     let header = *batch.header();
-    let refuse = |error: String| {
+    let corrupt = |error: String| {
         Fault::corrupt(format!(
             "the batch at offset {} of the metadata log is broken: {error}",
             header.base_offset()
@@ -218,7 +218,7 @@ fn read_batch(batch: Batch) -> Result<MetadataBatch, Fault> {
     };
     batch
         .check_crc()
-        .map_err(|error| refuse(error.to_string()))?;
+        .map_err(|error| corrupt(error.to_string()))?;
     let mut read = MetadataBatch {
         base_offset: header.base_offset(),
         last_offset: header.last_offset(),
@@ -229,7 +229,7 @@ fn read_batch(batch: Batch) -> Result<MetadataBatch, Fault> {
         values: Vec::new(),
     };
     for record in batch.records(Limits::default()) {
-        let record = record.map_err(|error| refuse(error.to_string()))?;
+        let record = record.map_err(|error| corrupt(error.to_string()))?;
         let value = record.value.unwrap_or_default();
         if header.is_control() {
             let key = record.key.unwrap_or_default();
@@ -242,7 +242,7 @@ fn read_batch(batch: Batch) -> Result<MetadataBatch, Fault> {
 }
 
 /// Sets the offsets and the leader epoch of a batch.
-pub(crate) fn placed(builder: BatchBuilder, base: Offset, epoch: Epoch) -> ValidBatch {
+pub(crate) fn build_stamped(builder: BatchBuilder, base: Offset, epoch: Epoch) -> ValidBatch {
     let mut batch = builder.build();
     batch.stamp(base, epoch, None);
     batch

@@ -22,7 +22,7 @@ pub(crate) struct VoterChange {
     /// Whether the response waits until the new voter set is committed.
     pub ack_when_committed: bool,
     /// The deadline after which the request fails with REQUEST_TIMED_OUT.
-    pub until: Instant,
+    pub deadline: Instant,
     /// Offset of the record with the new voter set, once it was appended.
     pub written: Option<Offset>,
 }
@@ -44,14 +44,14 @@ impl VoterChange {
             return;
         };
         let response = match &self.kind {
-            ChangeKind::Add(_) => RaftResponse::AddRaftVoter(added(error, message)),
-            ChangeKind::Remove => RaftResponse::RemoveRaftVoter(removed(error, message)),
+            ChangeKind::Add(_) => RaftResponse::AddRaftVoter(add_voter_response(error, message)),
+            ChangeKind::Remove => RaftResponse::RemoveRaftVoter(remove_voter_response(error, message)),
         };
         out.push(Effect::Respond { token, response });
     }
 }
 
-pub(crate) fn added(error: ErrorCode, message: Option<String>) -> AddRaftVoterResponse {
+pub(crate) fn add_voter_response(error: ErrorCode, message: Option<String>) -> AddRaftVoterResponse {
     AddRaftVoterResponse {
         error_code: error.code(),
         error_message: message.map(Into::into),
@@ -59,7 +59,7 @@ pub(crate) fn added(error: ErrorCode, message: Option<String>) -> AddRaftVoterRe
     }
 }
 
-pub(crate) fn removed(error: ErrorCode, message: Option<String>) -> RemoveRaftVoterResponse {
+pub(crate) fn remove_voter_response(error: ErrorCode, message: Option<String>) -> RemoveRaftVoterResponse {
     RemoveRaftVoterResponse {
         error_code: error.code(),
         error_message: message.map(Into::into),

@@ -58,7 +58,7 @@ impl ControlHistory {
             return Err(Fault::corrupt(format!("snapshot {id} is empty")));
         };
         for record in first.control {
-            self.note(id.offset - 1, record);
+            self.apply(id.offset - 1, record);
         }
         Ok(())
     }
@@ -71,7 +71,7 @@ impl ControlHistory {
             for batch in walk(bytes) {
                 let batch = batch?;
                 for (delta, record) in batch.control.into_iter().enumerate() {
-                    self.note(batch.base_offset + delta as i64, record);
+                    self.apply(batch.base_offset + delta as i64, record);
                 }
                 self.next = batch.last_offset + 1;
             }
@@ -85,7 +85,7 @@ impl ControlHistory {
         Ok(())
     }
 
-    fn note(&mut self, offset: Offset, record: ControlRecord) {
+    fn apply(&mut self, offset: Offset, record: ControlRecord) {
         match record {
             ControlRecord::Voters(voters) => {
                 self.voters.insert(offset, VoterSet::from_record(&voters));

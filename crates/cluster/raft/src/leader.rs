@@ -67,7 +67,7 @@ pub(crate) struct Leader {
     pub epoch_start: Offset,
     voters: BTreeMap<BrokerId, ReplicaState>,
     observers: BTreeMap<ReplicaKey, ReplicaState>,
-    forget_observers_at: Instant,
+    prune_observers_at: Instant,
     pub high_watermark: Option<Offset>,
     /// Whether the owner was notified that it can append records.
     pub active: bool,
@@ -113,7 +113,7 @@ impl Leader {
             epoch_start,
             voters: states.collect(),
             observers: BTreeMap::new(),
-            forget_observers_at: now + OBSERVER_SESSION,
+            prune_observers_at: now + OBSERVER_SESSION,
             high_watermark: None,
             active: false,
             fetched: BTreeSet::new(),
@@ -138,14 +138,14 @@ impl Leader {
             return self.voters.get_mut(&replica.id).expect("checked just now");
         }
         if self.observers.len() >= OBSERVERS_MAX && !self.observers.contains_key(&replica) {
-            self.forget_longest_silent();
+            self.evict_oldest_observer();
         }
         self.observers
             .entry(replica)
             .or_insert_with(|| ReplicaState::new(replica))
     }
 
-    fn forget_longest_silent(&mut self) {
+    fn evict_oldest_observer(&mut self) {
         let others = self.observers.values().filter(|s| !s.is(self.local));
         let silent = others.min_by_key(|state| state.last_fetch_mono);
         if let Some(key) = silent.map(|state| state.key) {
@@ -153,7 +153,7 @@ impl Leader {
         }
     }
 
-    fn forget_silent_for(&mut self, session: Duration, now: Instant) {
+    fn prune_observers(&mut self, session: Duration, now: Instant) {
         let local = self.local;
         self.observers
             .retain(|key, state| *key == local || now.since(state.last_fetch_mono) < session);
@@ -172,16 +172,16 @@ impl Leader {
             "a leader's log never gets shorter"
         );
         state.end = Some(end);
-        self.take_voters(voters);
+        self.update_voters(voters);
         self.raise_high_watermark()
     }
 
     /// A replica has fetched from `offset`, so it has everything below on its disk. Returns whether the high watermark
     /// moved.
     pub fn on_fetch(&mut self, replica: ReplicaKey, offset: Offset, end: Offset, now: Now) -> bool {
-        if self.forget_observers_at <= now.mono {
-            self.forget_observers_at = now.mono + OBSERVER_SESSION;
-            self.forget_silent_for(CAUGHT_UP_SESSION, now.mono);
+        if self.prune_observers_at <= now.mono {
+            self.prune_observers_at = now.mono + OBSERVER_SESSION;
+            self.prune_observers(CAUGHT_UP_SESSION, now.mono);
         }
         let state = self.state_mut(replica);
         if offset >= end {
@@ -203,15 +203,15 @@ impl Leader {
         if self.is_voter(replica) {
             self.fetched.insert(replica.id);
         }
-        let own = usize::from(self.is_voter(self.local));
-        let majority = self.voters.len() / 2 + 1 - own;
+        let local_vote = usize::from(self.is_voter(self.local));
+        let majority = self.voters.len() / 2 + 1 - local_vote;
         if self.fetched.len() >= majority {
             self.fetched.clear();
             self.check_quorum_at = now + self.check_quorum_timeout;
         }
     }
 
-    pub fn acknowledged(&mut self, voter: BrokerId) {
+    pub fn mark_acknowledged(&mut self, voter: BrokerId) {
         if let Some(state) = self.voters.get_mut(&voter) {
             state.acknowledged = true;
         }
@@ -246,11 +246,11 @@ impl Leader {
 
     /// Observers that have fetched lately.
     pub fn observer_states(&mut self, now: Instant) -> impl Iterator<Item = &ReplicaState> {
-        self.forget_silent_for(OBSERVER_SESSION, now);
+        self.prune_observers(OBSERVER_SESSION, now);
         self.observers.values()
     }
 
-    pub fn is_followed(&mut self, now: Instant) -> bool {
+    pub fn has_followers(&mut self, now: Instant) -> bool {
         let local = self.local;
         self.has_other_voters() || self.observer_states(now).any(|state| !state.is(local))
     }
@@ -280,7 +280,7 @@ impl Leader {
         })
     }
 
-    pub fn take_voters(&mut self, voters: &VoterSet) {
+    pub fn update_voters(&mut self, voters: &VoterSet) {
         let mut before = std::mem::take(&mut self.voters);
         for voter in voters.iter() {
             let known = before
@@ -308,12 +308,12 @@ impl Leader {
         let Some(Some(candidate)) = end_offsets.get(self.voters.len() / 2).copied() else {
             return false;
         };
-        let rises = candidate > self.epoch_start
+        let advances = candidate > self.epoch_start
             && self.high_watermark.is_none_or(|before| candidate > before);
-        if rises {
+        if advances {
             self.high_watermark = Some(candidate);
         }
-        rises
+        advances
     }
 }
 

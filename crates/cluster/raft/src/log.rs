@@ -61,15 +61,15 @@ pub const BOOTSTRAP_SNAPSHOT: SnapshotId = OffsetAndEpoch {
 /// A fatal error: the disk failed, or the log is inconsistent with the quorum state.
 #[derive(Debug)]
 pub struct Fault {
-    pub what: String,
+    pub message: String,
     pub source: Option<io::Error>,
 }
 
 impl Fault {
     /// A disk operation failed.
-    pub fn io(what: impl Into<String>, source: io::Error) -> Fault {
+    pub fn io(message: impl Into<String>, source: io::Error) -> Fault {
         Fault {
-            what: what.into(),
+            message: message.into(),
             source: Some(source),
         }
     }
@@ -84,9 +84,9 @@ impl Fault {
     }
 
     /// Stored bytes are damaged, or contradict each other.
-    pub fn corrupt(what: impl Into<String>) -> Fault {
+    pub fn corrupt(message: impl Into<String>) -> Fault {
         Fault {
-            what: what.into(),
+            message: message.into(),
             source: None,
         }
     }
@@ -95,8 +95,8 @@ impl Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.source {
-            Some(source) => write!(f, "{}: {source}", self.what),
-            None => f.write_str(&self.what),
+            Some(source) => write!(f, "{}: {source}", self.message),
+            None => f.write_str(&self.message),
         }
     }
 }

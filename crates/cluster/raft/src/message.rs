@@ -139,7 +139,7 @@ pub enum RaftResponse {
 
 impl RaftResponse {
     /// Version 0 of these lacks the leader's endpoints (KIP-853).
-    pub(crate) fn leave_out_endpoints(&mut self) {
+    pub(crate) fn clear_endpoints(&mut self) {
         match self {
             RaftResponse::Vote(response) => response.node_endpoints.clear(),
             RaftResponse::BeginQuorumEpoch(response) => response.node_endpoints.clear(),

@@ -77,7 +77,7 @@ impl Peers {
     }
 
     /// Whether any request is in flight.
-    pub fn any_awaited(&self, now: Instant) -> bool {
+    pub fn any_in_flight(&self, now: Instant) -> bool {
         self.connections
             .values()
             .any(|c| matches!(c, Connection::Awaiting { until, .. } if *until > now))
@@ -85,13 +85,13 @@ impl Peers {
 
     /// When an observer stops waiting for a response: the timeout of the request to its leader, or else the latest
     /// timeout. `None` if no request is in flight.
-    pub fn awaited_until(&self, leader: BrokerId) -> Option<Instant> {
+    pub fn in_flight_until(&self, leader: BrokerId) -> Option<Instant> {
         let until = |connection: &Connection| match connection {
             Connection::Awaiting { until, .. } => Some(*until),
             Connection::BackingOff { .. } => None,
         };
-        let of_leader = self.connections.get(&leader).and_then(until);
-        of_leader.or_else(|| self.connections.values().filter_map(until).max())
+        let leader_deadline = self.connections.get(&leader).and_then(until);
+        leader_deadline.or_else(|| self.connections.values().filter_map(until).max())
     }
 
     /// Records a request to this peer and returns its correlation id.
@@ -106,7 +106,7 @@ impl Peers {
 
     /// Records the response to a request, or its failure if `failed` is set. Returns the peer, or `None` for a late
     /// response.
-    pub fn settle(&mut self, correlation: u64, failed: bool, now: Instant) -> Option<BrokerId> {
+    pub fn complete(&mut self, correlation: u64, failed: bool, now: Instant) -> Option<BrokerId> {
         let id = *self.connections.iter().find_map(|(id, connection)| {
             matches!(connection, Connection::Awaiting { correlation: c, .. } if *c == correlation)
                 .then_some(id)
@@ -122,20 +122,20 @@ impl Peers {
     }
 
     /// Starts a backoff after an invalid response.
-    pub fn pause(&mut self, id: BrokerId, now: Instant) {
+    pub fn back_off(&mut self, id: BrokerId, now: Instant) {
         let until = now + self.retry_backoff;
         self.connections
             .insert(id, Connection::BackingOff { until });
     }
 
     /// Removes expired backoffs.
-    pub fn end_pauses(&mut self, now: Instant) {
+    pub fn expire_backoffs(&mut self, now: Instant) {
         self.connections
             .retain(|_, c| !matches!(c, Connection::BackingOff { until } if *until <= now));
     }
 
     /// Drops the request in flight to this peer.
-    pub fn forget(&mut self, id: BrokerId) {
+    pub fn cancel(&mut self, id: BrokerId) {
         self.connections.remove(&id);
     }
 
@@ -175,11 +175,11 @@ mod tests {
         let mut peers = Peers::new(&[], Duration::from_millis(500), Duration::from_millis(20));
         let (leader, other) = (BrokerId(1), BrokerId(-2));
         let first = peers.sent(leader, ms(0));
-        assert_eq!(peers.awaited_until(leader), Some(ms(500)));
-        peers.settle(first, true, ms(10));
-        assert_eq!(peers.awaited_until(leader), None);
+        assert_eq!(peers.in_flight_until(leader), Some(ms(500)));
+        peers.complete(first, true, ms(10));
+        assert_eq!(peers.in_flight_until(leader), None);
         peers.sent(other, ms(10));
-        assert_eq!(peers.awaited_until(leader), Some(ms(510)));
+        assert_eq!(peers.in_flight_until(leader), Some(ms(510)));
     }
 
     #[test]
@@ -191,12 +191,12 @@ mod tests {
         let first = peers.sent(id, at(0));
         assert!(!peers.is_ready(id, at(1999)));
         assert!(peers.timed_out(id, at(2000)));
-        assert_eq!(peers.settle(first, true, at(5)), Some(id));
+        assert_eq!(peers.complete(first, true, at(5)), Some(id));
         assert!(!peers.is_ready(id, at(24)));
         assert!(peers.is_ready(id, at(25)));
         let second = peers.sent(id, at(25));
-        assert_eq!(peers.settle(first, false, at(26)), None, "an old answer");
-        assert_eq!(peers.settle(second, false, at(26)), Some(id));
+        assert_eq!(peers.complete(first, false, at(26)), None, "an old answer");
+        assert_eq!(peers.complete(second, false, at(26)), Some(id));
         assert!(peers.is_ready(id, at(26)));
     }
 

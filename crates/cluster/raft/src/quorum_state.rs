@@ -67,7 +67,7 @@ impl QuorumState {
 
     /// Parses a file of either version.
     pub fn from_file(bytes: &[u8]) -> Result<QuorumState, QuorumStateError> {
-        let refuse = |what: &str| QuorumStateError(what.to_owned());
+        let invalid = |message: &str| QuorumStateError(message.to_owned());
         let value: Value =
             serde_json::from_slice(bytes).map_err(|e| QuorumStateError(e.to_string()))?;
         let version = number(&value, "data_version")?;
@@ -78,13 +78,13 @@ impl QuorumState {
         }
         let epoch = number(&value, "leaderEpoch")?;
         if epoch < 0 {
-            return Err(refuse("leaderEpoch is negative"));
+            return Err(invalid("leaderEpoch is negative"));
         }
         let id = |name| number(&value, name).map(|id| (id >= 0).then_some(BrokerId(id)));
         let directory = match value.get("votedDirectoryId").and_then(Value::as_str) {
             Some(text) => text
                 .parse()
-                .map_err(|_| refuse("votedDirectoryId is not a valid UUID"))?,
+                .map_err(|_| invalid("votedDirectoryId is not a valid UUID"))?,
             None => Uuid::ZERO,
         };
         Ok(QuorumState {

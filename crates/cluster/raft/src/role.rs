@@ -75,7 +75,7 @@ pub(crate) struct Follower {
     pub fetch_at: Instant,
     /// The end of the still-running fetch timeout. It is set while the leader is considered lost and has not responded
     /// again.
-    pub given_up_until: Option<Instant>,
+    pub leader_lost_until: Option<Instant>,
     /// Whether the leader has responded to a fetch.
     pub has_fetched: bool,
     pub has_leader_resigned: bool,

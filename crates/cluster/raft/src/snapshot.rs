@@ -10,7 +10,7 @@ use bytes::Bytes;
 use milena_base::{Instant, Now, Offset, Timestamp};
 use milena_records::{BatchBuilder, Compression};
 
-use crate::batch::{ControlRecord, control_batch, placed, value_record, walk};
+use crate::batch::{ControlRecord, control_batch, build_stamped, value_record, walk};
 use crate::log::{Fault, ReplicatedLog, SnapshotId};
 use crate::voters::VoterSet;
 
@@ -96,7 +96,7 @@ impl SnapshotBuilder {
     }
 
     fn close(&mut self, batch: BatchBuilder) {
-        let batch = placed(batch, self.next, self.id.epoch);
+        let batch = build_stamped(batch, self.next, self.id.epoch);
         self.next = batch.header().last_offset() + 1;
         self.out.push(batch.to_bytes());
     }
@@ -230,9 +230,9 @@ impl Retention {
 
 /// Starts the log at a snapshot, unless it starts there or later already.
 fn delete_before(log: &mut dyn ReplicatedLog, id: SnapshotId, now: Now) -> Result<bool, Fault> {
-    let moves_on = log.start_offset() < id.offset;
-    if moves_on {
+    let advances = log.start_offset() < id.offset;
+    if advances {
         log.delete_before(id, now)?;
     }
-    Ok(moves_on)
+    Ok(advances)
 }

@@ -14,9 +14,9 @@
 //! | `node` | `zookeeper/`, and `Membership` in `server/mod.rs` | the socket and the thread |
 //! | `auth` | `client/zookeeper.rs` | the SASL login |
 //! | `tools` | `from_zookeeper.rs`, `back_to_zookeeper.rs`, `migration.rs` | the commands |
-//! | `tools` | `look_beside` in `settings.rs` | finds other brokers on the machine |
+//! | `tools` | `add_sibling_brokers` in `settings.rs` | finds other brokers on the machine |
 //! | `milena`, `container` | the uses of [`ZooKeeperStart`] | choose this way to start |
-//! | `config` | `zookeeper_guard.rs` | `zookeeper.*` options, which `KAFKA_OPTS` can set too |
+//! | `config` | `zookeeper_security.rs` | `zookeeper.*` options, which `KAFKA_OPTS` can set too |
 //! | `node-dirs` | `format/old.rs` | formats a directory of an old broker in place |
 //! | `broker` | `set_controllers` in `view/addresses.rs` | controller addresses from ZooKeeper |
 //! | `broker` | `OLD_META` in `start/dirs.rs` | recognizes a directory of an old broker |
@@ -26,16 +26,16 @@
 #![forbid(unsafe_code)]
 
 mod convert;
-mod give_back;
+mod rollback;
 mod membership;
 mod old_cluster;
 mod properties;
 
 pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
-pub use give_back::give_back;
+pub use rollback::roll_back_dirs;
 pub use membership::{
     Addresses, Member, MembershipError, NextSync, NodeStorage, NodeListener, Registration, RunningNode,
-    cluster_id, format_by_hand, look, note_returned, running, write_final_metadata,
+    cluster_id, format_manually, preview, record_rollback, running_brokers, write_final_metadata,
 };
 pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};
 pub use properties::{ADD_SCRAM, NodeSettings, ZooKeeperStart, listeners_of_old_keys};

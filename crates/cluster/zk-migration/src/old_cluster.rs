@@ -15,7 +15,7 @@ pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, Stri
 
 /// A preview of the migration.
 pub struct MigrationPreview {
-    pub found: MigratedMetadata,
+    pub metadata: MigratedMetadata,
     /// The ids and addresses of the old brokers that are running.
     pub running: Vec<(String, String)>,
 }
@@ -32,7 +32,7 @@ pub trait OldCluster {
     fn count_brokers(self: Box<Self>) -> Result<usize, String>;
 
     /// Previews the migration without changing anything.
-    fn look(
+    fn preview(
         &mut self,
         request: &FormatRequest,
         options: &Options,
@@ -55,8 +55,8 @@ pub trait OldCluster {
     ) -> Result<(), String>;
 
     /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.
-    fn note_returned(self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String>;
+    fn record_rollback(self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String>;
 
     /// Does what the node's first start would do, up to the point where it serves.
-    fn enter(self: Box<Self>) -> Result<(), String>;
+    fn enter_cluster(self: Box<Self>) -> Result<(), String>;
 }

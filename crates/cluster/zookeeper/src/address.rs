@@ -88,13 +88,13 @@ mod tests {
 
     #[test]
     fn one_chroot_applies_to_all_servers() {
-        for (text, shown) in [
+        for (text, expected) in [
             ("zookeeper:2181", "zookeeper:2181"),
             ("zookeeper", "zookeeper:2181"),
             ("a:1, b:2 ,[::1]:3/kafka/one/", "a:1,b:2,[::1]:3/kafka/one"),
             ("a:1/", "a:1"),
         ] {
-            assert_eq!(Address::parse(text).unwrap().to_string(), shown);
+            assert_eq!(Address::parse(text).unwrap().to_string(), expected);
         }
         for text in ["", "/kafka", "a:b", ":1", "a:70000", "a:1/x//y", "a:1/../x"] {
             assert!(Address::parse(text).is_err(), "{text}");

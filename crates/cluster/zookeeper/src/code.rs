@@ -42,7 +42,7 @@ const CODES: &[(i32, Code, &str)] = &[
 ];
 
 impl Code {
-    pub fn of(number: i32) -> Code {
+    pub fn from_number(number: i32) -> Code {
         let known = CODES.iter().find(|(n, _, _)| *n == number);
         known.map_or(Code::Other(number), |(_, code, _)| *code)
     }

@@ -13,7 +13,7 @@ const COUNT: &str = "00000001";
 #[derive(Debug, PartialEq, Eq)]
 pub struct Proof {
     pub message: String,
-    pub awaited: String,
+    pub expected_reply: String,
 }
 
 /// Responds to the server's challenge. `nonce` must be unpredictable. Returns `None` if the challenge is malformed.
@@ -22,19 +22,19 @@ pub fn prove(challenge: &[u8], user: &str, password: &str, nonce: &str) -> Optio
     let server_nonce = fields.get("nonce")?;
     let realm = fields.get("realm").map_or("", String::as_str);
     let is_known = |name: &str, value: &str| {
-        let given = fields.get(name);
-        given.is_none_or(|given| given.split(',').any(|one| one.trim() == value))
+        let offered = fields.get(name);
+        offered.is_none_or(|offered| offered.split(',').any(|option| option.trim() == value))
     };
     if !is_known("qop", "auth") || !is_known("algorithm", "md5-sess") {
         return None;
     }
     let secret = Md5::digest(
         [
-            &narrow(user)[..],
+            &latin1_or_utf8(user)[..],
             b":",
-            &narrow(realm),
+            &latin1_or_utf8(realm),
             b":",
-            &narrow(password),
+            &latin1_or_utf8(password),
         ]
         .concat(),
     );
@@ -52,7 +52,7 @@ pub fn prove(challenge: &[u8], user: &str, password: &str, nonce: &str) -> Optio
             quoted(nonce),
             sign("AUTHENTICATE")
         ),
-        awaited: format!("rspauth={}", sign("")),
+        expected_reply: format!("rspauth={}", sign("")),
     })
 }
 
@@ -62,7 +62,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Text that is representable in ISO 8859-1 is hashed in that encoding.
-fn narrow(text: &str) -> Vec<u8> {
+fn latin1_or_utf8(text: &str) -> Vec<u8> {
     let bytes: Result<Vec<u8>, _> = text.chars().map(|c| u8::try_from(u32::from(c))).collect();
     bytes.unwrap_or_else(|_| text.as_bytes().to_vec())
 }
@@ -79,7 +79,7 @@ fn fields(text: &str) -> Option<BTreeMap<String, String>> {
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=')?;
         let (value, after) = match after.strip_prefix('"') {
-            Some(after) => within_quotes(after)?,
+            Some(after) => parse_quoted(after)?,
             None => {
                 let end = after.find(',').unwrap_or(after.len());
                 (after[..end].trim().to_owned(), &after[end..])
@@ -92,14 +92,14 @@ fn fields(text: &str) -> Option<BTreeMap<String, String>> {
 }
 
 /// Splits the text at the closing quote into the value and the rest.
-fn within_quotes(text: &str) -> Option<(String, &str)> {
+fn parse_quoted(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
-    let mut letters = text.char_indices();
-    while let Some((at, letter)) = letters.next() {
-        match letter {
+    let mut chars = text.char_indices();
+    while let Some((at, c)) = chars.next() {
+        match c {
             '"' => return Some((value, &text[at + 1..])),
-            '\\' => value.push(letters.next()?.1),
-            _ => value.push(letter),
+            '\\' => value.push(chars.next()?.1),
+            _ => value.push(c),
         }
     }
     None
@@ -120,7 +120,7 @@ mod tests {
                 .contains("response=cb3e0d8a5540d09e0b7e565de0d5a878"),
             "{proof:?}"
         );
-        assert_eq!(proof.awaited, "rspauth=bfcc75f5ba66583591181b3c8599c255");
+        assert_eq!(proof.expected_reply, "rspauth=bfcc75f5ba66583591181b3c8599c255");
         assert!(!proof.message.contains("secret"));
         assert!(prove(b"nonce=\"abc", "a", "b", "c").is_none(), "no end");
         assert!(prove(b"nonce=a,qop=\"auth-conf\"", "a", "b", "c").is_none());

@@ -9,12 +9,12 @@ pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], Malformed> {
-        let (taken, rest) = self
+        let (bytes, rest) = self
             .0
             .split_at_checked(count)
             .ok_or(Malformed("a message is truncated"))?;
         self.0 = rest;
-        Ok(taken)
+        Ok(bytes)
     }
 
     pub fn int(&mut self) -> Result<i32, Malformed> {

@@ -123,68 +123,68 @@ impl Request {
     }
 
     /// With `owned`, new nodes get an ACL that makes their creator the owner.
-    pub(crate) fn write(&self, chroot: &str, owned: bool, to: &mut Writer) {
+    pub(crate) fn write(&self, chroot: &str, owned: bool, writer: &mut Writer) {
         // Inside the chroot, the chroot itself is `/`.
-        let whole = |path: &str| match (chroot, path) {
+        let full_path = |path: &str| match (chroot, path) {
             ("", path) => path.to_owned(),
             (chroot, "/") => chroot.to_owned(),
             (chroot, path) => format!("{chroot}{path}"),
         };
         match self {
             Request::Create { path, data, mode } => {
-                to.string(&whole(path)).buffer(data.as_deref());
-                write_acl(path, owned, to);
-                to.int(i32::from(*mode == Mode::Ephemeral) * EPHEMERAL);
+                writer.string(&full_path(path)).buffer(data.as_deref());
+                write_acl(path, owned, writer);
+                writer.int(i32::from(*mode == Mode::Ephemeral) * EPHEMERAL);
             }
             Request::Delete { path, version } | Request::Check { path, version } => {
-                to.string(&whole(path)).int(*version);
+                writer.string(&full_path(path)).int(*version);
             }
             Request::Exists { path, watch }
             | Request::Get { path, watch }
             | Request::Children { path, watch } => {
-                to.string(&whole(path)).boolean(*watch);
+                writer.string(&full_path(path)).boolean(*watch);
             }
             Request::Set {
                 path,
                 data,
                 version,
             } => {
-                to.string(&whole(path))
+                writer.string(&full_path(path))
                     .buffer(data.as_deref())
                     .int(*version);
             }
             Request::Multi(requests) => {
                 for request in requests {
-                    to.int(request.operation()).boolean(false).int(-1);
-                    request.write(chroot, owned, to);
+                    writer.int(request.operation()).boolean(false).int(-1);
+                    request.write(chroot, owned, writer);
                 }
-                to.int(NO_OPERATION).boolean(true).int(-1);
+                writer.int(NO_OPERATION).boolean(true).int(-1);
             }
         }
     }
 
-    pub(crate) fn read(operation: i32, from: &mut Reader<'_>) -> Result<Request, Malformed> {
+    pub(crate) fn read(operation: i32, reader: &mut Reader<'_>) -> Result<Request, Malformed> {
         if operation == MULTI {
             let mut requests = Vec::new();
             loop {
-                let (operation, is_end) = (from.int()?, from.boolean()?);
-                from.int()?;
+                let (operation, is_end) = (reader.int()?, reader.boolean()?);
+                reader.int()?;
                 if is_end {
                     return Ok(Request::Multi(requests));
                 }
-                requests.push(Request::read(operation, from)?);
+                requests.push(Request::read(operation, reader)?);
             }
         }
-        let path = from.string()?;
+        let path = reader.string()?;
         Ok(match operation {
             CREATE => {
-                let data = from.buffer()?;
-                for _ in 0..from.int()?.max(0) {
-                    from.int()?;
-                    from.string()?;
-                    from.string()?;
+                let data = reader.buffer()?;
+                for _ in 0..reader.int()?.max(0) {
+                    reader.int()?;
+                    reader.string()?;
+                    reader.string()?;
                 }
-                let mode = match from.int()? {
+                let mode = match reader.int()? {
                     0 => Mode::Persistent,
                     EPHEMERAL => Mode::Ephemeral,
                     _ => return Err(Malformed("sequential nodes are not supported")),
@@ -193,28 +193,28 @@ impl Request {
             }
             DELETE => Request::Delete {
                 path,
-                version: from.int()?,
+                version: reader.int()?,
             },
             EXISTS => Request::Exists {
                 path,
-                watch: from.boolean()?,
+                watch: reader.boolean()?,
             },
             GET => Request::Get {
                 path,
-                watch: from.boolean()?,
+                watch: reader.boolean()?,
             },
             SET => Request::Set {
                 path,
-                data: from.buffer()?,
-                version: from.int()?,
+                data: reader.buffer()?,
+                version: reader.int()?,
             },
             CHILDREN => Request::Children {
                 path,
-                watch: from.boolean()?,
+                watch: reader.boolean()?,
             },
             CHECK => Request::Check {
                 path,
-                version: from.int()?,
+                version: reader.int()?,
             },
             _ => return Err(Malformed("unknown operation")),
         })
@@ -222,43 +222,43 @@ impl Request {
 }
 
 /// Writes the ACL of a new node, as Kafka brokers do with `zookeeper.set.acl`.
-fn write_acl(path: &str, owned: bool, to: &mut Writer) {
+fn write_acl(path: &str, owned: bool, writer: &mut Writer) {
     // Old consumers write their offsets directly to ZooKeeper.
     if !owned || path.starts_with(CONSUMERS) {
-        to.int(1).int(ALL_PERMISSIONS).string("world").string("anyone");
+        writer.int(1).int(ALL_PERMISSIONS).string("world").string("anyone");
         return;
     }
     let is_secret = SECRET.iter().any(|secret| path.starts_with(secret));
-    to.int(if is_secret { 1 } else { 2 });
-    to.int(ALL_PERMISSIONS).string("auth").string("");
+    writer.int(if is_secret { 1 } else { 2 });
+    writer.int(ALL_PERMISSIONS).string("auth").string("");
     if !is_secret {
-        to.int(READ).string("world").string("anyone");
+        writer.int(READ).string("world").string("anyone");
     }
 }
 
 impl Stat {
-    fn write(&self, to: &mut Writer) {
-        to.long(self.created_zxid).long(self.modified_zxid);
-        to.long(self.created_ms).long(self.modified_ms);
-        to.int(self.version).int(self.children_version);
-        to.int(self.acl_version).long(self.owner);
-        to.int(self.data_length).int(self.children);
-        to.long(self.children_zxid);
+    fn write(&self, writer: &mut Writer) {
+        writer.long(self.created_zxid).long(self.modified_zxid);
+        writer.long(self.created_ms).long(self.modified_ms);
+        writer.int(self.version).int(self.children_version);
+        writer.int(self.acl_version).long(self.owner);
+        writer.int(self.data_length).int(self.children);
+        writer.long(self.children_zxid);
     }
 
-    fn read(from: &mut Reader<'_>) -> Result<Stat, Malformed> {
+    fn read(reader: &mut Reader<'_>) -> Result<Stat, Malformed> {
         Ok(Stat {
-            created_zxid: from.long()?,
-            modified_zxid: from.long()?,
-            created_ms: from.long()?,
-            modified_ms: from.long()?,
-            version: from.int()?,
-            children_version: from.int()?,
-            acl_version: from.int()?,
-            owner: from.long()?,
-            data_length: from.int()?,
-            children: from.int()?,
-            children_zxid: from.long()?,
+            created_zxid: reader.long()?,
+            modified_zxid: reader.long()?,
+            created_ms: reader.long()?,
+            modified_ms: reader.long()?,
+            version: reader.int()?,
+            children_version: reader.int()?,
+            acl_version: reader.int()?,
+            owner: reader.long()?,
+            data_length: reader.int()?,
+            children: reader.int()?,
+            children_zxid: reader.long()?,
         })
     }
 }
@@ -268,57 +268,57 @@ impl Response {
     pub(crate) fn read(
         operation: i32,
         chroot: &str,
-        from: &mut Reader<'_>,
+        reader: &mut Reader<'_>,
     ) -> Result<Result<Response, Code>, Malformed> {
         Ok(Ok(match operation {
-            CREATE => Response::Created(within(chroot, from.string()?)),
+            CREATE => Response::Created(strip_chroot(chroot, reader.string()?)),
             DELETE | CHECK => Response::Done,
-            EXISTS | SET => Response::Stat(Stat::read(from)?),
-            GET => Response::Data(from.buffer()?, Stat::read(from)?),
-            CHILDREN => Response::Children(from.strings()?, Stat::read(from)?),
-            MULTI => return Response::read_multi(chroot, from),
+            EXISTS | SET => Response::Stat(Stat::read(reader)?),
+            GET => Response::Data(reader.buffer()?, Stat::read(reader)?),
+            CHILDREN => Response::Children(reader.strings()?, Stat::read(reader)?),
+            MULTI => return Response::read_multi(chroot, reader),
             _ => return Err(Malformed("a response does not match its request")),
         }))
     }
 
     /// If one operation fails, all fail. The result is that operation's error code.
-    fn read_multi(chroot: &str, from: &mut Reader<'_>) -> Result<Result<Response, Code>, Malformed> {
+    fn read_multi(chroot: &str, reader: &mut Reader<'_>) -> Result<Result<Response, Code>, Malformed> {
         let mut responses = Vec::new();
-        let mut culprit = None;
+        let mut failure = None;
         loop {
-            let (operation, is_end) = (from.int()?, from.boolean()?);
-            from.int()?;
+            let (operation, is_end) = (reader.int()?, reader.boolean()?);
+            reader.int()?;
             if is_end {
-                return Ok(culprit.map_or(Ok(Response::Multi(responses)), Err));
+                return Ok(failure.map_or(Ok(Response::Multi(responses)), Err));
             }
             if operation != NO_OPERATION {
-                responses.extend(Response::read(operation, chroot, from)?);
+                responses.extend(Response::read(operation, chroot, reader)?);
                 continue;
             }
-            let code = from.int()?;
+            let code = reader.int()?;
             if code != 0 && code != NOT_TRIED {
-                culprit = Some(Code::of(code));
+                failure = Some(Code::from_number(code));
             }
         }
     }
 
-    pub(crate) fn write(&self, to: &mut Writer) {
+    pub(crate) fn write(&self, writer: &mut Writer) {
         match self {
             Response::Created(path) => {
-                to.string(path);
+                writer.string(path);
             }
             Response::Done => {}
-            Response::Stat(stat) => stat.write(to),
+            Response::Stat(stat) => stat.write(writer),
             Response::Data(data, stat) => {
-                to.buffer(data.as_deref());
-                stat.write(to);
+                writer.buffer(data.as_deref());
+                stat.write(writer);
             }
             Response::Children(names, stat) => {
-                to.int(names.len() as i32);
+                writer.int(names.len() as i32);
                 names.iter().for_each(|name| {
-                    to.string(name);
+                    writer.string(name);
                 });
-                stat.write(to);
+                stat.write(writer);
             }
             Response::Multi(responses) => {
                 for response in responses {
@@ -327,30 +327,30 @@ impl Response {
                         Response::Stat(_) => SET,
                         _ => DELETE,
                     };
-                    to.int(operation).boolean(false).int(0);
-                    response.write(to);
+                    writer.int(operation).boolean(false).int(0);
+                    response.write(writer);
                 }
-                to.int(NO_OPERATION).boolean(true).int(-1);
+                writer.int(NO_OPERATION).boolean(true).int(-1);
             }
         }
     }
 
     /// Encodes the response to a multi in which one operation failed.
-    pub(crate) fn write_failed(count: usize, culprit: usize, code: Code, to: &mut Writer) {
+    pub(crate) fn write_failed(count: usize, failed_index: usize, code: Code, writer: &mut Writer) {
         for at in 0..count {
-            let code = match at.cmp(&culprit) {
+            let code = match at.cmp(&failed_index) {
                 std::cmp::Ordering::Less => 0,
                 std::cmp::Ordering::Equal => code.number(),
                 std::cmp::Ordering::Greater => NOT_TRIED,
             };
-            to.int(NO_OPERATION).boolean(false).int(code).int(code);
+            writer.int(NO_OPERATION).boolean(false).int(code).int(code);
         }
-        to.int(NO_OPERATION).boolean(true).int(-1);
+        writer.int(NO_OPERATION).boolean(true).int(-1);
     }
 }
 
 /// A path relative to the chroot.
-pub(crate) fn within(chroot: &str, path: String) -> String {
+pub(crate) fn strip_chroot(chroot: &str, path: String) -> String {
     match path.strip_prefix(chroot) {
         Some("") => "/".to_owned(),
         Some(rest) => rest.to_owned(),

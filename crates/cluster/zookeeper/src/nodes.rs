@@ -79,13 +79,13 @@ impl State {
     ];
 
     fn name(self) -> &'static str {
-        let named = State::ALL.iter().find(|(state, _)| *state == self);
-        named.map_or("", |(_, name)| name)
+        let entry = State::ALL.iter().find(|(state, _)| *state == self);
+        entry.map_or("", |(_, name)| name)
     }
 
-    fn of(name: &str) -> Option<State> {
-        let named = State::ALL.iter().find(|(_, own)| *own == name);
-        named.map(|(state, _)| *state)
+    fn from_name(name: &str) -> Option<State> {
+        let entry = State::ALL.iter().find(|(_, state_name)| *state_name == name);
+        entry.map(|(state, _)| *state)
     }
 }
 
@@ -116,7 +116,7 @@ impl Cluster {
             id: value["cluster"].as_str()?.to_owned(),
             founder: value["founder"].as_str()?.parse().ok()?,
             founder_id: value["founderid"].as_i64()?.try_into().ok()?,
-            state: State::of(value["state"].as_str()?)?,
+            state: State::from_name(value["state"].as_str()?)?,
         })
     }
 }
@@ -197,7 +197,7 @@ pub fn address(data: &[u8]) -> Option<String> {
         (Some(host), Some(port)) => Some(format!("{host}:{port}")),
         _ => {
             let endpoint = value["endpoints"][0].as_str()?;
-            endpoint.split_once("://").map(|(_, at)| at.to_owned())
+            endpoint.split_once("://").map(|(_, address)| address.to_owned())
         }
     }
 }

@@ -19,7 +19,7 @@ use milena_base::Instant;
 use crate::address::Address;
 use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer, next_frame};
-use crate::message::{Response, CLOSE, Change, PING, Request, SASL, within};
+use crate::message::{Response, CLOSE, Change, PING, Request, SASL, strip_chroot};
 
 /// The Java client's limit (`jute.maxbuffer`).
 const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -39,12 +39,12 @@ const REJECTIONS_MAX: usize = 2;
 /// An action that the owner must perform.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Open a connection to this server, then call [`Session::connected`] or [`Session::ended`].
+    /// Open a connection to this server, then call [`Session::connected`] or [`Session::disconnected`].
     Connect(String, u16),
     Write(Vec<u8>),
     /// Close the connection, for this reason.
     Close(String),
-    /// A SASL challenge from the server on this host, or `None` at the start. Respond with [`Session::prove`].
+    /// A SASL challenge from the server on this host, or `None` at the start. Respond with [`Session::authenticate`].
     Authenticate(String, Option<Vec<u8>>),
     /// The response to the request with this tag.
     Response(u64, Result<Response, Code>),
@@ -93,20 +93,20 @@ pub struct Session {
     password: Vec<u8>,
     last_zxid: i64,
     /// The number of consecutive connections that closed before the handshake.
-    turned_away: usize,
-    greeting_timeout: Duration,
+    rejections: usize,
+    handshake_timeout: Duration,
     state: State,
     input: Vec<u8>,
-    waiting: VecDeque<(u64, Request)>,
-    sent: VecDeque<InFlight>,
+    queued: VecDeque<(u64, Request)>,
+    in_flight: VecDeque<InFlight>,
     next_xid: i32,
     last_sent: Instant,
     last_received: Instant,
     out: VecDeque<Action>,
-    logs_in: bool,
-    owns: bool,
+    uses_sasl: bool,
+    sets_acl: bool,
     /// Whether the connection resumes an existing session.
-    resumes: bool,
+    is_resuming: bool,
 }
 
 impl Session {
@@ -119,32 +119,32 @@ impl Session {
             id: 0,
             password: vec![0; PASSWORD_BYTES],
             last_zxid: 0,
-            turned_away: 0,
-            greeting_timeout: HANDSHAKE_TIMEOUT_MIN,
+            rejections: 0,
+            handshake_timeout: HANDSHAKE_TIMEOUT_MIN,
             state: State::Disconnected {
                 until: Instant::ZERO,
             },
             input: Vec::new(),
-            waiting: VecDeque::new(),
-            sent: VecDeque::new(),
+            queued: VecDeque::new(),
+            in_flight: VecDeque::new(),
             next_xid: 1,
             last_sent: Instant::ZERO,
             last_received: Instant::ZERO,
             out: VecDeque::new(),
-            logs_in: false,
-            owns: false,
-            resumes: false,
+            uses_sasl: false,
+            sets_acl: false,
+            is_resuming: false,
         }
     }
 
     /// Enables SASL authentication, which precedes all requests from the next connection on.
-    pub fn log_in(&mut self) {
-        self.logs_in = true;
+    pub fn enable_sasl(&mut self) {
+        self.uses_sasl = true;
     }
 
     /// Enables `zookeeper.set.acl`: only this client's identity may modify the znodes that it creates from now on.
-    pub fn own_nodes(&mut self) {
-        self.owns = true;
+    pub fn enable_acls(&mut self) {
+        self.sets_acl = true;
     }
 
     /// The session id, or 0 before the first session.
@@ -169,13 +169,13 @@ impl Session {
     pub fn call(&mut self, tag: u64, request: Request, now: Instant) {
         match self.state {
             State::Open => self.send(tag, &request, now),
-            _ => self.waiting.push_back((tag, request)),
+            _ => self.queued.push_back((tag, request)),
         }
     }
 
     /// Cancels a request that is waiting for a connection.
-    pub fn forget(&mut self, tag: u64) {
-        self.waiting.retain(|(waiting, _)| *waiting != tag);
+    pub fn cancel(&mut self, tag: u64) {
+        self.queued.retain(|(waiting, _)| *waiting != tag);
     }
 
     /// Closes the session, which deletes its ephemeral znodes.
@@ -193,9 +193,9 @@ impl Session {
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         let mut message = Writer::new();
         message.int(xid).int(operation);
-        request.write(&self.address.chroot, self.owns, &mut message);
+        request.write(&self.address.chroot, self.sets_acl, &mut message);
         self.out.push_back(Action::Write(message.frame()));
-        self.sent.push_back(InFlight {
+        self.in_flight.push_back(InFlight {
             xid,
             tag,
             operation,
@@ -217,12 +217,12 @@ impl Session {
     }
 
     /// Reports that the connection was refused or closed.
-    pub fn ended(&mut self, now: Instant) {
+    pub fn disconnected(&mut self, now: Instant) {
         if self.state == State::Closed {
             return;
         }
-        self.turned_away += usize::from(matches!(self.state, State::Handshaking { .. }));
-        if self.turned_away >= REJECTIONS_MAX * self.address.servers.len() {
+        self.rejections += usize::from(matches!(self.state, State::Handshaking { .. }));
+        if self.rejections >= REJECTIONS_MAX * self.address.servers.len() {
             // A server rejects clients that have seen a later zxid, so a server with an empty volume would reject this
             // one forever.
             self.last_zxid = 0;
@@ -231,15 +231,15 @@ impl Session {
         let all_tried = self.server_index.is_multiple_of(self.address.servers.len());
         let pause = if all_tried { RECONNECT_BACKOFF } else { Duration::ZERO };
         self.state = State::Disconnected { until: now + pause };
-        for sent in std::mem::take(&mut self.sent) {
+        for sent in std::mem::take(&mut self.in_flight) {
             let lost = Action::Response(sent.tag, Err(Code::ConnectionLoss));
             self.out.push_back(lost);
         }
     }
 
-    fn give_up(&mut self, reason: &str, now: Instant) {
+    fn disconnect(&mut self, reason: &str, now: Instant) {
         self.out.push_back(Action::Close(reason.to_owned()));
-        self.ended(now);
+        self.disconnected(now);
     }
 
     /// Handles bytes received on the connection.
@@ -252,31 +252,31 @@ impl Session {
             let frame = match next_frame(&mut self.input, FRAME_BYTES_MAX) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return,
-                Err(reason) => return self.give_up(reason.0, now),
+                Err(reason) => return self.disconnect(reason.0, now),
             };
             self.last_received = now;
-            let read = match self.state {
+            let result = match self.state {
                 State::Open => self.on_frame(&frame),
-                State::Authenticating { .. } => self.be_challenged(&frame),
-                _ => self.be_greeted(&frame, now),
+                State::Authenticating { .. } => self.on_challenge(&frame),
+                _ => self.on_handshake(&frame, now),
             };
-            if let Err(reason) = read {
-                return self.give_up(reason.0, now);
+            if let Err(reason) = result {
+                return self.disconnect(reason.0, now);
             }
         }
     }
 
-    fn be_greeted(&mut self, frame: &[u8], now: Instant) -> Result<(), Malformed> {
-        let mut from = Reader(frame);
-        from.int()?;
-        let (timeout, id) = (from.int()?, from.long()?);
-        let password = from.buffer()?.unwrap_or_default();
-        self.turned_away = 0;
-        self.greeting_timeout = HANDSHAKE_TIMEOUT_MIN;
+    fn on_handshake(&mut self, frame: &[u8], now: Instant) -> Result<(), Malformed> {
+        let mut reader = Reader(frame);
+        reader.int()?;
+        let (timeout, id) = (reader.int()?, reader.long()?);
+        let password = reader.buffer()?.unwrap_or_default();
+        self.rejections = 0;
+        self.handshake_timeout = HANDSHAKE_TIMEOUT_MIN;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|ms| *ms > 0 && id != 0) else {
             // The session has expired. The next handshake requests a new one from the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
-            for (tag, _) in std::mem::take(&mut self.waiting) {
+            for (tag, _) in std::mem::take(&mut self.queued) {
                 let expired = Action::Response(tag, Err(Code::SessionExpired));
                 self.out.push_back(expired);
             }
@@ -285,10 +285,10 @@ impl Session {
             self.state = State::Disconnected { until: now };
             return Ok(());
         };
-        self.resumes = id == self.id;
+        self.is_resuming = id == self.id;
         (self.id, self.password) = (id, password);
         self.timeout = Duration::from_millis(timeout);
-        if self.logs_in {
+        if self.uses_sasl {
             self.state = State::Authenticating { since: now };
             self.out.push_back(self.authenticate_action(None));
             return Ok(());
@@ -304,7 +304,7 @@ impl Session {
     }
 
     /// Sends the next SASL message. `None` means that both sides are authenticated.
-    pub fn prove(&mut self, message: Option<&[u8]>, now: Instant) {
+    pub fn authenticate(&mut self, message: Option<&[u8]>, now: Instant) {
         if !matches!(self.state, State::Authenticating { .. }) {
             return;
         }
@@ -319,50 +319,50 @@ impl Session {
     }
 
     /// Handles the server's response to a SASL message.
-    fn be_challenged(&mut self, frame: &[u8]) -> Result<(), Malformed> {
-        let mut from = Reader(frame);
-        let (_, _, code) = (from.int()?, from.long()?, from.int()?);
+    fn on_challenge(&mut self, frame: &[u8]) -> Result<(), Malformed> {
+        let mut reader = Reader(frame);
+        let (_, _, code) = (reader.int()?, reader.long()?, reader.int()?);
         if code != 0 {
             return Err(Malformed("authentication failed"));
         }
-        let challenge = from.buffer()?.unwrap_or_default();
+        let challenge = reader.buffer()?.unwrap_or_default();
         self.out.push_back(self.authenticate_action(Some(challenge)));
         Ok(())
     }
 
     fn open(&mut self, now: Instant) {
-        self.out.push_back(if self.resumes {
+        self.out.push_back(if self.is_resuming {
             Action::Resumed
         } else {
             Action::Started
         });
         self.state = State::Open;
         self.last_sent = now;
-        for (tag, request) in std::mem::take(&mut self.waiting) {
+        for (tag, request) in std::mem::take(&mut self.queued) {
             self.send(tag, &request, now);
         }
     }
 
     fn on_frame(&mut self, frame: &[u8]) -> Result<(), Malformed> {
-        let mut from = Reader(frame);
-        let (xid, zxid, code) = (from.int()?, from.long()?, from.int()?);
+        let mut reader = Reader(frame);
+        let (xid, zxid, code) = (reader.int()?, reader.long()?, reader.int()?);
         self.last_zxid = self.last_zxid.max(zxid);
         match xid {
             PING_XID => return Ok(()),
             NOTIFICATION_XID => {
-                from.int()?;
-                from.int()?;
-                let path = within(&self.address.chroot, from.string()?);
+                reader.int()?;
+                reader.int()?;
+                let path = strip_chroot(&self.address.chroot, reader.string()?);
                 self.out.push_back(Action::Changed(Change { path }));
                 return Ok(());
             }
             _ => {}
         }
-        let sent = self.sent.pop_front().filter(|sent| sent.xid == xid);
+        let sent = self.in_flight.pop_front().filter(|sent| sent.xid == xid);
         let sent = sent.ok_or(Malformed("a response does not match its request"))?;
         let response = match code {
-            0 => Response::read(sent.operation, &self.address.chroot, &mut from),
-            code => Ok(Err(Code::of(code))),
+            0 => Response::read(sent.operation, &self.address.chroot, &mut reader),
+            code => Ok(Err(Code::from_number(code))),
         };
         // The caller gets a result even if the response is malformed.
         let result = response.clone().unwrap_or(Err(Code::ConnectionLoss));
@@ -389,16 +389,16 @@ impl Session {
                 return Some(Action::Connect(host, port));
             }
             State::Handshaking { since } => {
-                self.greeting_timeout = self.timeout.min(2 * self.greeting_timeout);
-                // A timeout is no sign of lost data, so it must not count in `turned_away`.
+                self.handshake_timeout = self.timeout.min(2 * self.handshake_timeout);
+                // A timeout is no sign of lost data, so it must not count in `rejections`.
                 self.state = State::Connecting { since };
-                self.give_up("the server did not respond in time", now);
+                self.disconnect("the server did not respond in time", now);
             }
             State::Connecting { .. } | State::Authenticating { .. } => {
-                self.give_up("the server did not respond in time", now);
+                self.disconnect("the server did not respond in time", now);
             }
-            State::Open if now >= self.silent_at() => {
-                self.give_up("the server stopped responding", now);
+            State::Open if now >= self.read_deadline() => {
+                self.disconnect("the server stopped responding", now);
             }
             State::Open => {
                 let mut message = Writer::new();
@@ -412,7 +412,7 @@ impl Session {
     }
 
     /// Give up after two thirds of the timeout, leaving the rest to reach another server.
-    fn silent_at(&self) -> Instant {
+    fn read_deadline(&self) -> Instant {
         self.last_received + self.timeout * 2 / 3
     }
 
@@ -421,12 +421,12 @@ impl Session {
         if !self.out.is_empty() {
             return Instant::ZERO;
         }
-        let each = self.timeout / self.address.servers.len() as u32;
+        let per_server = self.timeout / self.address.servers.len() as u32;
         match self.state {
             State::Disconnected { until } => until,
-            State::Connecting { since } | State::Authenticating { since } => since + each,
-            State::Handshaking { since } => since + each.min(self.greeting_timeout),
-            State::Open => self.silent_at().min(self.last_sent + self.timeout / 3),
+            State::Connecting { since } | State::Authenticating { since } => since + per_server,
+            State::Handshaking { since } => since + per_server.min(self.handshake_timeout),
+            State::Open => self.read_deadline().min(self.last_sent + self.timeout / 3),
             State::Closed => Instant::NEVER,
         }
     }

@@ -49,7 +49,7 @@ pub trait Tree {
     }
 
     /// Creates an empty persistent node and its parents, unless they exist.
-    fn make(&mut self, path: &str) -> Result<(), Code> {
+    fn ensure_path(&mut self, path: &str) -> Result<(), Code> {
         let prefix_ends = path.match_indices('/').skip(1).map(|(at, _)| at);
         for end in prefix_ends.chain([path.len()]) {
             match self.create(&path[..end], None, Mode::Persistent) {

@@ -52,12 +52,12 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
 
     /// Responds immediately.
     pub fn reply<A: Send + 'static>(&mut self, ticket: Ticket<A>, response: A) {
-        let owed: PendingResponse = (ticket.number, Box::new(response));
-        self.outputs.push(Output::Response(owed, Ok(())));
+        let pending: PendingResponse = (ticket.number, Box::new(response));
+        self.outputs.push(Output::Response(pending, Ok(())));
     }
 
     /// Gives the owner a task ([`crate::Effect::Task`]).
-    pub fn task(&mut self, task: K) {
+    pub fn submit_task(&mut self, task: K) {
         self.outputs.push(Output::Task(task));
     }
 
@@ -83,9 +83,9 @@ pub struct Write<R, A> {
     pub(crate) records: Vec<R>,
     pub(crate) replay: bool,
     pub(crate) atomic: bool,
-    pub(crate) within: Option<Producer>,
+    pub(crate) producer: Option<Producer>,
     pub(crate) response: Option<PendingResponse>,
-    pub(crate) after: Option<A>,
+    pub(crate) follow_up: Option<A>,
 }
 
 impl<R, A> Write<R, A> {
@@ -96,9 +96,9 @@ impl<R, A> Write<R, A> {
             records,
             replay: true,
             atomic: true,
-            within: None,
+            producer: None,
             response: None,
-            after: None,
+            follow_up: None,
         }
     }
 
@@ -109,10 +109,10 @@ impl<R, A> Write<R, A> {
         self
     }
 
-    /// Calls [`Shard::after`] when the records are committed or have failed.
+    /// Calls [`Shard::follow_up`] when the records are committed or have failed.
     #[must_use]
-    pub fn after(mut self, after: A) -> Write<R, A> {
-        self.after = Some(after);
+    pub fn follow_up(mut self, follow_up: A) -> Write<R, A> {
+        self.follow_up = Some(follow_up);
         self
     }
 
@@ -125,27 +125,27 @@ impl<R, A> Write<R, A> {
 
     /// The records belong to this producer's open transaction. They are in one batch.
     #[must_use]
-    pub fn within(mut self, producer: Producer) -> Write<R, A> {
-        self.within = Some(producer);
+    pub fn transactional(mut self, producer: Producer) -> Write<R, A> {
+        self.producer = Some(producer);
         self
     }
 
     /// The records may be in several batches.
     #[must_use]
-    pub fn divisible(mut self) -> Write<R, A> {
+    pub fn non_atomic(mut self) -> Write<R, A> {
         self.atomic = false;
         self
     }
 
     /// Converts the write of a part of the shard to one of the whole shard.
-    pub fn map_after<B>(self, whole: impl FnOnce(A) -> B) -> Write<R, B> {
+    pub fn map_follow_up<B>(self, convert: impl FnOnce(A) -> B) -> Write<R, B> {
         Write {
             records: self.records,
             replay: self.replay,
             atomic: self.atomic,
-            within: self.within,
+            producer: self.producer,
             response: self.response,
-            after: self.after.map(whole),
+            follow_up: self.follow_up.map(convert),
         }
     }
 }

@@ -7,8 +7,8 @@ use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
 use crate::event::{Effect, Event, LargeResponse};
 use crate::handoff::{Content, Handoff};
-use crate::place::{Owner, owner_of, partition_for};
-use crate::operation::{Outcome, ShardOperation, Response, settled};
+use crate::partitioning::{Owner, owner_of, partition_for};
+use crate::operation::{Outcome, ShardOperation, Response, final_result};
 use crate::runtime::Runtime;
 use crate::shard::{Marker, Shard};
 use crate::context::Output;
@@ -45,7 +45,7 @@ pub struct Dispatcher<S: Shard, To> {
     owner: Owner,
     handoffs: VecDeque<Handoff<S>>,
     partitions: i32,
-    tickets: u64,
+    last_ticket: u64,
     pending: BTreeMap<u64, ResponseRoute<To>>,
     gathers: BTreeMap<u64, Gather<To>>,
     /// A reusable buffer. It is empty between calls.
@@ -61,7 +61,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
             owner: Owner::SOLE,
             handoffs: VecDeque::new(),
             partitions: partitions.max(1),
-            tickets: 0,
+            last_ticket: 0,
             pending: BTreeMap::new(),
             gathers: BTreeMap::new(),
             outputs: Vec::new(),
@@ -129,8 +129,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
     where
         Q::Output: Response,
     {
-        let finish = |outcome| settled::<S, Q>(outcome) as Box<dyn Response>;
-        let route = ResponseRoute::Single(to, Box::new(finish));
+        let convert = |outcome| final_result::<S, Q>(outcome) as Box<dyn Response>;
+        let route = ResponseRoute::Single(to, Box::new(convert));
         self.route(Some(route), shard, operation, now);
     }
 
@@ -143,8 +143,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
         convert: impl FnOnce(Q::Output) -> A + Send + 'static,
         now: Now,
     ) {
-        let finish = |outcome| Box::new(convert(*settled::<S, Q>(outcome))) as Box<dyn Response>;
-        let route = ResponseRoute::Single(to, Box::new(finish));
+        let convert = |outcome| Box::new(convert(*final_result::<S, Q>(outcome))) as Box<dyn Response>;
+        let route = ResponseRoute::Single(to, Box::new(convert));
         self.route(Some(route), shard, operation, now);
     }
 
@@ -183,11 +183,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
             return self.respond(to, compose(Vec::new()));
         }
         let compose = |parts: Vec<Outcome>| {
-            let parts = parts.into_iter().map(|part| *settled::<S, Q>(part));
+            let parts = parts.into_iter().map(|part| *final_result::<S, Q>(part));
             Box::new(compose(parts.collect())) as Box<dyn Response>
         };
-        self.tickets += 1;
-        let number = self.tickets;
+        self.last_ticket += 1;
+        let gather_id = self.last_ticket;
         let gather = Gather {
             to,
             parts: operations.iter().map(|_| None).collect(),
@@ -195,9 +195,9 @@ impl<S: Shard, To> Dispatcher<S, To> {
             compose: Box::new(compose),
             is_large,
         };
-        self.gathers.insert(number, gather);
-        for (place, (shard, operation)) in operations.into_iter().enumerate() {
-            let part = ResponseRoute::Part(number, place);
+        self.gathers.insert(gather_id, gather);
+        for (index, (shard, operation)) in operations.into_iter().enumerate() {
+            let part = ResponseRoute::Part(gather_id, index);
             self.route(Some(part), shard, operation, now);
         }
     }
@@ -216,15 +216,15 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     /// Appends the end of a transaction to a shard's log, after all earlier requests to the shard. [`Effect::TransactionEnded`] follows.
     pub fn end_transaction(&mut self, to: To, shard: i32, marker: Marker, now: Now) {
-        self.tickets += 1;
-        let ticket = self.tickets;
+        self.last_ticket += 1;
+        let ticket = self.last_ticket;
         if let Err(error) = self.runtime.availability(shard) {
-            let ended = Effect::TransactionEnded { to, error };
-            return self.effects.push_back(ended);
+            let effect = Effect::TransactionEnded { to, error };
+            return self.effects.push_back(effect);
         }
         self.pending.insert(ticket, ResponseRoute::Marker(to));
         let outputs = &mut self.outputs;
-        self.runtime.with(shard, now, outputs, |slot, context| {
+        self.runtime.with_slot(shard, now, outputs, |slot, context| {
             slot.end_transaction(marker, ticket, context)
         });
         self.deliver();
@@ -237,8 +237,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
         operation: Q,
         now: Now,
     ) {
-        self.tickets += 1;
-        let ticket = self.tickets;
+        self.last_ticket += 1;
+        let ticket = self.last_ticket;
         if let Some(route) = route {
             self.pending.insert(ticket, route);
         }
@@ -254,12 +254,12 @@ impl<S: Shard, To> Dispatcher<S, To> {
         }
         let outputs = &mut self.outputs;
         match self.runtime.availability(shard) {
-            Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
+            Ok(()) => self.runtime.with_slot(shard, now, outputs, |slot, context| {
                 slot.submit(ticket, operation, context)
             }),
             Err(error) => {
-                let refused = (ticket, Box::new(operation.refused(error)) as _);
-                outputs.push(Output::Response(refused, Ok(())));
+                let rejection = (ticket, Box::new(operation.reject(error)) as _);
+                outputs.push(Output::Response(rejection, Ok(())));
             }
         }
         self.deliver();
@@ -267,7 +267,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     // Other fronts.
 
-    /// The next message for another front, which receives it through [`Dispatcher::take_handoff`].
+    /// The next message for another front, which receives it through [`Dispatcher::handle_handoff`].
     pub fn poll_handoff(&mut self) -> Option<Handoff<S>> {
         self.handoffs.pop_front()
     }
@@ -281,7 +281,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
     }
 
     /// Handles a message from another front.
-    pub fn take_handoff(&mut self, handoff: Handoff<S>, now: Now) {
+    pub fn handle_handoff(&mut self, handoff: Handoff<S>, now: Now) {
         match handoff.content {
             Content::Operation {
                 from,
@@ -289,8 +289,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 partitions,
                 operation,
             } => {
-                self.tickets += 1;
-                let ticket = self.tickets;
+                self.last_ticket += 1;
+                let ticket = self.last_ticket;
                 self.pending
                     .insert(ticket, ResponseRoute::Dispatcher(from, handoff.ticket));
                 // With an outdated number of partitions, the other front may have chosen the wrong one.
@@ -301,11 +301,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 };
                 let outputs = &mut self.outputs;
                 match available {
-                    Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
+                    Ok(()) => self.runtime.with_slot(shard, now, outputs, |slot, context| {
                         operation.submit(slot, ticket, context)
                     }),
                     Err(error) => {
-                        outputs.push(Output::Response((ticket, operation.refusal(error)), Ok(())));
+                        outputs.push(Output::Response((ticket, operation.reject_boxed(error)), Ok(())));
                     }
                 }
                 self.deliver();
@@ -351,15 +351,15 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     fn complete(&mut self, ticket: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
         let (to, response) = match self.pending.remove(&ticket)? {
-            ResponseRoute::Single(to, finish) => (to, finish(outcome)),
-            ResponseRoute::Part(number, place) => {
-                let gather = self.gathers.get_mut(&number)?;
-                gather.parts[place] = Some(outcome);
+            ResponseRoute::Single(to, convert) => (to, convert(outcome)),
+            ResponseRoute::Part(gather_id, index) => {
+                let gather = self.gathers.get_mut(&gather_id)?;
+                gather.parts[index] = Some(outcome);
                 gather.missing -= 1;
                 if gather.missing > 0 {
                     return None;
                 }
-                let gather = self.gathers.remove(&number)?;
+                let gather = self.gathers.remove(&gather_id)?;
                 let (to, compose) = (gather.to, gather.compose);
                 let parts = gather.parts.into_iter().flatten().collect();
                 if gather.is_large {

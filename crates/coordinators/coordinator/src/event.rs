@@ -74,7 +74,7 @@ pub enum Effect<K, To> {
 pub struct LargeResponse(pub(crate) Box<dyn FnOnce() -> Box<dyn Response> + Send>);
 
 impl LargeResponse {
-    pub fn make(self) -> Box<dyn Response> {
+    pub fn build(self) -> Box<dyn Response> {
         (self.0)()
     }
 }

@@ -12,21 +12,21 @@ pub struct FakeLogs {
     /// By shard.
     pub records: BTreeMap<i32, Vec<LoadedRecord>>,
     /// The error for every append.
-    pub refuse: Option<ErrorCode>,
+    pub append_error: Option<ErrorCode>,
     /// Whether the high watermark is held back.
-    pub hold: bool,
+    pub hold_high_watermark: bool,
     high_watermarks: BTreeMap<i32, Offset>,
 }
 
 impl FakeLogs {
-    pub fn end(&self, shard: i32) -> Offset {
+    pub fn log_end(&self, shard: i32) -> Offset {
         let last = self.records.get(&shard).and_then(|log| log.last());
         last.map_or(Offset::ZERO, |record| record.offset + 1)
     }
 
     /// Loads a shard's log, in two parts.
     pub fn load(&mut self, shard: i32, epoch: Epoch) -> Vec<Event> {
-        let log_end = self.end(shard);
+        let log_end = self.log_end(shard);
         let end = LogEnd {
             log_end,
             high_watermark: *self.high_watermarks.entry(shard).or_insert(log_end),
@@ -54,31 +54,31 @@ impl FakeLogs {
 
     /// `producer_id` is −1 outside of transactions.
     pub fn append(&mut self, shard: i32, producer_id: i64, payloads: Vec<Payload>) -> Vec<Event> {
-        if let Some(error) = self.refuse {
+        if let Some(error) = self.append_error {
             let result = Err(error);
             return vec![Event::Appended { shard, result }];
         }
-        let base = self.end(shard);
+        let base = self.log_end(shard);
         for payload in payloads {
             self.push(shard, producer_id, payload);
         }
         let result = Ok(base);
         let appended = Event::Appended { shard, result };
-        if self.hold {
+        if self.hold_high_watermark {
             vec![appended]
         } else {
-            vec![self.raise(shard), appended]
+            vec![self.advance_high_watermark(shard), appended]
         }
     }
 
     /// Appends a record that did not come from this coordinator, as if another broker had led the partition.
     pub fn write(&mut self, shard: i32, producer_id: i64, payload: Payload) {
         self.push(shard, producer_id, payload);
-        self.high_watermarks.insert(shard, self.end(shard));
+        self.high_watermarks.insert(shard, self.log_end(shard));
     }
 
     fn push(&mut self, shard: i32, producer_id: i64, payload: Payload) {
-        let offset = self.end(shard);
+        let offset = self.log_end(shard);
         let record = LoadedRecord {
             offset,
             producer_id,
@@ -89,14 +89,14 @@ impl FakeLogs {
 
     /// Advances the high watermark to the end of each log.
     pub fn release(&mut self) -> Vec<Event> {
-        self.hold = false;
+        self.hold_high_watermark = false;
         let shards: Vec<i32> = self.records.keys().copied().collect();
-        shards.into_iter().map(|shard| self.raise(shard)).collect()
+        shards.into_iter().map(|shard| self.advance_high_watermark(shard)).collect()
     }
 
     /// Advances the high watermark to the end of one log.
-    pub fn raise(&mut self, shard: i32) -> Event {
-        let offset = self.end(shard);
+    pub fn advance_high_watermark(&mut self, shard: i32) -> Event {
+        let offset = self.log_end(shard);
         self.high_watermarks.insert(shard, offset);
         Event::HighWatermark { shard, offset }
     }

@@ -51,7 +51,7 @@ pub(crate) trait AnyOperation<S: Shard>: Send {
         context: &mut RuntimeContext<'_, S::Task>,
     ) -> Option<Batch>;
 
-    fn refusal(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
+    fn reject_boxed(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
 }
 
 impl<S: Shard, Q: ShardOperation<S>> AnyOperation<S> for Q {
@@ -64,7 +64,7 @@ impl<S: Shard, Q: ShardOperation<S>> AnyOperation<S> for Q {
         slot.submit(ticket, *self, context)
     }
 
-    fn refusal(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {
-        Box::new(self.refused(error))
+    fn reject_boxed(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {
+        Box::new(self.reject(error))
     }
 }

@@ -26,7 +26,7 @@ mod fake_logs;
 mod dispatcher;
 mod handoff;
 mod load;
-mod place;
+mod partitioning;
 mod operation;
 mod runtime;
 mod shard;
@@ -40,7 +40,7 @@ pub use fake_logs::FakeLogs;
 pub use dispatcher::Dispatcher;
 pub use handoff::Handoff;
 pub use load::{PREFIX_BYTES, read_batches};
-pub use place::{Owner, owner_of, partition_for};
+pub use partitioning::{Owner, owner_of, partition_for};
 pub use operation::{
     ShardOperation, Request, RequestContext, Response, Ticket, TopicAuthorizer, append_error,
 };

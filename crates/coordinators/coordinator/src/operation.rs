@@ -31,7 +31,7 @@ pub struct RequestContext {
 
 impl RequestContext {
     /// The context of an internal request from this node.
-    pub fn own(api_version: i16) -> RequestContext {
+    pub fn internal(api_version: i16) -> RequestContext {
         RequestContext {
             api_version,
             client_id: Str::EMPTY,
@@ -72,7 +72,7 @@ pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
     ) -> Option<WriteOf<S>>;
 
     /// The result if the shard is unavailable: `NOT_COORDINATOR` or `COORDINATOR_LOAD_IN_PROGRESS`.
-    fn refused(self, error: ErrorCode) -> Self::Output;
+    fn reject(self, error: ErrorCode) -> Self::Output;
 
     /// The result if the records of `response` could not be committed.
     fn failed(response: Self::Output, error: ErrorCode) -> Self::Output {
@@ -155,7 +155,7 @@ impl<M: Message + Send> Response for M {
 pub(crate) type Outcome = (Box<dyn Any + Send>, Result<(), ErrorCode>);
 
 /// The final result of an operation, after its records were committed or have failed.
-pub(crate) fn settled<S: Shard, Q: ShardOperation<S>>((response, result): Outcome) -> Box<Q::Output> {
+pub(crate) fn final_result<S: Shard, Q: ShardOperation<S>>((response, result): Outcome) -> Box<Q::Output> {
     let response = response.downcast::<Q::Output>();
     let response = response.expect("a ticket is answered with its own type");
     match result {
@@ -166,18 +166,18 @@ pub(crate) fn settled<S: Shard, Q: ShardOperation<S>>((response, result): Outcom
 
 /// A type-erased operation that waits for the append in progress.
 pub(crate) trait QueuedOperation<S: Shard>: Send {
-    fn decide_now(
+    fn decide_boxed(
         self: Box<Self>,
         shard: &mut S,
         ticket: u64,
         context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>>;
 
-    fn refuse(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
+    fn reject_boxed(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
 }
 
 impl<S: Shard, Q: ShardOperation<S>> QueuedOperation<S> for Q {
-    fn decide_now(
+    fn decide_boxed(
         self: Box<Self>,
         shard: &mut S,
         ticket: u64,
@@ -186,7 +186,7 @@ impl<S: Shard, Q: ShardOperation<S>> QueuedOperation<S> for Q {
         self.decide(shard, Ticket::new(ticket), context)
     }
 
-    fn refuse(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {
-        Box::new(self.refused(error))
+    fn reject_boxed(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {
+        Box::new(self.reject(error))
     }
 }

@@ -70,8 +70,8 @@ impl<S: Shard> Runtime<S> {
     /// Handles an event and appends the resulting actions to `outputs`.
     pub(crate) fn step(&mut self, event: Event, now: Now, outputs: &mut Vec<Output<S::Task>>) {
         match event {
-            Event::Elected { shard, epoch } => self.elected(shard, epoch, outputs),
-            Event::Resigned { shard, epoch } => self.resigned(shard, epoch, now, outputs),
+            Event::Elected { shard, epoch } => self.on_elected(shard, epoch, outputs),
+            Event::Resigned { shard, epoch } => self.on_resigned(shard, epoch, now, outputs),
             Event::Records {
                 shard,
                 epoch,
@@ -82,22 +82,22 @@ impl<S: Shard> Runtime<S> {
                 shard,
                 epoch,
                 result,
-            } => self.loaded(shard, epoch, result, now, outputs),
+            } => self.on_loaded(shard, epoch, result, now, outputs),
             Event::Appended { shard, result } => {
-                self.with(shard, now, outputs, |slot, context| {
-                    slot.appended(result, context)
+                self.with_slot(shard, now, outputs, |slot, context| {
+                    slot.on_appended(result, context)
                 });
             }
             Event::HighWatermark { shard, offset } => {
-                self.with(shard, now, outputs, |slot, context| {
-                    slot.high_watermark(offset, context)
+                self.with_slot(shard, now, outputs, |slot, context| {
+                    slot.on_high_watermark(offset, context)
                 });
             }
             Event::Tick => {
                 let due = self.deadlines.iter();
                 let due = due.take_while(|(deadline, _)| *deadline <= now.mono);
                 for shard in due.map(|(_, shard)| *shard).collect::<Vec<_>>() {
-                    self.with(shard, now, outputs, |slot, context| slot.tick(context));
+                    self.with_slot(shard, now, outputs, |slot, context| slot.tick(context));
                 }
             }
         }
@@ -153,7 +153,7 @@ impl<S: Shard> Runtime<S> {
 
     /// Keep a shard that is loaded or loading. If there had been another leader in between, [`Event::Resigned`] would
     /// have dropped it. A failed load is repeated in the same epoch too, because the log may not have been open yet.
-    fn elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<Output<S::Task>>) {
+    fn on_elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<Output<S::Task>>) {
         if let Some(partition) = self.shards.get_mut(&shard) {
             let has_failed = matches!(partition.stage, Stage::Failed);
             if epoch < partition.epoch || (epoch == partition.epoch && !has_failed) {
@@ -175,7 +175,7 @@ impl<S: Shard> Runtime<S> {
         outputs.push(Output::Load(shard, epoch));
     }
 
-    fn resigned(
+    fn on_resigned(
         &mut self,
         shard: i32,
         epoch: Option<Epoch>,
@@ -220,7 +220,7 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
-    fn loaded(
+    fn on_loaded(
         &mut self,
         shard: i32,
         epoch: Epoch,
@@ -239,7 +239,7 @@ impl<S: Shard> Runtime<S> {
         match result {
             Ok(end) => {
                 partition.stage = Stage::Active(slot);
-                self.with(shard, now, outputs, |slot, context| {
+                self.with_slot(shard, now, outputs, |slot, context| {
                     slot.finish_load(end, context)
                 });
             }
@@ -250,7 +250,7 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// Calls a loaded shard and forwards its output: responses first, then the append.
-    pub(crate) fn with(
+    pub(crate) fn with_slot(
         &mut self,
         shard: i32,
         now: Now,

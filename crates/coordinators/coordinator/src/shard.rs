@@ -54,13 +54,13 @@ pub trait Shard: Sized + 'static {
     fn options(shared: &Self::Shared) -> Options;
 
     /// Handles an expired timer.
-    fn timer(&mut self, timer: Self::Timer, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
+    fn on_timer(&mut self, timer: Self::Timer, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
 
     /// A write was committed or has failed. After `REQUEST_TIMED_OUT` its records may still be committed later. This is not called when the
     /// shard is unloaded.
-    fn after(
+    fn on_write_complete(
         &mut self,
-        after: Self::FollowUp,
+        follow_up: Self::FollowUp,
         result: Result<(), ErrorCode>,
         context: &mut ShardContextOf<'_, Self>,
     ) -> Option<WriteOf<Self>>;
@@ -72,10 +72,10 @@ pub trait Shard: Sized + 'static {
     fn end_transaction(&mut self, producer_id: i64, committed: bool);
 
     /// Called after the whole log was replayed, so that the shard can set its timers.
-    fn loaded(&mut self, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
+    fn on_loaded(&mut self, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
 
     /// Called before the shard is dropped. It must complete all tickets that it kept.
-    fn unloaded(&mut self, context: &mut ShardContextOf<'_, Self>);
+    fn on_unloaded(&mut self, context: &mut ShardContextOf<'_, Self>);
 
     /// The current replicated state.
     fn snapshot(&self) -> Self::Snapshot;
@@ -84,7 +84,7 @@ pub trait Shard: Sized + 'static {
     fn encode(record: &Self::Record) -> Result<KeyValue, String>;
 
     /// Like [`Shard::encode`], for a shard whose log needs another record version.
-    fn encode_here(&self, record: &Self::Record) -> Result<KeyValue, String> {
+    fn encode_for_log(&self, record: &Self::Record) -> Result<KeyValue, String> {
         Self::encode(record)
     }
 
@@ -92,5 +92,5 @@ pub trait Shard: Sized + 'static {
     fn decode(record: KeyValue) -> Result<Option<Self::Record>, String>;
 
     /// Inspects a record before it is parsed, so that a shard can write the same versions that it finds in its log.
-    fn look_at(&mut self, _record: &KeyValue) {}
+    fn inspect(&mut self, _record: &KeyValue) {}
 }

@@ -6,7 +6,7 @@
 //! The shard's log ends at offset 40 and is fully committed. Two OffsetCommit requests arrive, A and B.
 //! 1. The shard handles A and produces one record. [`Slot::submit`] returns it as a batch, and the caller appends it.
 //! 2. B arrives during that append. It is queued, because it must see the state after A.
-//! 3. [`Slot::appended`] reports offset 40. The slot snapshots the committed state, replays A's record, and parks A's
+//! 3. [`Slot::on_appended`] reports offset 40. The slot snapshots the committed state, replays A's record, and parks A's
 //!    response until the high watermark is 41. The shard then handles B, whose response will wait for 42.
 //! 4. An OffsetFetch now reads the snapshot. It sees neither A nor B, because a new leader may lack both.
 //! 5. [`Slot::high_watermark`] reports 41. A's response is sent, and the state after A becomes the committed state.
@@ -50,12 +50,12 @@ enum BatchKind {
 /// The write that is being appended.
 struct Appending<S: Shard> {
     /// The records of the batch that is being appended.
-    under_way: Vec<S::Record>,
+    in_flight: Vec<S::Record>,
     /// The next batches of the same write.
-    to_follow: VecDeque<(Vec<S::Record>, Vec<KeyValue>)>,
+    next_batches: VecDeque<(Vec<S::Record>, Vec<KeyValue>)>,
     kind: BatchKind,
     response: Option<PendingResponse>,
-    after: Option<S::FollowUp>,
+    follow_up: Option<S::FollowUp>,
 }
 
 /// A response that waits until the high watermark reaches `end`. The queue is sorted by `end`, and thus by `deadline`.
@@ -63,7 +63,7 @@ struct Parked<S: Shard> {
     end: Offset,
     deadline: Instant,
     response: Option<PendingResponse>,
-    after: Option<S::FollowUp>,
+    follow_up: Option<S::FollowUp>,
 }
 
 /// A shard with its queues. Invariants: `high_watermark` and `written` never decrease. `snapshots` are in ascending order, above
@@ -96,7 +96,7 @@ pub(crate) struct RuntimeContext<'a, K> {
 type RuntimeContextOf<'a, S> = RuntimeContext<'a, <S as Shard>::Task>;
 
 /// The empty result of a marker.
-fn ended(ticket: u64) -> PendingResponse {
+fn marker_response(ticket: u64) -> PendingResponse {
     (ticket, Box::new(()))
 }
 
@@ -121,8 +121,8 @@ impl<S: Shard> Slot<S> {
     }
 
     pub(crate) fn committed(&self) -> S::Snapshot {
-        let at_once = || self.shard.snapshot();
-        self.committed.clone().unwrap_or_else(at_once)
+        let current = || self.shard.snapshot();
+        self.committed.clone().unwrap_or_else(current)
     }
 
     pub(crate) fn committed_offset(&self) -> Offset {
@@ -151,7 +151,7 @@ impl<S: Shard> Slot<S> {
                     self.shard.end_transaction(record.producer_id, committed);
                 }
                 Payload::Data(data) => {
-                    self.shard.look_at(&data);
+                    self.shard.inspect(&data);
                     match S::decode(data) {
                         Ok(Some(data)) => {
                             self.shard.replay(record.offset, record.producer_id, data);
@@ -186,7 +186,7 @@ impl<S: Shard> Slot<S> {
             let state = self.shard.snapshot();
             self.snapshots.push_back((self.written, state));
         }
-        let write = self.with_context(context, |shard, shard_context| shard.loaded(shard_context));
+        let write = self.with_context(context, |shard, shard_context| shard.on_loaded(shard_context));
         self.begin_or_queue(write, context)
             .or_else(|| self.drive(context))
     }
@@ -231,13 +231,13 @@ impl<S: Shard> Slot<S> {
         {
             let parked = self.parked.pop_front().expect("it was looked at");
             reached("a coordinator's records are not committed in time");
-            let late = Err(ErrorCode::RequestTimedOut);
-            self.settle(parked.response, parked.after, late, context);
+            let timed_out = Err(ErrorCode::RequestTimedOut);
+            self.complete(parked.response, parked.follow_up, timed_out, context);
         }
         self.drive(context)
     }
 
-    pub(crate) fn high_watermark(
+    pub(crate) fn on_high_watermark(
         &mut self,
         offset: Offset,
         context: &mut RuntimeContextOf<'_, S>,
@@ -248,7 +248,7 @@ impl<S: Shard> Slot<S> {
     }
 
     /// The batch was appended, or the append has failed. A result without an append in progress is ignored.
-    pub(crate) fn appended(
+    pub(crate) fn on_appended(
         &mut self,
         result: Result<Offset, ErrorCode>,
         context: &mut RuntimeContextOf<'_, S>,
@@ -257,18 +257,18 @@ impl<S: Shard> Slot<S> {
         match result {
             Err(error) => {
                 reached("a coordinator's records can't be appended");
-                self.settle(appending.response, appending.after, Err(error), context);
+                self.complete(appending.response, appending.follow_up, Err(error), context);
                 self.drive(context)
             }
             Ok(base) => {
-                let records = std::mem::take(&mut appending.under_way);
-                self.take_in(base, records, appending.kind, context);
-                if let Some((records, bytes)) = appending.to_follow.pop_front() {
-                    appending.under_way = records;
+                let records = std::mem::take(&mut appending.in_flight);
+                self.apply_batch(base, records, appending.kind, context);
+                if let Some((records, bytes)) = appending.next_batches.pop_front() {
+                    appending.in_flight = records;
                     self.appending = Some(appending);
                     return Some(Batch::Records(bytes));
                 }
-                self.park(appending.response, appending.after, context);
+                self.park(appending.response, appending.follow_up, context);
                 self.drive(context)
             }
         }
@@ -278,20 +278,20 @@ impl<S: Shard> Slot<S> {
     pub(crate) fn unload(mut self, context: &mut RuntimeContextOf<'_, S>) {
         let error = ErrorCode::NotCoordinator;
         let parked = self.parked.drain(..).filter_map(|p| p.response);
-        let owed = self.appending.take().and_then(|a| a.response);
-        let failed = |owed| Output::Response(owed, Err(error));
-        context.outputs.extend(parked.chain(owed).map(failed));
+        let pending = self.appending.take().and_then(|a| a.response);
+        let failed = |pending| Output::Response(pending, Err(error));
+        context.outputs.extend(parked.chain(pending).map(failed));
         for work in self.queue.drain(..) {
             match work {
                 Work::Operation(ticket, operation) => {
-                    let refused = (ticket, operation.refuse(error));
-                    context.outputs.push(Output::Response(refused, Ok(())));
+                    let rejection = (ticket, operation.reject_boxed(error));
+                    context.outputs.push(Output::Response(rejection, Ok(())));
                 }
                 Work::Write(write) => context.outputs.extend(write.response.map(failed)),
-                Work::EndTransaction(_, ticket) => context.outputs.push(failed(ended(ticket))),
+                Work::EndTransaction(_, ticket) => context.outputs.push(failed(marker_response(ticket))),
             }
         }
-        self.with_context(context, |shard, shard_context| shard.unloaded(shard_context));
+        self.with_context(context, |shard, shard_context| shard.on_unloaded(shard_context));
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -309,8 +309,8 @@ impl<S: Shard> Slot<S> {
     /// Handles queued requests and due timers until one of them appends something.
     fn drive(&mut self, context: &mut RuntimeContextOf<'_, S>) -> Option<Batch> {
         while self.appending.is_none() {
-            if let Some((after, result)) = self.follow_ups.pop_front() {
-                let write = self.with_context(context, |shard, shard_context| shard.after(after, result, shard_context));
+            if let Some((follow_up, result)) = self.follow_ups.pop_front() {
+                let write = self.with_context(context, |shard, shard_context| shard.on_write_complete(follow_up, result, shard_context));
                 match self.begin_or_queue(write, context) {
                     Some(batch) => return Some(batch),
                     None => continue,
@@ -318,7 +318,7 @@ impl<S: Shard> Slot<S> {
             }
             let write = match self.queue.pop_front() {
                 Some(Work::Operation(ticket, operation)) => self.with_context(context, |shard, shard_context| {
-                    operation.decide_now(shard, ticket, shard_context)
+                    operation.decide_boxed(shard, ticket, shard_context)
                 }),
                 Some(Work::Write(write)) => Some(write),
                 Some(Work::EndTransaction(marker, ticket)) => {
@@ -326,7 +326,7 @@ impl<S: Shard> Slot<S> {
                 }
                 None => {
                     let timer = self.timers.pop_due(context.now.mono)?;
-                    self.with_context(context, |shard, shard_context| shard.timer(timer, shard_context))
+                    self.with_context(context, |shard, shard_context| shard.on_timer(timer, shard_context))
                 }
             };
             if let Some(batch) = self.begin_or_queue(write, context) {
@@ -354,11 +354,11 @@ impl<S: Shard> Slot<S> {
 
     fn begin_marker(&mut self, marker: Marker, ticket: u64) -> Batch {
         self.appending = Some(Appending {
-            under_way: Vec::new(),
-            to_follow: VecDeque::new(),
+            in_flight: Vec::new(),
+            next_batches: VecDeque::new(),
             kind: BatchKind::Marker(marker),
-            response: Some(ended(ticket)),
-            after: None,
+            response: Some(marker_response(ticket)),
+            follow_up: None,
         });
         Batch::Marker(marker)
     }
@@ -374,43 +374,43 @@ impl<S: Shard> Slot<S> {
             return None;
         }
         if write.records.is_empty() {
-            self.park(write.response, write.after, context);
+            self.park(write.response, write.follow_up, context);
             return None;
         }
-        let limit = if write.atomic || write.within.is_some() {
+        let limit = if write.atomic || write.producer.is_some() {
             usize::MAX
         } else {
             context.options.batch_bytes_max
         };
-        let mut to_follow = match divide(&self.shard, write.records, limit) {
+        let mut next_batches = match split_into_batches(&self.shard, write.records, limit) {
             Ok(batches) => batches,
             Err(reason) => {
                 tracing::error!("failed to serialize a record: {reason}");
                 let error = Err(ErrorCode::UnknownServerError);
-                self.settle(write.response, write.after, error, context);
+                self.complete(write.response, write.follow_up, error, context);
                 return None;
             }
         };
-        let (under_way, bytes) = to_follow.pop_front()?;
+        let (in_flight, bytes) = next_batches.pop_front()?;
         self.appending = Some(Appending {
-            under_way,
-            to_follow,
-            kind: match write.within {
+            in_flight,
+            next_batches,
+            kind: match write.producer {
                 Some(producer) => BatchKind::Transactional(producer),
                 None => BatchKind::Plain {
                     replay: write.replay,
                 },
             },
             response: write.response,
-            after: write.after,
+            follow_up: write.follow_up,
         });
-        Some(match write.within {
+        Some(match write.producer {
             Some(producer) => Batch::Transactional(producer, bytes),
             None => Batch::Records(bytes),
         })
     }
 
-    fn take_in(
+    fn apply_batch(
         &mut self,
         base: Offset,
         batch: Vec<S::Record>,
@@ -449,17 +449,17 @@ impl<S: Shard> Slot<S> {
     fn park(
         &mut self,
         response: Option<PendingResponse>,
-        after: Option<S::FollowUp>,
+        follow_up: Option<S::FollowUp>,
         context: &mut RuntimeContextOf<'_, S>,
     ) {
-        if response.is_none() && after.is_none() {
+        if response.is_none() && follow_up.is_none() {
             return;
         }
         self.parked.push_back(Parked {
             end: self.written,
             deadline: context.now.mono + context.options.commit_timeout,
             response,
-            after,
+            follow_up,
         });
         self.commit(context);
     }
@@ -483,26 +483,26 @@ impl<S: Shard> Slot<S> {
             .is_some_and(|p| p.end <= self.high_watermark)
         {
             let parked = self.parked.pop_front().expect("it was looked at");
-            self.settle(parked.response, parked.after, Ok(()), context);
+            self.complete(parked.response, parked.follow_up, Ok(()), context);
         }
     }
 
-    fn settle(
+    fn complete(
         &mut self,
         response: Option<PendingResponse>,
-        after: Option<S::FollowUp>,
+        follow_up: Option<S::FollowUp>,
         result: Result<(), ErrorCode>,
         context: &mut RuntimeContextOf<'_, S>,
     ) {
-        let output = response.map(|owed| Output::Response(owed, result));
+        let output = response.map(|pending| Output::Response(pending, result));
         context.outputs.extend(output);
-        self.follow_ups.extend(after.map(|after| (after, result)));
+        self.follow_ups.extend(follow_up.map(|follow_up| (follow_up, result)));
     }
 }
 
 /// Divides records into batches below the size limit.
 #[allow(clippy::type_complexity)]
-fn divide<S: Shard>(
+fn split_into_batches<S: Shard>(
     shard: &S,
     records: Vec<S::Record>,
     batch_bytes_max: usize,
@@ -510,7 +510,7 @@ fn divide<S: Shard>(
     let mut batches = VecDeque::new();
     let (mut batch, mut encoded, mut bytes) = (Vec::new(), Vec::new(), 0usize);
     for record in records {
-        let data = shard.encode_here(&record)?;
+        let data = shard.encode_for_log(&record)?;
         let size = data.key.len() + data.value.as_ref().map_or(0, |v| v.len());
         let size = size + RECORD_OVERHEAD_BYTES_MAX;
         if !batch.is_empty() && bytes.saturating_add(size) > batch_bytes_max {

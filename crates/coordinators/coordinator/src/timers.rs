@@ -13,7 +13,7 @@ use milena_base::Instant;
 pub(crate) struct Timers<K> {
     by_name: BTreeMap<K, Timer>,
     queue: BTreeMap<Position, K>,
-    set: u64,
+    sequence: u64,
 }
 
 /// A deadline, and a number that grows with each timer that is set.
@@ -31,13 +31,13 @@ impl<K: Ord + Clone> Timers<K> {
         Timers {
             by_name: BTreeMap::new(),
             queue: BTreeMap::new(),
-            set: 0,
+            sequence: 0,
         }
     }
 
     pub(crate) fn schedule(&mut self, name: K, deadline: Instant) {
-        self.set += 1;
-        let due = (deadline, self.set);
+        self.sequence += 1;
+        let due = (deadline, self.sequence);
         if let Some(timer) = self.by_name.get_mut(&name) {
             timer.due = due;
             if timer.queued <= due {
@@ -67,20 +67,20 @@ impl<K: Ord + Clone> Timers<K> {
     }
 
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<K> {
-        let mut looked_at = now;
+        let mut scan_limit = now;
         while let Some(first) = self.queue.first_entry()
-            && first.key().0 <= looked_at
+            && first.key().0 <= scan_limit
         {
-            let place = *first.key();
+            let position = *first.key();
             let timer = self.by_name.get_mut(first.get());
             let timer = timer.expect("both maps have it");
-            if timer.due != place {
+            if timer.due != position {
                 // Move all postponed timers at once, so that the next deadline is a real one.
                 timer.queued = timer.due;
                 let name = first.remove();
                 self.queue.insert(timer.due, name);
-                looked_at = Instant::NEVER;
-            } else if place.0 <= now {
+                scan_limit = Instant::NEVER;
+            } else if position.0 <= now {
                 let name = first.remove();
                 self.by_name.remove(&name);
                 return Some(name);

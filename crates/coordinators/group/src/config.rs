@@ -81,7 +81,7 @@ pub enum MigrationPolicy {
 
 impl MigrationPolicy {
     /// Parses the name, ignoring case.
-    pub fn named(name: &str) -> Option<MigrationPolicy> {
+    pub fn from_name(name: &str) -> Option<MigrationPolicy> {
         match name.to_ascii_lowercase().as_str() {
             "disabled" => Some(MigrationPolicy::Disabled),
             "upgrade" => Some(MigrationPolicy::Upgrade),
@@ -92,7 +92,7 @@ impl MigrationPolicy {
     }
 
     /// From the classic protocol to the consumer protocol.
-    pub fn upgrades(self) -> bool {
+    pub fn allows_upgrade(self) -> bool {
         matches!(
             self,
             MigrationPolicy::Upgrade | MigrationPolicy::Bidirectional
@@ -100,7 +100,7 @@ impl MigrationPolicy {
     }
 
     /// From the consumer protocol to the classic protocol.
-    pub fn downgrades(self) -> bool {
+    pub fn allows_downgrade(self) -> bool {
         matches!(
             self,
             MigrationPolicy::Downgrade | MigrationPolicy::Bidirectional

@@ -64,6 +64,6 @@ pub(crate) fn may_assign(last: i64, interval_ms: i32, now: Now) -> bool {
 }
 
 /// A future instant. A negative delay is treated as zero.
-pub(crate) fn after_ms(now: Now, span_ms: i32) -> Instant {
-    now.mono + Duration::from_millis(u64::try_from(span_ms).unwrap_or(0))
+pub(crate) fn after_ms(now: Now, delay_ms: i32) -> Instant {
+    now.mono + Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0))
 }

@@ -68,7 +68,7 @@ pub(crate) trait GroupKind {
     fn state_name(&self) -> &'static str;
 
     /// The number of members.
-    fn members(&self) -> usize;
+    fn member_count(&self) -> usize;
 
     /// The number of rebalances in which all members had to rejoin, or `None` if the group type has none.
     fn rebalances_since(&self, _since: Instant) -> Option<usize> {
@@ -79,10 +79,10 @@ pub(crate) trait GroupKind {
     fn is_subscribed_to(&self, topic: &Str) -> bool;
 
     /// When offset retention starts, or `None` if offsets cannot expire now.
-    fn offsets_expire_since(&self) -> Option<RetentionStart>;
+    fn retention_start(&self) -> Option<RetentionStart>;
 
     /// Whether the group may be deleted once it has no offsets.
-    fn may_be_forgotten(&self) -> bool;
+    fn may_expire(&self) -> bool;
 
     fn validate_delete(&self) -> Result<(), ErrorCode>;
 
@@ -107,7 +107,7 @@ pub(crate) struct Refusal {
     pub(crate) message: Option<String>,
 }
 
-pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
+pub(crate) fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal {
         code,
         message: Some(message.into()),
@@ -126,7 +126,7 @@ pub(crate) fn check_group_size(
     let full = members >= usize::try_from(max).unwrap_or(0);
     if full && !is_known {
         let reason = format!("The {kind} group has its maximum of {max} members.");
-        refuse(ErrorCode::GroupMaxSizeReached, reason)
+        reject(ErrorCode::GroupMaxSizeReached, reason)
     } else {
         Ok(())
     }
@@ -134,31 +134,31 @@ pub(crate) fn check_group_size(
 
 pub(crate) fn unknown_member<T>(member_id: &str, group_id: &str) -> Result<T, Refusal> {
     let reason = format!("Member {member_id} is not a member of group {group_id}.");
-    refuse(ErrorCode::UnknownMemberId, reason)
+    reject(ErrorCode::UnknownMemberId, reason)
 }
 
-/// `has`: the resources that the member must give up.
-pub(crate) fn wrong_epoch<T>(epoch: i32, known: i32, has: &str) -> Result<T, Refusal> {
+/// `resources`: the resources that the member must give up.
+pub(crate) fn fenced_epoch<T>(epoch: i32, known_epoch: i32, resources: &str) -> Result<T, Refusal> {
     let reason = format!(
-        "Member epoch {epoch} is not the known one, {known}; the member must give up its {has} and rejoin."
+        "Member epoch {epoch} is not the known one, {known_epoch}; the member must give up its {resources} and rejoin."
     );
-    refuse(ErrorCode::FencedMemberEpoch, reason)
+    reject(ErrorCode::FencedMemberEpoch, reason)
 }
 
 /// The instance id is unknown or belongs to another member.
-pub(crate) fn wrong_instance<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, Refusal> {
+pub(crate) fn instance_mismatch<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, Refusal> {
     let Some(owner) = owner else {
         let reason = format!("Instance id {instance_id} is unknown.");
-        return refuse(ErrorCode::UnknownMemberId, reason);
+        return reject(ErrorCode::UnknownMemberId, reason);
     };
     let reason = format!("Instance id {instance_id} now belongs to member {owner}.");
-    refuse(ErrorCode::FencedInstanceId, reason)
+    reject(ErrorCode::FencedInstanceId, reason)
 }
 
 /// The member that has the instance id has not left.
 pub(crate) fn instance_in_use<T>(instance_id: &str, owner: &Str) -> Result<T, Refusal> {
     let reason = format!("Instance id {instance_id} is in use by member {owner}.");
-    refuse(ErrorCode::UnreleasedInstanceId, reason)
+    reject(ErrorCode::UnreleasedInstanceId, reason)
 }
 
 impl From<ErrorCode> for Refusal {

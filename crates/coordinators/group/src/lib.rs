@@ -12,7 +12,7 @@ pub mod assignor;
 pub mod classic;
 mod config;
 pub mod consumer;
-mod joining;
+mod join;
 mod kind;
 mod offsets;
 mod record;
@@ -22,7 +22,7 @@ pub mod streams;
 mod topics;
 mod context;
 
-pub use api::{GroupCoordinator, StateTaskResults, TopicsChanged, TopicsDeleted, join_refusal};
+pub use api::{GroupCoordinator, StateTaskResults, TopicsChanged, TopicsDeleted, join_error_response};
 pub use config::{
     ConsumerGroupConfig, ConsumerGroupSettings, GroupConfig, MigrationPolicy, ShareGroupConfig,
     StreamsGroupConfig, StreamsGroupSettings,

@@ -105,7 +105,7 @@ impl World {
 
     fn step(&mut self, event: Event) -> Option<Box<dyn Response>> {
         self.coordinator.step(event, self.now());
-        self.carry_out()
+        self.run_effects()
     }
 
     fn send(
@@ -121,11 +121,11 @@ impl World {
         };
         let now = self.now();
         request.dispatch(&mut self.coordinator, (), context, now);
-        self.carry_out()
+        self.run_effects()
     }
 
     /// Performs all effects and returns the last response.
-    fn carry_out(&mut self) -> Option<Box<dyn Response>> {
+    fn run_effects(&mut self) -> Option<Box<dyn Response>> {
         let mut last = None;
         while let Some(effect) = self.coordinator.poll() {
             match effect {
@@ -189,9 +189,9 @@ fn allocations(
     for _ in 0..20 {
         world.send(version, request.clone()).expect("an answer");
     }
-    let again = request.clone();
+    let measured = request.clone();
     let region = Region::new(GLOBAL);
-    let response = world.send(version, again);
+    let response = world.send(version, measured);
     let allocations = region.change().allocations;
     assert!(response.is_some());
     allocations

@@ -57,7 +57,7 @@ impl StateBatch {
         (self.count, self.state, self.due_ms)
     }
 
-    fn within(self, first: i64, last: i64) -> StateBatch {
+    fn with_range(self, first: i64, last: i64) -> StateBatch {
         StateBatch {
             first,
             last,
@@ -116,7 +116,7 @@ pub struct Batches(Vec<StateBatch>);
 impl Batches {
     /// If batches overlap, the highest delivery count wins, then the highest state, then the latest due time. Records
     /// below `start` are dropped, unless it is −1.
-    pub fn of(batches: impl IntoIterator<Item = StateBatch>, start: i64) -> Batches {
+    pub fn new(batches: impl IntoIterator<Item = StateBatch>, start: i64) -> Batches {
         let mut all = Batches::default();
         all.merge(batches, start);
         all
@@ -126,7 +126,7 @@ impl Batches {
         self.0.iter()
     }
 
-    /// Applies newer batches; see [`Batches::of`].
+    /// Applies newer batches; see [`Batches::new`].
     pub fn merge(&mut self, batches: impl IntoIterator<Item = StateBatch>, start: i64) {
         for batch in batches {
             if batch.is_valid() {
@@ -152,20 +152,20 @@ impl Batches {
         let mut next = new.first;
         for old in &self.0[begin..end] {
             if old.first < new.first {
-                merged.push(old.within(old.first, old.last.min(new.first - 1)));
+                merged.push(old.with_range(old.first, old.last.min(new.first - 1)));
             }
             if next < old.first {
-                merged.push(new.within(next, new.last.min(old.first - 1)));
+                merged.push(new.with_range(next, new.last.min(old.first - 1)));
             }
             let (first, last) = (old.first.max(new.first), old.last.min(new.last));
             let later = if new.is_later_than(old) { new } else { *old };
-            merged.push(later.within(first, last));
+            merged.push(later.with_range(first, last));
             if old.last > new.last {
-                merged.push(old.within(old.first.max(new.last + 1), old.last));
+                merged.push(old.with_range(old.first.max(new.last + 1), old.last));
             }
             next = next.max(old.last + 1);
         }
-        merged.push(new.within(next, new.last));
+        merged.push(new.with_range(next, new.last));
         self.0.splice(begin..end, merged.0);
     }
 
@@ -189,14 +189,14 @@ mod tests {
     const OFFSETS: i64 = 40;
 
     /// Applies the merge rule to each record separately.
-    fn of_each(batches: &[StateBatch], start: i64) -> Vec<Option<(i16, i8, i64)>> {
-        let of_one = |offset: i64| {
-            let held = batches
+    fn per_record(batches: &[StateBatch], start: i64) -> Vec<Option<(i16, i8, i64)>> {
+        let state_at = |offset: i64| {
+            let covering = batches
                 .iter()
                 .filter(|b| b.first <= offset && offset <= b.last && offset >= start);
-            held.map(|b| (b.count, b.state, b.due_ms)).max()
+            covering.map(|b| (b.count, b.state, b.due_ms)).max()
         };
-        (0..OFFSETS).map(of_one).collect()
+        (0..OFFSETS).map(state_at).collect()
     }
 
     #[test]
@@ -216,9 +216,9 @@ mod tests {
                 });
             }
             let start = number(OFFSETS) - 1;
-            let merged = Batches::of(written.iter().copied(), start);
+            let merged = Batches::new(written.iter().copied(), start);
             let parts: Vec<StateBatch> = merged.iter().copied().collect();
-            assert_eq!(of_each(&parts, -1), of_each(&written, start), "{written:?}");
+            assert_eq!(per_record(&parts, -1), per_record(&written, start), "{written:?}");
             for pair in parts.windows(2) {
                 assert!(pair[0].last < pair[1].first && !pair[0].merges_with(&pair[1]));
             }

@@ -90,14 +90,14 @@ mod tests {
             let parsed: SharePartition = key.parse().expect("it is a key");
             assert_eq!(parsed.to_string(), key);
         }
-        for wrong in [
+        for invalid in [
             "",
             "g",
             "g:0",
             ":AAAAAAAAAAAAAAAAAAAAAQ:0",
             "g:AAAAAAAAAAAAAAAAAAAAAQ:x",
         ] {
-            assert_eq!(wrong.parse::<SharePartition>(), Err(InvalidSharePartition));
+            assert_eq!(invalid.parse::<SharePartition>(), Err(InvalidSharePartition));
         }
     }
 }

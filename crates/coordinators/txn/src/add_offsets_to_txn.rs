@@ -6,12 +6,12 @@ use milena_protocol::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ErrorResp
 
 use crate::add_partitions_to_txn::AddPartitions;
 use crate::shard::TxnShard;
-use crate::{PRODUCER_FENCED_MIN_VERSION, known_error};
+use crate::{PRODUCER_FENCED_MIN_VERSION, error_for_version};
 
 impl Request<TxnShard> for AddOffsetsToTxnRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidRequest));
+            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidRequest));
         }
         let operation = AddPartitions {
             id: self.transactional_id.detached(),
@@ -24,10 +24,10 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
             verify_only: false,
         };
         let shard = dispatcher.shard_of(&operation.id);
-        let to_response = move |missing: Result<_, ErrorCode>| {
-            let error = missing.err().unwrap_or(ErrorCode::None);
+        let to_response = move |result: Result<_, ErrorCode>| {
+            let error = result.err().unwrap_or(ErrorCode::None);
             AddOffsetsToTxnResponse {
-                error_code: known_error(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
+                error_code: error_for_version(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
                 ..Default::default()
             }
         };

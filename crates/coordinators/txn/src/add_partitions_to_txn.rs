@@ -17,7 +17,7 @@ use crate::init_producer_id::producer_of;
 use crate::shard::{Cluster, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, known_error};
+use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, error_for_version};
 
 /// The first version with several transactions.
 const BATCHED_MIN_VERSION: i16 = 4;
@@ -26,19 +26,19 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         let version = context.api_version;
         let (mut results, mut dispatched, mut operations) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, transaction) in transactions(self, version).into_iter().enumerate() {
+        for (index, transaction) in transactions(self, version).into_iter().enumerate() {
             let partitions = partitions_of(&transaction.topics);
-            let refused = refusal(&transaction, &partitions, &*dispatcher.shared().cluster, version);
-            if refused.is_none() {
+            let rejection = validate(&transaction, &partitions, &*dispatcher.shared().cluster, version);
+            if rejection.is_none() {
                 let operation = AddPartitions::new(&transaction, partitions, version);
                 operations.push((dispatcher.shard_of(&operation.id), operation));
-                dispatched.push((place, transaction));
+                dispatched.push((index, transaction));
             }
-            results.push(refused.unwrap_or_default());
+            results.push(rejection.unwrap_or_default());
         }
-        let compose = move |missing: Vec<_>| {
-            for ((place, transaction), missing) in dispatched.into_iter().zip(missing) {
-                results[place] = result(&transaction, version, |p| verdict(&missing, p));
+        let compose = move |outcome: Vec<_>| {
+            for ((index, transaction), outcome) in dispatched.into_iter().zip(outcome) {
+                results[index] = transaction_result(&transaction, version, |p| partition_error(&outcome, p));
             }
             build_response(results, version)
         };
@@ -64,23 +64,23 @@ fn transactions(
 }
 
 fn partitions_of(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {
-    let of_topic = |topic: &AddPartitionsToTxnTopic| {
+    let topic_partitions = |topic: &AddPartitionsToTxnTopic| {
         let name = topic.name.clone();
         let partitions = topic.partitions.clone().into_iter();
         partitions.map(move |p| TopicPartition::new(name.as_str(), p))
     };
-    topics.iter().flat_map(of_topic).collect()
+    topics.iter().flat_map(topic_partitions).collect()
 }
 
 /// If a partition of a transaction does not exist, none is added.
-fn refusal(
+fn validate(
     transaction: &AddPartitionsToTxnTransaction,
     partitions: &[TopicPartition],
     cluster: &dyn Cluster,
     version: i16,
 ) -> Option<AddPartitionsToTxnResult> {
     if transaction.transactional_id.is_empty() {
-        return Some(result(transaction, version, |_| ErrorCode::InvalidRequest));
+        return Some(transaction_result(transaction, version, |_| ErrorCode::InvalidRequest));
     }
     let exists = |p: &TopicPartition| cluster.has_partition(p.topic.as_str(), p.partition);
     if partitions.iter().all(exists) {
@@ -93,26 +93,26 @@ fn refusal(
             ErrorCode::UnknownTopicOrPartition
         }
     };
-    Some(result(transaction, version, error))
+    Some(transaction_result(transaction, version, error))
 }
 
 /// The result of one transaction, with an error code for each partition.
-fn result(
+fn transaction_result(
     transaction: &AddPartitionsToTxnTransaction,
     version: i16,
     error_of: impl Fn(&TopicPartition) -> ErrorCode,
 ) -> AddPartitionsToTxnResult {
     let topics = transaction.topics.iter().map(|topic| {
-        let of_partition = |&index: &i32| {
+        let partition_result = |&index: &i32| {
             let error = error_of(&TopicPartition::new(topic.name.as_str(), index));
             AddPartitionsToTxnPartitionResult {
                 partition_index: index,
-                partition_error_code: known_error(error, version, PRODUCER_FENCED_MIN_VERSION).code(),
+                partition_error_code: error_for_version(error, version, PRODUCER_FENCED_MIN_VERSION).code(),
             }
         };
         AddPartitionsToTxnTopicResult {
             name: topic.name.clone(),
-            results_by_partition: topic.partitions.iter().map(of_partition).collect(),
+            results_by_partition: topic.partitions.iter().map(partition_result).collect(),
         }
     });
     AddPartitionsToTxnResult {
@@ -121,7 +121,7 @@ fn result(
     }
 }
 
-fn verdict(missing: &MissingPartitions, partition: &TopicPartition) -> ErrorCode {
+fn partition_error(missing: &MissingPartitions, partition: &TopicPartition) -> ErrorCode {
     match missing {
         Ok(missing) if missing.contains(partition) => ErrorCode::TransactionAbortable,
         Ok(_) => ErrorCode::None,
@@ -133,8 +133,8 @@ fn build_response(mut results: Vec<AddPartitionsToTxnResult>, version: i16) -> A
     let mut response = AddPartitionsToTxnResponse::default();
     if version >= BATCHED_MIN_VERSION {
         response.results_by_transaction = results;
-    } else if let Some(only) = results.pop() {
-        response.results_by_topic_v3_and_below = only.topic_results;
+    } else if let Some(result) = results.pop() {
+        response.results_by_topic_v3_and_below = result.topic_results;
     }
     response
 }
@@ -175,8 +175,8 @@ impl AddPartitions {
         }
     }
 
-    fn missing(&self, transaction: &Transaction) -> MissingPartitions {
-        is_current(transaction, self.producer)?;
+    fn missing_partitions(&self, transaction: &Transaction) -> MissingPartitions {
+        validate_producer(transaction, self.producer)?;
         if transaction.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
@@ -184,12 +184,12 @@ impl AddPartitions {
         Ok(self.partitions.iter().filter(missing).cloned().collect())
     }
 
-    fn admit(&self, transaction: &Transaction) -> Result<(), ErrorCode> {
+    fn validate_add(&self, transaction: &Transaction) -> Result<(), ErrorCode> {
         if transaction.state.is_prepared() {
             // This is checked first, since the producer may already use the producer id that it gets after the markers.
             Err(ErrorCode::ConcurrentTransactions)
         } else {
-            is_current(transaction, self.producer)
+            validate_producer(transaction, self.producer)
         }
     }
 }
@@ -206,10 +206,10 @@ impl ShardOperation<TxnShard> for AddPartitions {
         let found = shard.transactions.get(&self.id);
         let found = found.ok_or(ErrorCode::InvalidProducerIdMapping);
         if self.verify_only {
-            let missing = found.and_then(|transaction| self.missing(transaction));
+            let missing = found.and_then(|transaction| self.missing_partitions(transaction));
             return Some(Write::new(Vec::new()).respond(ticket, missing));
         }
-        let admitted = found.and_then(|transaction| self.admit(transaction).map(|()| transaction));
+        let admitted = found.and_then(|transaction| self.validate_add(transaction).map(|()| transaction));
         let transaction = match admitted {
             Ok(transaction) => transaction,
             Err(error) => {
@@ -217,9 +217,9 @@ impl ShardOperation<TxnShard> for AddPartitions {
                 return None;
             }
         };
-        let has = |p: &TopicPartition| transaction.partitions.contains(p);
-        let all_there = transaction.state == State::Ongoing && self.partitions.iter().all(has);
-        let records = if all_there {
+        let is_added = |p: &TopicPartition| transaction.partitions.contains(p);
+        let all_added = transaction.state == State::Ongoing && self.partitions.iter().all(is_added);
+        let records = if all_added {
             // The response waits until the record that added them is committed.
             Vec::new()
         } else {
@@ -230,12 +230,12 @@ impl ShardOperation<TxnShard> for AddPartitions {
         Some(Write::new(records).respond(ticket, Ok(BTreeSet::new())))
     }
 
-    fn refused(self, error: ErrorCode) -> MissingPartitions {
+    fn reject(self, error: ErrorCode) -> MissingPartitions {
         Err(error)
     }
 }
 
-fn is_current(transaction: &Transaction, producer: Producer) -> Result<(), ErrorCode> {
+fn validate_producer(transaction: &Transaction, producer: Producer) -> Result<(), ErrorCode> {
     let current = producer_of(transaction);
     if current.id != producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);

@@ -36,12 +36,12 @@ impl ShardOperation<TxnShard> for Describe {
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Described {
-        refusal(self.0, error)
+    fn reject(self, error: ErrorCode) -> Described {
+        error_state(self.0, error)
     }
 }
 
-fn refusal(id: Str, error: ErrorCode) -> Described {
+fn error_state(id: Str, error: ErrorCode) -> Described {
     // An empty id is invalid, whichever shard it would belong to.
     let error = if id.is_empty() {
         ErrorCode::InvalidRequest
@@ -57,7 +57,7 @@ fn refusal(id: Str, error: ErrorCode) -> Described {
 
 fn describe(transactions: &Transactions, id: Str) -> Described {
     let Some(transaction) = transactions.get(&id) else {
-        return refusal(id, ErrorCode::TransactionalIdNotFound);
+        return error_state(id, ErrorCode::TransactionalIdNotFound);
     };
     let mut topics: Vec<TopicData> = Vec::new();
     for partition in &transaction.partitions {

@@ -10,17 +10,17 @@ use crate::{EPOCH_BUMP_MIN_VERSION, ShardContext, Write};
 
 impl TxnShard {
     /// Prepares a commit or abort. If the producer's epoch is exhausted, it gets a new producer id.
-    pub(crate) fn decide_end(
+    pub(crate) fn prepare_end(
         &self,
         transaction: &Transaction,
         committed: bool,
         client_version: i16,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
-        let rotates = client_version >= EPOCH_BUMP_MIN_VERSION && transaction.is_exhausted();
-        let next_id = if rotates {
+        let rotate_id = client_version >= EPOCH_BUMP_MIN_VERSION && transaction.is_exhausted();
+        let next_id = if rotate_id {
             reached("a transaction ends with the last epoch of its producer id");
-            Some(self.fresh_id()?)
+            Some(self.next_producer_id()?)
         } else {
             None
         };
@@ -31,7 +31,7 @@ impl TxnShard {
     fn abort(&self, transaction: &Transaction, now_ms: i64) -> Result<Transaction, ErrorCode> {
         let version = self.cluster_version();
         if version >= EPOCH_BUMP_MIN_VERSION {
-            return self.decide_end(transaction, false, version, now_ms);
+            return self.prepare_end(transaction, false, version, now_ms);
         }
         Ok(transaction.fenced().prepared(false, 0, None, now_ms))
     }
@@ -49,7 +49,7 @@ impl TxnShard {
                 reached("a producer that starts aborts what the one before left open");
                 let response = Err(ErrorCode::ConcurrentTransactions);
                 let write = Write::new(vec![self.record(id.clone(), next)]).respond(ticket, response);
-                Some(write.after(FollowUp::Prepared(vec![id])))
+                Some(write.follow_up(FollowUp::Prepared(vec![id])))
             }
             Err(error) => {
                 context.reply(ticket, Err(error));
@@ -74,13 +74,13 @@ impl TxnShard {
                 ids.push(id.clone());
             }
         }
-        (!ids.is_empty()).then(|| Write::new(records).divisible().after(FollowUp::Prepared(ids)))
+        (!ids.is_empty()).then(|| Write::new(records).non_atomic().follow_up(FollowUp::Prepared(ids)))
     }
 
     /// Writes the completion record of a transaction.
     pub(crate) fn complete(&self, id: Str, now_ms: i64) -> Option<Write> {
         let next = self.transactions.get(&id)?.completed(now_ms);
         let write = Write::new(vec![self.record(id.clone(), next)]);
-        Some(write.after(FollowUp::Completed(id)))
+        Some(write.follow_up(FollowUp::Completed(id)))
     }
 }

@@ -8,7 +8,7 @@ use crate::init_producer_id::producer_of;
 use crate::shard::{FollowUp, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, known_error};
+use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, error_for_version};
 
 /// The first version that supports KIP-890 epoch bumps.
 const BUMP_REQUEST_MIN_VERSION: i16 = 5;
@@ -16,7 +16,7 @@ const BUMP_REQUEST_MIN_VERSION: i16 = 5;
 impl Request<TxnShard> for EndTxnRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidRequest));
+            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidRequest));
         }
         let version = context.api_version;
         let operation = EndTxn {
@@ -40,7 +40,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 ..Default::default()
             },
             Err(error) => EndTxnResponse {
-                error_code: known_error(error, version, PRODUCER_FENCED_MIN_VERSION).code(),
+                error_code: error_for_version(error, version, PRODUCER_FENCED_MIN_VERSION).code(),
                 ..Default::default()
             },
         };
@@ -73,12 +73,12 @@ impl ShardOperation<TxnShard> for EndTxn {
         ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match self.next(shard, context.now.wall.0) {
+        match self.transition(shard, context.now.wall.0) {
             Ok((producer, None)) => Some(Write::new(Vec::new()).respond(ticket, Ok(producer))),
             Ok((producer, Some(next))) => {
                 let record = shard.record(self.id.clone(), next);
                 let write = Write::new(vec![record]).respond(ticket, Ok(producer));
-                Some(write.after(FollowUp::Prepared(vec![self.id])))
+                Some(write.follow_up(FollowUp::Prepared(vec![self.id])))
             }
             Err(error) => {
                 context.reply(ticket, Err(error));
@@ -87,14 +87,14 @@ impl ShardOperation<TxnShard> for EndTxn {
         }
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }
 
 impl EndTxn {
     /// The producer's id and epoch after the request, and the transaction if it changes.
-    fn next(
+    fn transition(
         &self,
         shard: &TxnShard,
         now_ms: i64,
@@ -102,18 +102,18 @@ impl EndTxn {
         let transaction = shard.transactions.get(&self.id);
         let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         let (committed, version) = (self.committed, self.client_version);
-        let verdict = if version >= EPOCH_BUMP_MIN_VERSION {
-            verdict_with_epochs(transaction, self.producer, committed)?
+        let action = if version >= EPOCH_BUMP_MIN_VERSION {
+            end_action_with_epoch_bump(transaction, self.producer, committed)?
         } else {
-            verdict(transaction, self.producer, committed)?
+            end_action(transaction, self.producer, committed)?
         };
-        match verdict {
+        match action {
             EndAction::Retry => {
                 reached("the end of a transaction is asked for again");
                 Ok((producer_of(transaction), None))
             }
             EndAction::Prepare => {
-                let next = shard.decide_end(transaction, committed, version, now_ms)?;
+                let next = shard.prepare_end(transaction, committed, version, now_ms)?;
                 Ok((producer_of(&next.completed(now_ms)), Some(next)))
             }
         }
@@ -121,7 +121,7 @@ impl EndTxn {
 }
 
 /// The decision before KIP-890. Many transactions share an epoch, so a retry is indistinguishable from a late request.
-fn verdict(
+fn end_action(
     transaction: &Transaction,
     producer: Producer,
     committed: bool,
@@ -141,7 +141,7 @@ fn verdict(
 }
 
 /// The verdict with KIP-890. Each transaction has its own epoch: the previous epoch means a retry, and any other one is fenced.
-fn verdict_with_epochs(
+fn end_action_with_epoch_bump(
     transaction: &Transaction,
     producer: Producer,
     committed: bool,
@@ -149,30 +149,30 @@ fn verdict_with_epochs(
     if transaction.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }
-    let current = transaction.producer_epoch == producer.epoch;
+    let is_current_epoch = transaction.producer_epoch == producer.epoch;
     let is_complete = matches!(
         transaction.state,
         State::CompleteCommit | State::CompleteAbort
     );
-    let over_the_end = transaction.previous_producer_id == producer.id
+    let is_overflow_retry = transaction.previous_producer_id == producer.id
         && producer.epoch == i16::MAX - 1
         && transaction.producer_epoch == 0;
-    let repeated =
-        over_the_end || i32::from(transaction.producer_epoch) == i32::from(producer.epoch) + 1;
-    if transaction.producer_id != producer.id && !over_the_end {
+    let is_retry =
+        is_overflow_retry || i32::from(transaction.producer_epoch) == i32::from(producer.epoch) + 1;
+    if transaction.producer_id != producer.id && !is_overflow_retry {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    let known = current || (is_complete && repeated);
-    if !known {
+    let is_valid_epoch = is_current_epoch || (is_complete && is_retry);
+    if !is_valid_epoch {
         return Err(ErrorCode::ProducerFenced);
     }
     match (transaction.state, committed) {
         (State::Ongoing, _) => Ok(EndAction::Prepare),
-        (State::CompleteCommit, true) | (State::CompleteAbort, false) if repeated => {
+        (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_retry => {
             Ok(EndAction::Retry)
         }
         // An abort without a transaction is also written, because it fences batches that are still in flight.
-        (State::Empty | State::CompleteCommit | State::CompleteAbort, false) if !repeated => {
+        (State::Empty | State::CompleteCommit | State::CompleteAbort, false) if !is_retry => {
             Ok(EndAction::Prepare)
         }
         _ => Err(ErrorCode::InvalidTxnState),

@@ -9,7 +9,7 @@ use crate::config::TxnConfig;
 use crate::shard::TxnShard;
 use crate::state::State;
 use crate::transaction::{NO_EPOCH, NO_TIMEOUT_MS, Transaction, is_exhausted};
-use crate::{ShardContext, Write, known_error};
+use crate::{ShardContext, Write, error_for_version};
 
 /// The first version that supports PRODUCER_FENCED.
 const PRODUCER_FENCED_MIN_VERSION: i16 = 4;
@@ -23,7 +23,7 @@ impl Request<TxnShard> for InitProducerIdRequest {
                 ..Default::default()
             },
             Err(error) => InitProducerIdResponse {
-                error_code: known_error(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
+                error_code: error_for_version(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
                 producer_epoch: NO_EPOCH,
                 ..Default::default()
             },
@@ -93,18 +93,18 @@ impl ShardOperation<TxnShard> for InitProducer {
             expected,
         } = self;
         let now_ms = context.now.wall.0;
-        let decided = match shard.transactions.get(&id).cloned() {
+        let result = match shard.transactions.get(&id).cloned() {
             Some(transaction) if transaction.state == State::Ongoing => {
-                match may_start(&transaction, expected) {
+                match validate_init(&transaction, expected) {
                     // The producer has to retry, until the transaction of the previous producer is aborted.
                     Ok(()) => return shard.fence(ticket, id, &transaction, context),
                     Err(error) => Err(error),
                 }
             }
-            Some(transaction) => shard.restart(&transaction, timeout_ms, expected, now_ms),
-            None => shard.begin(timeout_ms, expected, now_ms),
+            Some(transaction) => shard.init_existing(&transaction, timeout_ms, expected, now_ms),
+            None => shard.init_new(timeout_ms, expected, now_ms),
         };
-        match decided {
+        match result {
             Ok(next) => {
                 let response = Ok(producer_of(&next));
                 Some(Write::new(vec![shard.record(id, next)]).respond(ticket, response))
@@ -116,35 +116,35 @@ impl ShardOperation<TxnShard> for InitProducer {
         }
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }
 
 impl TxnShard {
-    fn begin(
+    fn init_new(
         &self,
         timeout_ms: i32,
         expected: Option<Producer>,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
-        let unused = Transaction::unused(self.fresh_id()?, timeout_ms, now_ms);
-        unused.with_next_epoch(timeout_ms, expected.map(|p| p.epoch), now_ms)
+        let transaction = Transaction::new(self.next_producer_id()?, timeout_ms, now_ms);
+        transaction.with_next_epoch(timeout_ms, expected.map(|p| p.epoch), now_ms)
     }
 
-    fn restart(
+    fn init_existing(
         &self,
         transaction: &Transaction,
         timeout_ms: i32,
         expected: Option<Producer>,
         now_ms: i64,
     ) -> Result<Transaction, ErrorCode> {
-        may_start(transaction, expected)?;
+        validate_init(transaction, expected)?;
         let is_current = |p: Producer| p.epoch == transaction.producer_epoch;
         if transaction.is_exhausted() && expected.is_none_or(is_current) {
-            let fresh = self.fresh_id()?;
-            let remember = expected.is_some();
-            return Ok(transaction.with_producer_id(fresh, timeout_ms, remember, now_ms));
+            let new_id = self.next_producer_id()?;
+            let remember_epoch = expected.is_some();
+            return Ok(transaction.with_producer_id(new_id, timeout_ms, remember_epoch, now_ms));
         }
         if transaction.is_exhausted()
             && expected.map(|p| p.epoch) != Some(transaction.last_producer_epoch)
@@ -155,7 +155,7 @@ impl TxnShard {
     }
 }
 
-fn may_start(transaction: &Transaction, expected: Option<Producer>) -> Result<(), ErrorCode> {
+fn validate_init(transaction: &Transaction, expected: Option<Producer>) -> Result<(), ErrorCode> {
     if transaction.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }

@@ -18,7 +18,7 @@ impl Request<TxnShard> for ListTransactionsRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
         let (filter, unknown) = match Filter::parse(&self) {
             Ok(parsed) => parsed,
-            Err(error) => return dispatcher.respond(to, self.refusal(error)),
+            Err(error) => return dispatcher.respond(to, self.error_response(error)),
         };
         let list = List(Arc::new(filter));
         let operations = dispatcher.runtime().leader_partitions().map(|shard| (shard, list.clone()));
@@ -65,7 +65,7 @@ impl ShardOperation<TxnShard> for List {
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         match error {
             // The new leader of the partition lists its transactions.
             ErrorCode::NotCoordinator => Ok(Vec::new()),
@@ -91,15 +91,15 @@ impl Filter {
     fn parse(request: &ListTransactionsRequest) -> Result<(Filter, Vec<Str>), ErrorCode> {
         let (mut states, mut unknown) = (BTreeSet::new(), Vec::new());
         for name in &request.state_filters {
-            match State::of_name(name) {
+            match State::from_name(name) {
                 Some(state) => _ = states.insert(state),
                 None => unknown.push(name.clone()),
             }
         }
         let pattern = request.transactional_id_pattern.as_deref();
         let pattern = pattern.filter(|text| !text.is_empty());
-        let whole = |text: &str| Regex::new(&format!("^(?:{text})$"));
-        let pattern = pattern.map(whole).transpose();
+        let full_match = |text: &str| Regex::new(&format!("^(?:{text})$"));
+        let pattern = pattern.map(full_match).transpose();
         let filter = Filter {
             states,
             any_state: request.state_filters.is_empty(),

@@ -54,7 +54,7 @@ impl ShardOperation<TxnShard> for MarkersWritten {
         shard.complete(self.transactional_id, context.now.wall.0)
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

@@ -28,7 +28,7 @@ impl TxnRecord {
         let key = TransactionCoordinatorKey::TransactionLog(TransactionLogKey {
             transactional_id: self.transactional_id.clone(),
         });
-        let value = self.transaction.as_ref().map(|t| value(t, self.version));
+        let value = self.transaction.as_ref().map(|t| to_log_value(t, self.version));
         let encode = |value| encode_versioned(&value, self.version);
         Ok(KeyValue {
             key: key.encode()?,
@@ -51,7 +51,7 @@ impl TxnRecord {
         let transaction = match decoded {
             None => None,
             Some((TransactionCoordinatorValue::TransactionLog(value), _)) => {
-                Some(transaction(&value)?)
+                Some(from_log_value(&value)?)
             }
         };
         Ok(Some(TxnRecord {
@@ -62,7 +62,7 @@ impl TxnRecord {
     }
 }
 
-fn value(transaction: &Transaction, version: i16) -> TransactionLogValue {
+fn to_log_value(transaction: &Transaction, version: i16) -> TransactionLogValue {
     let mut value = TransactionLogValue {
         producer_id: transaction.producer_id,
         producer_epoch: transaction.producer_epoch,
@@ -97,10 +97,10 @@ fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<PartitionsSchema> {
         .collect()
 }
 
-fn transaction(value: &TransactionLogValue) -> Result<Transaction, String> {
+fn from_log_value(value: &TransactionLogValue) -> Result<Transaction, String> {
     let status = value.transaction_status;
     let state =
-        State::of_id(status).ok_or_else(|| format!("unknown transaction status {status}"))?;
+        State::from_id(status).ok_or_else(|| format!("unknown transaction status {status}"))?;
     let topics = value.transaction_partitions.iter().flatten();
     let partitions = topics.flat_map(|topic| {
         let ids = topic.partition_ids.iter();

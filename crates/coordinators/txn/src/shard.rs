@@ -86,7 +86,7 @@ impl TxnShard {
         self.shared.cluster.transaction_version()
     }
 
-    pub(crate) fn fresh_id(&self) -> Result<i64, ErrorCode> {
+    pub(crate) fn next_producer_id(&self) -> Result<i64, ErrorCode> {
         self.shared
             .ids
             .take()
@@ -113,7 +113,7 @@ impl TxnShard {
                 continue;
             };
             let markers = self.markers(id, transaction, context.epoch);
-            context.task(markers);
+            context.submit_task(markers);
         }
     }
 
@@ -137,11 +137,11 @@ impl TxnShard {
     }
 
     fn expire(&self, now_ms: i64) -> Option<Write> {
-        let before = now_ms.saturating_sub(self.shared.config.id_expiration_ms);
+        let cutoff_ms = now_ms.saturating_sub(self.shared.config.id_expiration_ms);
         let expired = self
             .transactions
             .iter()
-            .filter(|(_, t)| t.state.may_expire() && t.updated_ms <= before);
+            .filter(|(_, t)| t.state.may_expire() && t.updated_ms <= cutoff_ms);
         let tombstones = expired.map(|(id, _)| TxnRecord {
             transactional_id: id.clone(),
             transaction: None,
@@ -151,7 +151,7 @@ impl TxnShard {
         if !records.is_empty() {
             reached("a transactional id expires");
         }
-        (!records.is_empty()).then(|| Write::new(records).divisible())
+        (!records.is_empty()).then(|| Write::new(records).non_atomic())
     }
 
     fn schedule(&self, timer: Timer, context: &mut ShardContext<'_>) {
@@ -192,7 +192,7 @@ impl Shard for TxnShard {
         }
     }
 
-    fn timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         match timer {
             Timer::AbortTimedOut => {
                 self.schedule(Timer::AbortTimedOut, context);
@@ -213,13 +213,13 @@ impl Shard for TxnShard {
         }
     }
 
-    fn after(
+    fn on_write_complete(
         &mut self,
-        after: FollowUp,
+        follow_up: FollowUp,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let ids = match (after, result) {
+        let ids = match (follow_up, result) {
             (FollowUp::Prepared(ids), Ok(())) => {
                 self.request_markers(ids, context);
                 return None;
@@ -266,7 +266,7 @@ impl Shard for TxnShard {
 
     fn end_transaction(&mut self, _producer_id: i64, _committed: bool) {}
 
-    fn loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn on_loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         self.schedule(Timer::AbortTimedOut, context);
         self.schedule(Timer::Expire, context);
         let prepared = self
@@ -278,10 +278,10 @@ impl Shard for TxnShard {
             reached("a coordinator finds a transaction that was decided before it was elected");
         }
         // There are no records to write: this waits until the loaded ones are committed.
-        (!ids.is_empty()).then(|| Write::new(Vec::new()).after(FollowUp::Prepared(ids)))
+        (!ids.is_empty()).then(|| Write::new(Vec::new()).follow_up(FollowUp::Prepared(ids)))
     }
 
-    fn unloaded(&mut self, _: &mut ShardContext<'_>) {}
+    fn on_unloaded(&mut self, _: &mut ShardContext<'_>) {}
 
     fn snapshot(&self) -> Transactions {
         self.transactions.clone()

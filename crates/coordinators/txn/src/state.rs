@@ -33,7 +33,7 @@ impl State {
         State::PrepareEpochFence,
     ];
 
-    pub fn of_id(id: i8) -> Option<State> {
+    pub fn from_id(id: i8) -> Option<State> {
         State::ALL.into_iter().find(|state| *state as i8 == id)
     }
 
@@ -51,7 +51,7 @@ impl State {
         }
     }
 
-    pub fn of_name(name: &str) -> Option<State> {
+    pub fn from_name(name: &str) -> Option<State> {
         State::ALL.into_iter().find(|state| state.name() == name)
     }
 
@@ -82,11 +82,11 @@ mod tests {
     #[test]
     fn state_names_and_numbers_are_distinct() {
         for (id, state) in State::ALL.into_iter().enumerate() {
-            assert_eq!(State::of_id(id as i8), Some(state));
-            assert_eq!(State::of_name(state.name()), Some(state));
+            assert_eq!(State::from_id(id as i8), Some(state));
+            assert_eq!(State::from_name(state.name()), Some(state));
         }
-        assert_eq!(State::of_id(8), None);
-        assert_eq!(State::of_id(-1), None);
-        assert_eq!(State::of_name("ongoing"), None);
+        assert_eq!(State::from_id(8), None);
+        assert_eq!(State::from_id(-1), None);
+        assert_eq!(State::from_name("ongoing"), None);
     }
 }

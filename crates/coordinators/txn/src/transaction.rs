@@ -47,7 +47,7 @@ pub(crate) fn is_exhausted(epoch: i16) -> bool {
 
 impl Transaction {
     /// A new transactional id.
-    pub(crate) fn unused(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Transaction {
+    pub(crate) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Transaction {
         Transaction {
             producer_id,
             previous_producer_id: NO_PRODUCER_ID,
@@ -75,7 +75,7 @@ impl Transaction {
     }
 
     /// A copy with a new state. Every change starts from it.
-    fn changed(&self, state: State, now_ms: i64) -> Transaction {
+    fn with_state(&self, state: State, now_ms: i64) -> Transaction {
         Transaction {
             previous_producer_id: self.producer_id,
             state,
@@ -112,7 +112,7 @@ impl Transaction {
             timeout_ms,
             partitions: BTreeSet::new(),
             start_ms: NO_TIME,
-            ..self.changed(State::Empty, now_ms)
+            ..self.with_state(State::Empty, now_ms)
         })
     }
 
@@ -135,7 +135,7 @@ impl Transaction {
             timeout_ms,
             partitions: BTreeSet::new(),
             start_ms: NO_TIME,
-            ..self.changed(State::Empty, now_ms)
+            ..self.with_state(State::Empty, now_ms)
         }
     }
 
@@ -146,7 +146,7 @@ impl Transaction {
         client_version: i16,
         now_ms: i64,
     ) -> Transaction {
-        let mut next = self.changed(State::Ongoing, now_ms);
+        let mut next = self.with_state(State::Ongoing, now_ms);
         if self.state != State::Ongoing {
             next.start_ms = now_ms;
         }
@@ -178,7 +178,7 @@ impl Transaction {
         } else {
             State::PrepareAbort
         };
-        let mut next = self.changed(state, now_ms);
+        let mut next = self.with_state(state, now_ms);
         next.client_version = client_version;
         next.next_producer_id = next_producer_id.unwrap_or(NO_PRODUCER_ID);
         if client_version >= EPOCH_BUMP_MIN_VERSION {
@@ -198,7 +198,7 @@ impl Transaction {
             State::PrepareCommit => State::CompleteCommit,
             _ => State::CompleteAbort,
         };
-        let mut next = self.changed(state, now_ms);
+        let mut next = self.with_state(state, now_ms);
         if self.client_version >= EPOCH_BUMP_MIN_VERSION && self.next_producer_id != NO_PRODUCER_ID {
             next.producer_id = self.next_producer_id;
             next.producer_epoch = 0;

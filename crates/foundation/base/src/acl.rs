@@ -128,7 +128,7 @@ impl AclHost {
     pub fn matches(self, address: IpAddr) -> bool {
         match self {
             AclHost::Any => true,
-            AclHost::Address(one) => one == address,
+            AclHost::Address(host) => host == address,
             AclHost::Range(range) => range.contains(address),
             AclHost::Invalid => false,
         }
@@ -145,12 +145,12 @@ pub struct AddressRange {
 impl AddressRange {
     /// The error describes the problem.
     pub fn parse(text: &str) -> Result<AddressRange, String> {
-        let wrong = || format!("Could not parse [{text}]");
-        let (address, bits) = text.split_once('/').ok_or_else(wrong)?;
-        let address = address_of(address).ok_or_else(wrong)?;
+        let parse_error = || format!("Could not parse [{text}]");
+        let (address, bits) = text.split_once('/').ok_or_else(parse_error)?;
+        let address = parse_address(address).ok_or_else(parse_error)?;
         let bits_max = if address.is_ipv4() { 32 } else { 128 };
         let digits = (1..=3).contains(&bits.len()) && bits.bytes().all(|b| b.is_ascii_digit());
-        let bits = bits.parse().ok().filter(|_| digits).ok_or_else(wrong)?;
+        let bits = bits.parse().ok().filter(|_| digits).ok_or_else(parse_error)?;
         if bits <= bits_max {
             Ok(AddressRange {
                 first: address,
@@ -175,7 +175,7 @@ impl AddressRange {
 }
 
 /// Parses the address of a range as Kafka does: IPv4 may have leading zeros, and an IPv6 scope is ignored.
-fn address_of(text: &str) -> Option<IpAddr> {
+fn parse_address(text: &str) -> Option<IpAddr> {
     if text.contains(':') {
         let bare = text.split('%').next().unwrap_or(text);
         return bare.parse().ok().map(IpAddr::V6);
@@ -185,8 +185,8 @@ fn address_of(text: &str) -> Option<IpAddr> {
         part.parse::<u8>().ok().filter(|_| digits)
     };
     let parts: Option<Vec<u8>> = text.split('.').map(part).collect();
-    let four: [u8; 4] = parts?.try_into().ok()?;
-    Some(IpAddr::from(four))
+    let octets: [u8; 4] = parts?.try_into().ok()?;
+    Some(IpAddr::from(octets))
 }
 
 #[cfg(test)]

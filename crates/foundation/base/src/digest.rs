@@ -42,14 +42,14 @@ mod tests {
 
     #[test]
     fn order_and_length_affect_the_digest() {
-        let of = |parts: &[&[u8]]| {
+        let digest_of = |parts: &[&[u8]]| {
             let mut digest = Digest::default();
             parts.iter().for_each(|part| digest.bytes(part));
             digest.value()
         };
-        assert_eq!(of(&[b"ab", b"c"]), of(&[b"ab", b"c"]));
-        assert_ne!(of(&[b"ab", b"c"]), of(&[b"c", b"ab"]));
-        assert_ne!(of(&[b"ab", b"c"]), of(&[b"a", b"bc"]));
-        assert_ne!(of(&[b"\0"]), of(&[b"\0\0"]));
+        assert_eq!(digest_of(&[b"ab", b"c"]), digest_of(&[b"ab", b"c"]));
+        assert_ne!(digest_of(&[b"ab", b"c"]), digest_of(&[b"c", b"ab"]));
+        assert_ne!(digest_of(&[b"ab", b"c"]), digest_of(&[b"a", b"bc"]));
+        assert_ne!(digest_of(&[b"\0"]), digest_of(&[b"\0\0"]));
     }
 }

@@ -13,7 +13,7 @@ pub fn string_hash(text: &str) -> i32 {
 }
 
 /// The table size after inserting this many entries into a map with the initial `capacity`.
-pub fn grown(capacity: usize, len: usize) -> usize {
+pub fn grown_capacity(capacity: usize, len: usize) -> usize {
     let mut capacity = capacity.max(1);
     while len > capacity * 3 / 4 {
         capacity *= 2;
@@ -23,7 +23,7 @@ pub fn grown(capacity: usize, len: usize) -> usize {
 
 /// Reorders keys from insertion order to the iteration order of a map with the initial `capacity`.
 pub fn in_order<K>(keys: Vec<K>, capacity: usize, hash: impl Fn(&K) -> i32) -> Vec<K> {
-    let capacity = grown(capacity, keys.len());
+    let capacity = grown_capacity(capacity, keys.len());
     let bin = |key: &K| {
         let hash = hash(key) as u32;
         (hash ^ (hash >> 16)) as usize & (capacity - 1)
@@ -38,7 +38,7 @@ pub fn in_order<K>(keys: Vec<K>, capacity: usize, hash: impl Fn(&K) -> i32) -> V
 pub fn replacement<'a>(
     replacement: &str,
     groups: usize,
-    found: impl Fn(usize) -> &'a str,
+    group_text: impl Fn(usize) -> &'a str,
 ) -> String {
     let mut text = String::new();
     let mut rest = replacement.chars().peekable();
@@ -56,7 +56,7 @@ pub fn replacement<'a>(
                     rest.next();
                 }
                 match group {
-                    Some(group) => text.push_str(found(group)),
+                    Some(group) => text.push_str(group_text(group)),
                     None => text.push('$'),
                 }
             }

@@ -47,17 +47,17 @@ impl<K: Ord> LogLimit<K> {
     /// one.
     pub fn count(&self, key: K, now: Instant) -> Option<u64> {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_over = |logged: &Logged| now.since(logged.at) >= LOG_INTERVAL;
-        if let Some(same) = logged.get_mut(&key) {
-            same.unlogged += 1;
-            if !is_over(same) {
+        let is_due = |logged: &Logged| now.since(logged.at) >= LOG_INTERVAL;
+        if let Some(entry) = logged.get_mut(&key) {
+            entry.unlogged += 1;
+            if !is_due(entry) {
                 return None;
             }
-            same.at = now;
-            return Some(std::mem::take(&mut same.unlogged));
+            entry.at = now;
+            return Some(std::mem::take(&mut entry.unlogged));
         }
         if logged.len() >= self.keys_max {
-            logged.retain(|_, logged| !is_over(logged));
+            logged.retain(|_, logged| !is_due(logged));
         }
         if logged.len() < self.keys_max {
             let (at, unlogged) = (now, 0);

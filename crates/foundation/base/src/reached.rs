@@ -3,7 +3,7 @@
 //! the simulator's build.
 
 #[cfg(feature = "plants")]
-mod noting {
+mod coverage {
     use std::cell::RefCell;
     use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ mod noting {
 }
 
 #[cfg(not(feature = "plants"))]
-mod noting {
+mod coverage {
     use std::collections::BTreeSet;
 
     /// Notes that this thread took the branch of this name.
@@ -34,4 +34,4 @@ mod noting {
     }
 }
 
-pub use noting::{reached, take_reached};
+pub use coverage::{reached, take_reached};

@@ -25,7 +25,7 @@ pub struct UtcTime {
 }
 
 impl UtcTime {
-    pub fn of(timestamp: Timestamp) -> UtcTime {
+    pub fn from_timestamp(timestamp: Timestamp) -> UtcTime {
         let time =
             UtcDateTime::UNIX_EPOCH + Duration::milliseconds(timestamp.0.rem_euclid(CYCLE_MS));
         UtcTime {
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn every_timestamp_has_a_date() {
         let text = |millis| {
-            let time = UtcTime::of(Timestamp(millis));
+            let time = UtcTime::from_timestamp(Timestamp(millis));
             format!("{} {}.{:03}", time.date(), time.clock(), time.millisecond)
         };
         assert_eq!(text(951_782_405_123), "2000-02-29 00:00:05.123");

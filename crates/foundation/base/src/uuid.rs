@@ -127,17 +127,17 @@ impl FromStr for Uuid {
     type Err = UuidError;
 
     fn from_str(text: &str) -> Result<Uuid, UuidError> {
-        let refused = || UuidError(text.chars().take(40).collect());
+        let invalid = || UuidError(text.chars().take(40).collect());
         let digits = text.trim_end_matches('=').as_bytes();
         if digits.len() != 22 {
-            return Err(refused());
+            return Err(invalid());
         }
         let mut bits: u128 = 0;
         for (i, &digit) in digits.iter().enumerate() {
             let value = ALPHABET
                 .iter()
                 .position(|&a| a == digit)
-                .ok_or_else(refused)? as u128;
+                .ok_or_else(invalid)? as u128;
             if i < 21 {
                 bits = (bits << 6) | value;
             } else {
@@ -164,13 +164,13 @@ mod tests {
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(Uuid::ONE.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!("AAAAAAAAAAAAAAAAAAAAAQ".parse(), Ok(Uuid::ONE));
-        let refused = |text: &str| text.parse::<Uuid>().expect_err("it is no id").to_string();
-        assert!(refused("notauuid").starts_with("Input string `notauuid` decoded as 6 bytes"));
+        let error_of = |text: &str| text.parse::<Uuid>().expect_err("it is no id").to_string();
+        assert!(error_of("notauuid").starts_with("Input string `notauuid` decoded as 6 bytes"));
         assert_eq!(
-            refused("AAAAAAAAAAAAAAAAAAAA!Q"),
+            error_of("AAAAAAAAAAAAAAAAAAAA!Q"),
             "Illegal base64 character 21"
         );
-        assert!(refused(&"A".repeat(25)).contains("`AAAAAAAAAAAAAAAAAAAAAAAA` is too long"));
+        assert!(error_of(&"A".repeat(25)).contains("`AAAAAAAAAAAAAAAAAAAAAAAA` is too long"));
     }
 
     #[test]

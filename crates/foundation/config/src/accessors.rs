@@ -12,10 +12,10 @@ impl NodeConfig {
     /// # Panics
     /// If the table has no such broker key.
     pub fn value(&self, key: &str) -> Option<&Value> {
-        let at = table()
+        let index = table()
             .index(key)
             .unwrap_or_else(|| panic!("no broker key {key}"));
-        self.values[at].as_ref()
+        self.values[index].as_ref()
     }
 
     /// Whether a key has its default value, even if the properties file sets it.
@@ -84,9 +84,9 @@ impl NodeConfig {
     }
 
     fn configured_at_listener(&self, listener: &str, key: &str) -> Option<String> {
-        let own = format!("listener.name.{}.{key}", listener.to_lowercase());
-        let base = listener_base(&own).expect("it has the prefix");
-        let set = self.originals.get(&own).or(self.originals.get(base));
+        let prefixed = format!("listener.name.{}.{key}", listener.to_lowercase());
+        let base = listener_base(&prefixed).expect("it has the prefix");
+        let set = self.originals.get(&prefixed).or(self.originals.get(base));
         set.cloned()
             .or_else(|| self.value(base).map(Value::to_text))
     }

@@ -220,8 +220,8 @@ fn list_change(
             *removals.entry(item).or_default() += 1;
         }
         items.retain(|item| match removals.get_mut(item) {
-            Some(left) if *left > 0 => {
-                *left -= 1;
+            Some(remaining) if *remaining > 0 => {
+                *remaining -= 1;
                 false
             }
             _ => true,
@@ -358,17 +358,17 @@ fn check_broker_record(
         && startup_only::is_new_value(current, key, value)
         && dynamic::is_never_applied(context.config, key)
     {
-        return Err(startup_only::refusal(key));
+        return Err(startup_only::rejection(key));
     }
-    let refuse = |message: &str| Err(AlterError::config(message));
+    let reject = |message: &str| Err(AlterError::config(message));
     match key {
         "min.insync.replicas" if context.elr_enabled && !name.is_empty() => {
-            refuse("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+            reject("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
         }
         "min.insync.replicas" if context.elr_enabled && value.is_none() => {
-            refuse("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
+            reject("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
         }
-        "cordoned.log.dirs" if !context.cordoned_log_dirs_supported => refuse(
+        "cordoned.log.dirs" if !context.cordoned_log_dirs_supported => reject(
             "The cordoned.log.dirs configuration value cannot be set because it requires \
              metadata.version >= 4.3-IV0",
         ),
@@ -379,7 +379,7 @@ fn check_broker_record(
             if new.iter().all(|dir| old.contains(dir)) {
                 return Ok(());
             }
-            refuse(
+            reject(
                 "When updating cordoned.log.dirs via controllers,  the new value must be a subset \
                  of the current configuration value.",
             )
@@ -514,18 +514,18 @@ mod tests {
 
     #[test]
     fn only_lists_allow_appends() {
-        let refused = |kind, key| {
+        let rejection = |kind, key| {
             let ops = ops(&[(key, AlterOp::Append, Some("a"))]);
             incremental(kind, &ConfigValues::new(), &ops)
                 .unwrap_err()
                 .to_string()
         };
         assert_eq!(
-            refused(ResourceType::Topic, "retention.ms"),
+            rejection(ResourceType::Topic, "retention.ms"),
             "INVALID_CONFIG: Can't APPEND to key retention.ms because its type is not LIST."
         );
-        refused(ResourceType::ClientMetrics, "metrics");
-        refused(ResourceType::Topic, "no.such");
+        rejection(ResourceType::ClientMetrics, "metrics");
+        rejection(ResourceType::Topic, "no.such");
     }
 
     /// `message.format.version` was removed in 4.0, and `segment.bytes` had a lower bound of 14.
@@ -542,7 +542,7 @@ mod tests {
         let old = configs(&[("message.format.version", "3.0"), ("segment.bytes", "100")]);
         let altered = |key: &str, value: &str| {
             let change = [(key.to_owned(), Some(value.to_owned()))];
-            check_topic(&config, &old, &apply(&old, &change)).map_err(|refused| refused.message)
+            check_topic(&config, &old, &apply(&old, &change)).map_err(|error| error.message)
         };
         assert_eq!(altered("retention.ms", "5"), Ok(()));
         let unknown = "Unknown topic config name: message.format.version";

@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn only_a_node_without_authentication_or_with_passwords_has_a_default_listener() {
-        for (protocol, more, is_refused) in [
+        for (protocol, extra, is_refused) in [
             ("PLAINTEXT", "ssl.client.auth=required", false),
             ("SSL", "", false),
             ("SSL", "listener.name.c.ssl.client.auth=required", false),
@@ -112,7 +112,7 @@ mod tests {
                 "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=C\n\
                  controller.quorum.voters=1@a:3\nlisteners=NODES://:1,clients://:2,C://:3\n\
                  inter.broker.listener.name=NODES\n\
-                 listener.security.protocol.map=NODES:PLAINTEXT,CLIENTS:{protocol},C:SSL\n{more}"
+                 listener.security.protocol.map=NODES:PLAINTEXT,CLIENTS:{protocol},C:SSL\n{extra}"
             );
             let properties = Properties::parse(text.as_bytes()).unwrap();
             let (config, _) = NodeConfig::from_properties(&properties).unwrap();
@@ -121,7 +121,7 @@ mod tests {
             assert_eq!(
                 listener.as_deref(),
                 is_refused.then_some("CLIENTS"),
-                "{protocol} {more}"
+                "{protocol} {extra}"
             );
         }
     }

@@ -52,9 +52,9 @@ pub(crate) fn check(config: &NodeConfig) -> Vec<Problem> {
         problems.push(config.problem(CLASS, message));
     }
     let users = config.super_users();
-    if let Some(wrong) = users.iter().find(|name| !name.contains(':')) {
+    if let Some(invalid) = users.iter().find(|name| !name.contains(':')) {
         let message = format!(
-            "{wrong} is not a valid principal; expected User:name, separated by semicolons"
+            "{invalid} is not a valid principal; expected User:name, separated by semicolons"
         );
         problems.push(config.problem(SUPER_USERS, message));
     }

@@ -28,10 +28,10 @@ enum Rule {
     OneOfAnyCase(Vec<&'static str>),
     NonEmpty,
     NonNull,
-    /// A list without empty or repeated elements. If `of` is not empty, all elements are from it.
+    /// A list without empty or repeated elements. If `allowed` is not empty, all elements are from it.
     List {
-        empty: bool,
-        of: Vec<&'static str>,
+        allows_empty: bool,
+        allowed: Vec<&'static str>,
     },
     /// `*`, or `partition:broker` pairs.
     ThrottledReplicas,
@@ -63,8 +63,8 @@ impl fmt::Display for Allowed {
             } => f.write_str("any number"),
             Rule::OneOf(options) => write!(f, "one of {}", options.join(", ")),
             Rule::OneOfAnyCase(options) => write!(f, "one of {} in any case", options.join(", ")),
-            Rule::List { of, .. } if !of.is_empty() => {
-                write!(f, "a comma-separated list of {}", of.join(", "))
+            Rule::List { allowed, .. } if !allowed.is_empty() => {
+                write!(f, "a comma-separated list of {}", allowed.join(", "))
             }
             Rule::List { .. } => f.write_str("a comma-separated list without repetition"),
             _ => f.write_str(self.text),
@@ -95,10 +95,10 @@ impl Allowed {
             "[partitionId]:[brokerId],[partitionId]:[brokerId],..." => Rule::ThrottledReplicas,
             "[latest, earliest, by_duration:PnDTnHnMn.nS]" => Rule::OffsetReset,
             _ if text.starts_with("list") => {
-                let (head, of) = text.split_once(" of ").unwrap_or((text, "[]"));
+                let (head, allowed) = text.split_once(" of ").unwrap_or((text, "[]"));
                 Rule::List {
-                    empty: head.contains("or empty"),
-                    of: options(of)?,
+                    allows_empty: head.contains("or empty"),
+                    allowed: options(allowed)?,
                 }
             }
             _ if text.contains("...") => range(text)?,
@@ -112,27 +112,27 @@ impl Allowed {
 
     /// Checks a typed value.
     pub(crate) fn check(&self, name: &str, value: &Value) -> Result<(), Invalid> {
-        let refuse = |reason: String| Err(Invalid::value(name, &value.to_text(), &reason));
+        let reject = |reason: String| Err(Invalid::value(name, &value.to_text(), &reason));
         match (&self.rule, value) {
             (Rule::Range { min, max }, _) => check_range(name, value, *min, *max),
             (Rule::GzipLevel, Value::Int(level)) if !(matches!(level, 1..=9 | -1)) => {
-                refuse("Value must be between 1 and 9 or equal to -1".into())
+                reject("Value must be between 1 and 9 or equal to -1".into())
             }
             (Rule::OneOf(options), Value::String(text)) if !options.contains(&text.as_str()) => {
-                refuse(format!("String must be one of: {}", options.join(", ")))
+                reject(format!("String must be one of: {}", options.join(", ")))
             }
             (Rule::OneOfAnyCase(options), Value::String(text))
                 if !options.contains(&text.to_uppercase().as_str()) =>
             {
                 let options = options.join(", ");
-                refuse(format!(
+                reject(format!(
                     "String must be one of (case insensitive): {options}"
                 ))
             }
             (Rule::NonEmpty, Value::String(text)) if text.is_empty() => {
-                refuse("String must be non-empty".into())
+                reject("String must be non-empty".into())
             }
-            (Rule::List { empty, of }, Value::List(items)) => check_list(name, items, *empty, of),
+            (Rule::List { allows_empty, allowed }, Value::List(items)) => check_list(name, items, *allows_empty, allowed),
             (Rule::ThrottledReplicas, Value::List(items)) => check_throttled(name, items),
             (Rule::OffsetReset, Value::String(text)) => check_offset_reset(name, text),
             (Rule::Voters, Value::List(items)) => match parse_voters(items) {
@@ -142,7 +142,7 @@ impl Allowed {
             (Rule::Servers, Value::List(items)) => {
                 match items.iter().find(|item| !is_bootstrap_server(item)) {
                     None => Ok(()),
-                    Some(item) => refuse(format!("{item} is not host:port")),
+                    Some(item) => reject(format!("{item} is not host:port")),
                 }
             }
             _ => Ok(()),
@@ -183,22 +183,22 @@ fn check_range(
         return Ok(());
     };
     let bound = |text: &str| text.parse::<f64>().unwrap_or(f64::NAN);
-    let refuse = |reason: String| Err(Invalid::value(name, &value.to_text(), &reason));
+    let reject = |reason: String| Err(Invalid::value(name, &value.to_text(), &reason));
     match (min, max) {
-        (Some(min), _) if number < bound(min) => refuse(format!("Value must be at least {min}")),
+        (Some(min), _) if number < bound(min) => reject(format!("Value must be at least {min}")),
         (_, Some(max)) if number > bound(max) => {
-            refuse(format!("Value must be no more than {max}"))
+            reject(format!("Value must be no more than {max}"))
         }
         _ => Ok(()),
     }
 }
 
-fn check_list(name: &str, items: &[String], empty: bool, of: &[&str]) -> Result<(), Invalid> {
-    if items.is_empty() && !empty {
-        let valid = if of.is_empty() {
+fn check_list(name: &str, items: &[String], allows_empty: bool, allowed: &[&str]) -> Result<(), Invalid> {
+    if items.is_empty() && !allows_empty {
+        let valid = if allowed.is_empty() {
             "any non-empty value".into()
         } else {
-            java::list_text(of)
+            java::list_text(allowed)
         };
         return Err(Invalid(format!(
             "Configuration '{name}' must not be empty. Valid values include: {valid}"
@@ -215,8 +215,8 @@ fn check_list(name: &str, items: &[String], empty: bool, of: &[&str]) -> Result<
                 "Configuration '{name}' values must not be empty."
             )));
         }
-        if !of.is_empty() && !of.contains(&item.as_str()) {
-            let reason = format!("String must be one of: {}", of.join(", "));
+        if !allowed.is_empty() && !allowed.contains(&item.as_str()) {
+            let reason = format!("String must be one of: {}", allowed.join(", "));
             return Err(Invalid::value(name, item, &reason));
         }
     }

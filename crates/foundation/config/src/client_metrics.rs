@@ -41,8 +41,8 @@ impl ClientMetricsSettings {
     ///
     /// # Errors
     /// The first value that cannot be parsed.
-    pub fn resolve(own: &BTreeMap<String, String>) -> Result<ClientMetricsSettings, Invalid> {
-        let values = resolve_values(own)?;
+    pub fn resolve(overrides: &BTreeMap<String, String>) -> Result<ClientMetricsSettings, Invalid> {
+        let values = resolve_values(overrides)?;
         let list = |key: &str| match values.get(key) {
             Some(Some(Value::List(items))) => items.clone(),
             _ => Vec::new(),
@@ -67,11 +67,11 @@ impl ClientMetricsSettings {
 
 /// The defaults of the table, replaced by a subscription's own values.
 pub(crate) fn resolve_values(
-    own: &BTreeMap<String, String>,
+    overrides: &BTreeMap<String, String>,
 ) -> Result<BTreeMap<&'static str, Option<Value>>, Invalid> {
     let mut values = BTreeMap::new();
     for key in keys(Scope::ClientMetrics).iter() {
-        let value = match own.get(key.name) {
+        let value = match overrides.get(key.name) {
             Some(text) => Some(key.parse(text)?),
             None => key.default.clone(),
         };

@@ -13,7 +13,7 @@ use crate::client_metrics;
 use crate::group::GroupSettings;
 use crate::key::{Key, Scope, Type, keys};
 use crate::node::NodeConfig;
-use crate::topic::shown_values;
+use crate::topic::described_values;
 use crate::value::{Invalid, Value};
 
 /// The source of a value, with the numbers of DescribeConfigs.
@@ -126,11 +126,11 @@ impl Layers {
         self.dynamic_default.iter().map(entry).collect()
     }
 
-    fn broker_entry(&self, name: &str, value: Option<String>, one_broker: bool) -> ConfigEntry {
+    fn broker_entry(&self, name: &str, value: Option<String>, per_broker: bool) -> ConfigEntry {
         let key = broker_key(name);
         let sensitive = key.is_none_or(Key::is_sensitive);
         let mut synonyms = self.broker_synonyms(name, sensitive);
-        if !one_broker {
+        if !per_broker {
             synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
         }
         ConfigEntry {
@@ -189,9 +189,9 @@ impl Layers {
     }
 
     /// The keys of a topic with these values of its own.
-    pub fn describe_topic(&self, own: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
-        let values = shown_values(&self.current, own);
-        self.resource_entries(Scope::Topic, ConfigSource::DynamicTopic, own, values)
+    pub fn describe_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
+        let values = described_values(&self.current, overrides);
+        self.resource_entries(Scope::Topic, ConfigSource::DynamicTopic, overrides, values)
     }
 
     /// The keys of a group with these values of its own.
@@ -200,10 +200,10 @@ impl Layers {
     /// A value of the group that cannot be parsed.
     pub fn describe_group(
         &self,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
     ) -> Result<Vec<ConfigEntry>, Invalid> {
-        let values = GroupSettings::resolve(&self.current, own)?.into_values();
-        Ok(self.resource_entries(Scope::Group, ConfigSource::Group, own, values))
+        let values = GroupSettings::resolve(&self.current, overrides)?.into_values();
+        Ok(self.resource_entries(Scope::Group, ConfigSource::Group, overrides, values))
     }
 
     /// The keys of a client metrics subscription with these values.
@@ -212,13 +212,13 @@ impl Layers {
     /// A value that cannot be parsed.
     pub fn describe_client_metrics(
         &self,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
     ) -> Result<Vec<ConfigEntry>, Invalid> {
-        let values = client_metrics::resolve_values(own)?;
+        let values = client_metrics::resolve_values(overrides)?;
         Ok(self.resource_entries(
             Scope::ClientMetrics,
             ConfigSource::ClientMetrics,
-            own,
+            overrides,
             values,
         ))
     }
@@ -227,12 +227,12 @@ impl Layers {
         &self,
         scope: Scope,
         source: ConfigSource,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
         mut values: BTreeMap<&'static str, Option<Value>>,
     ) -> Vec<ConfigEntry> {
         keys(scope)
             .iter()
-            .filter(|key| !key.internal || own.contains_key(key.name))
+            .filter(|key| !key.internal || overrides.contains_key(key.name))
             .map(|key| {
                 let value = values
                     .remove(key.name)
@@ -240,7 +240,7 @@ impl Layers {
                     .map(|value| value.to_text());
                 let value = value.filter(|_| !key.is_sensitive());
                 let mut synonyms = Vec::new();
-                if own.contains_key(key.name) {
+                if overrides.contains_key(key.name) {
                     let (name, value) = (key.name.to_owned(), value.clone());
                     synonyms.push(EntrySynonym {
                         name,
@@ -283,16 +283,16 @@ impl Layers {
     }
 
     /// The keys of a topic for the answer of CreateTopics. The values are not checked, and there are no synonyms.
-    pub fn effective_topic(&self, own: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
-        let visible = |key: &&Key| !key.internal || own.contains_key(key.name);
+    pub fn effective_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
+        let visible = |key: &&Key| !key.internal || overrides.contains_key(key.name);
         keys(Scope::Topic)
             .iter()
             .filter(visible)
-            .map(|key| self.effective_entry(key, own))
+            .map(|key| self.effective_entry(key, overrides))
             .collect()
     }
 
-    fn effective_entry(&self, key: &Key, own: &BTreeMap<String, String>) -> ConfigEntry {
+    fn effective_entry(&self, key: &Key, overrides: &BTreeMap<String, String>) -> ConfigEntry {
         let layers = [
             (&self.dynamic_broker, ConfigSource::DynamicBroker),
             (&self.dynamic_default, ConfigSource::DynamicDefaultBroker),
@@ -312,10 +312,10 @@ impl Layers {
             let scaled = number.map(|number| number.saturating_mul(synonym.factor).to_string());
             Some((Some(scaled.unwrap_or_else(|| text.clone())), source))
         });
-        let own = own
+        let overrides = overrides
             .get(key.name)
             .map(|text| (Some(text.clone()), ConfigSource::DynamicTopic));
-        let (value, source) = own
+        let (value, source) = overrides
             .or(broker)
             .unwrap_or_else(|| (key.default_text(), ConfigSource::Default));
         ConfigEntry {

@@ -60,14 +60,14 @@ impl Layers {
         (layers, warnings)
     }
 
-    /// Checks whether this broker can take changes of its own dynamic values (`one_broker`), or of those for all
+    /// Checks whether this broker can take changes of its own dynamic values (`per_broker`), or of those for all
     /// brokers. The broker that gets the request calls this before it forwards the request.
     ///
     /// # Errors
     /// `INVALID_REQUEST`. If Kafka refuses the change, too, the text is the same.
     pub fn check_broker_change(
         &self,
-        one_broker: bool,
+        per_broker: bool,
         current: &ConfigValues,
         changes: &ConfigChanges,
     ) -> Result<(), AlterError> {
@@ -76,31 +76,31 @@ impl Layers {
             .iter()
             .map(|(name, value)| (name.as_str(), value))
             .collect();
-        refuse_names(
+        reject_names(
             bare.keys().filter(|name| is_read_only(self, name)),
             "Cannot update these configs dynamically",
         )?;
-        refuse_names(
+        reject_names(
             bare.keys().filter(|name| is_security(name)),
             "These security configs can be dynamically updated only per-listener using the listener \
              prefix",
         )?;
         check_types(&new)?;
-        if !one_broker {
-            refuse_names(
+        if !per_broker {
+            reject_names(
                 bare.keys().filter(|name| is_per_broker(name)),
                 "Cannot update these configs at default cluster level, broker id must be specified",
             )?;
         }
-        self.check_built(changes)?;
+        self.check_supported(changes)?;
         for (name, value) in changes {
             if is_new_value(current, name, value.as_deref())
                 && self.fixed.reads_only_at_startup(name)
             {
-                return Err(startup_only::refusal(name));
+                return Err(startup_only::rejection(name));
             }
         }
-        let layers: [&ConfigValues; 2] = if one_broker {
+        let layers: [&ConfigValues; 2] = if per_broker {
             [&self.dynamic_default, &new]
         } else {
             [&new, &self.dynamic_broker]
@@ -120,12 +120,12 @@ impl Layers {
     /// As there, and `INVALID_CONFIG` for an append or subtraction on a key that is not a list.
     pub fn check_broker_ops(
         &self,
-        one_broker: bool,
+        per_broker: bool,
         current: &ConfigValues,
         ops: &[(String, AlterOp, Option<String>)],
     ) -> Result<ConfigChanges, AlterError> {
         for (name, op, _) in ops {
-            let word = match op {
+            let operation = match op {
                 AlterOp::Append => "append",
                 AlterOp::Subtract => "subtract",
                 AlterOp::Set | AlterOp::Delete => continue,
@@ -135,27 +135,27 @@ impl Layers {
                 Some(key) if key.kind == Type::List => {}
                 Some(_) => {
                     return Err(AlterError::config(format!(
-                        "Config value {word} is not allowed for config key: {name}"
+                        "Config value {operation} is not allowed for config key: {name}"
                     )));
                 }
             }
         }
         let changes = alter::incremental(ResourceType::Broker, current, ops)?;
-        self.check_broker_change(one_broker, current, &changes)?;
+        self.check_broker_change(per_broker, current, &changes)?;
         Ok(changes)
     }
 
     /// Refuses keys that have no effect on this node yet.
-    fn check_built(&self, changes: &ConfigChanges) -> Result<(), AlterError> {
+    fn check_supported(&self, changes: &ConfigChanges) -> Result<(), AlterError> {
         for (name, value) in changes {
             let Some(value) = value else { continue };
             let base = listener_base(name).unwrap_or(name);
             let Some(key) = keys(Scope::Broker).get(base) else {
                 continue;
             };
-            let built = key.support != Support::NotYet && !FIXED_WHILE_RUNNING.contains(&base);
+            let is_supported = key.support != Support::NotYet && !FIXED_WHILE_RUNNING.contains(&base);
             let same = self.current.value(base).map(Value::to_text) == Some(value.clone());
-            if !built && !same {
+            if !is_supported && !same {
                 return Err(AlterError::request(format!(
                     "{name} cannot be changed while this node is running: not supported yet"
                 )));
@@ -168,18 +168,18 @@ impl Layers {
     fn check_steps(&self, new: &NodeConfig) -> Result<(), AlterError> {
         for key in THREAD_POOLS {
             let (old, new) = (self.current.int(key), new.int(key));
-            let refuse = |reason: String| {
+            let reject = |reason: String| {
                 Err(AlterError::request(format!(
                     "Dynamic thread count update validation failed for {key}={new}: {reason}"
                 )))
             };
             if new < old / 2 {
-                return refuse(format!(
+                return reject(format!(
                     "value should be at least half the current value {old}"
                 ));
             }
             if i64::from(new) > i64::from(old) * 2 {
-                return refuse(format!(
+                return reject(format!(
                     "value should not be greater than double the current value {old}"
                 ));
             }
@@ -225,7 +225,7 @@ fn overlay(fixed: &NodeConfig, layers: &[&ConfigValues]) -> Result<NodeConfig, C
 fn usable(
     layers: &Layers,
     configs: &ConfigValues,
-    one_broker: bool,
+    per_broker: bool,
     warnings: &mut Vec<Warning>,
 ) -> ConfigValues {
     let mut usable = ConfigValues::new();
@@ -233,10 +233,10 @@ fn usable(
         let single = ConfigValues::from([(name.clone(), value.clone())]);
         let reason = if is_read_only(layers, name) {
             Some("it is not a dynamic config".to_owned())
-        } else if !one_broker && is_per_broker(name) {
+        } else if !per_broker && is_per_broker(name) {
             Some("it must be set per broker".to_owned())
         } else {
-            check_types(&single).err().map(|refused| refused.message)
+            check_types(&single).err().map(|error| error.message)
         };
         // The value is still described, because `kafka-configs` deletes only what it can see.
         if reason.is_none() && layers.fixed.reads_only_at_startup(name) {
@@ -252,7 +252,7 @@ fn usable(
     usable
 }
 
-fn refuse_names<'a>(
+fn reject_names<'a>(
     names: impl Iterator<Item = &'a &'a str>,
     message: &str,
 ) -> Result<(), AlterError> {
@@ -317,7 +317,7 @@ fn is_security(name: &str) -> bool {
 }
 
 fn is_per_broker(name: &str) -> bool {
-    let own = |key: &Key| key.update == Update::PerBroker;
+    let is_per_broker_key = |key: &Key| key.update == Update::PerBroker;
     const CLUSTER_LEVEL: [&str; 3] = [
         "max.connections",
         "max.connection.creation.rate",
@@ -328,6 +328,6 @@ fn is_per_broker(name: &str) -> bool {
         .and_then(|rest| rest.split_once('.'))
     {
         Some((_, base)) => !CLUSTER_LEVEL.contains(&base),
-        None => name == ADVERTISED || keys(Scope::Broker).get(name).is_some_and(own),
+        None => name == ADVERTISED || keys(Scope::Broker).get(name).is_some_and(is_per_broker_key),
     }
 }

@@ -57,18 +57,18 @@ mod tests {
     const ENABLED: &str = "advertised.listeners.dynamic=true\n";
     const CHANGED: &str = "A://localhost:9092,B://127.0.0.1:32768";
 
-    fn layers(more: &str) -> Option<Layers> {
-        let properties = Properties::parse([FILE, more].concat().as_bytes()).unwrap();
+    fn layers(extra: &str) -> Option<Layers> {
+        let properties = Properties::parse([FILE, extra].concat().as_bytes()).unwrap();
         Some(Layers::new(
             NodeConfig::from_properties(&properties).ok()?.0,
         ))
     }
 
-    fn accepts(more: &str, one_broker: bool, value: &str) -> bool {
+    fn accepts(extra: &str, per_broker: bool, value: &str) -> bool {
         let changes = ConfigChanges::from([(ADVERTISED.into(), Some(value.into()))]);
-        let layers = layers(more).unwrap();
+        let layers = layers(extra).unwrap();
         layers
-            .check_broker_change(one_broker, &ConfigValues::new(), &changes)
+            .check_broker_change(per_broker, &ConfigValues::new(), &changes)
             .is_ok()
     }
 
@@ -91,8 +91,8 @@ mod tests {
 
     #[test]
     fn a_stored_value_applies_only_with_the_key() {
-        let port = |more, stored: &ConfigValues| {
-            let (layers, _) = layers(more)
+        let port = |extra, stored: &ConfigValues| {
+            let (layers, _) = layers(extra)
                 .unwrap()
                 .with_dynamic(&ConfigValues::new(), stored);
             layers.dynamic_address("B").map(|endpoint| endpoint.port)

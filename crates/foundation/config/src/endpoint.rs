@@ -158,8 +158,8 @@ pub(crate) fn split_address(text: &str) -> Option<(String, u16)> {
         Some(inner) => inner.strip_suffix(']')?,
         None => host,
     };
-    let fine = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-    if !bare.chars().all(fine) || !port.bytes().all(|byte| byte.is_ascii_digit()) {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
+    if !bare.chars().all(is_valid) || !port.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     Some((bare.to_owned(), port.parse().ok()?))
@@ -171,18 +171,18 @@ pub(crate) fn parse_voters(items: &[String]) -> Result<Vec<Voter>, EndpointError
 }
 
 fn parse_voter(item: &str) -> Result<Voter, EndpointError> {
-    let wrong = |reason| EndpointError::Voter {
+    let invalid = |reason| EndpointError::Voter {
         item: item.to_owned(),
         reason,
     };
     let (id, address) = item
         .split_once('@')
-        .ok_or_else(|| wrong("Each voter should be of the form {id}@{host}:{port}."))?;
+        .ok_or_else(|| invalid("Each voter should be of the form {id}@{host}:{port}."))?;
     let id = id.trim().parse().ok().filter(|id| *id >= 0);
-    let id = id.ok_or_else(|| wrong("Failed to parse voter ID as a non-negative integer."))?;
+    let id = id.ok_or_else(|| invalid("Failed to parse voter ID as a non-negative integer."))?;
     let (host, port) = split_address(address.trim())
         .filter(|(host, _)| !host.is_empty())
-        .ok_or_else(|| wrong("Failed to parse host and port."))?;
+        .ok_or_else(|| invalid("Failed to parse host and port."))?;
     Ok(Voter {
         id: BrokerId(id),
         host,
@@ -211,15 +211,15 @@ fn ip_version(host: &str) -> Option<u8> {
 /// Checks that all names are different. With `ports`, all ports have to be different, too, except for an IPv4 and an
 /// IPv6 address.
 pub(crate) fn check_distinct(endpoints: &[Endpoint], ports: bool) -> Result<(), EndpointError> {
-    for (at, one) in endpoints.iter().enumerate() {
-        for other in &endpoints[at + 1..] {
-            if one.listener == other.listener {
-                return Err(EndpointError::DuplicateName(one.listener.clone()));
+    for (index, endpoint) in endpoints.iter().enumerate() {
+        for other in &endpoints[index + 1..] {
+            if endpoint.listener == other.listener {
+                return Err(EndpointError::DuplicateName(endpoint.listener.clone()));
             }
-            let both = (ip_version(&one.host), ip_version(&other.host));
-            let twins = matches!(both, (Some(4), Some(6)) | (Some(6), Some(4)));
-            if ports && one.port != 0 && one.port == other.port && !twins {
-                return Err(EndpointError::DuplicatePort(one.port));
+            let versions = (ip_version(&endpoint.host), ip_version(&other.host));
+            let is_dual_stack = matches!(versions, (Some(4), Some(6)) | (Some(6), Some(4)));
+            if ports && endpoint.port != 0 && endpoint.port == other.port && !is_dual_stack {
+                return Err(EndpointError::DuplicatePort(endpoint.port));
             }
         }
     }
@@ -239,14 +239,14 @@ mod tests {
 
     #[test]
     fn valid_endpoints_are_parsed_and_others_refused() {
-        for (text, shown) in [
+        for (text, expected) in [
             ("PLAINTEXT://:9092", "PLAINTEXT://:9092"),
             ("plaintext://localhost:0", "PLAINTEXT://localhost:0"),
             ("SSL://[::1]:9093", "SSL://[::1]:9093"),
         ] {
             assert_eq!(
                 parse_endpoint(text, &protocols()).unwrap().to_string(),
-                shown
+                expected
             );
         }
         for text in [

@@ -100,10 +100,10 @@ impl GroupSettings {
     /// The first value that cannot be parsed. Unknown keys are ignored.
     pub fn resolve(
         config: &NodeConfig,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
     ) -> Result<GroupSettings, Invalid> {
         let mut values = broker_values(config);
-        for (name, text) in own {
+        for (name, text) in overrides {
             if let Some(key) = keys(Scope::Group).get(name) {
                 let value = key.parse(text)?;
                 values.insert(key.name, Some(clamped(config, key.name, value)));
@@ -162,10 +162,10 @@ fn clamped(config: &NodeConfig, key: &str, value: Value) -> Value {
     match (&value, bounds(config, key)) {
         (Value::Int(number), Some((min, max))) => {
             let number = i64::from(*number);
-            let within = number
+            let clamped = number
                 .max(min.unwrap_or(number))
                 .min(max.unwrap_or(i64::MAX));
-            Value::Int(i32::try_from(within).unwrap_or(i32::MAX))
+            Value::Int(i32::try_from(clamped).unwrap_or(i32::MAX))
         }
         _ => value,
     }
@@ -257,13 +257,13 @@ fn check_session(
 ) -> Result<(), AlterError> {
     let session_key = format!("{kind}.session.timeout.ms");
     let heartbeat_key = format!("{kind}.heartbeat.interval.ms");
-    let own = |key: &str| parsed.get(key).and_then(Value::integer);
-    let (session, heartbeat) = (own(&session_key), own(&heartbeat_key));
+    let group_value = |key: &str| parsed.get(key).and_then(Value::integer);
+    let (session, heartbeat) = (group_value(&session_key), group_value(&heartbeat_key));
     if session.is_none() && heartbeat.is_none() {
         return Ok(());
     }
     let effective =
-        |own: Option<i64>, key: &str| own.unwrap_or_else(|| config.long(&format!("group.{key}")));
+        |group_value: Option<i64>, key: &str| group_value.unwrap_or_else(|| config.long(&format!("group.{key}")));
     if effective(session, &session_key) <= effective(heartbeat, &heartbeat_key) {
         return Err(AlterError::config(format!(
             "{session_key} must be greater than {heartbeat_key}"

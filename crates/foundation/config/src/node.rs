@@ -52,8 +52,8 @@ pub struct ConfigError {
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, problem) in self.problems.iter().enumerate() {
-            let end = if at == 0 { "" } else { "\n" };
+        for (index, problem) in self.problems.iter().enumerate() {
+            let end = if index == 0 { "" } else { "\n" };
             write!(f, "{end}{problem}")?;
         }
         Ok(())
@@ -389,11 +389,11 @@ impl NodeConfig {
             endpoint.protocol,
             SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
         );
-        self.is_alone() && !has_tls && self.advertised.is_none()
+        self.is_single_node() && !has_tls && self.advertised.is_none()
     }
 
     /// Whether this is the configuration of a single-node cluster.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_single_node(&self) -> bool {
         self.is_broker()
             && self.is_controller()
             && self.voters.len() < 2
@@ -404,7 +404,7 @@ impl NodeConfig {
     /// listener has no address of its own, it takes the one in `controller.quorum.voters`.
     pub fn advertised_controller_listeners(&self) -> Vec<Endpoint> {
         let mut found = Vec::new();
-        for (at, name) in self.controller_listener_names.iter().enumerate() {
+        for (index, name) in self.controller_listener_names.iter().enumerate() {
             let advertised = self
                 .advertised
                 .iter()
@@ -418,11 +418,11 @@ impl NodeConfig {
             let Some(mut endpoint) = bound.map(|listener| listener.endpoint.clone()) else {
                 continue;
             };
-            let own = self.voters.iter().find(|voter| voter.id == self.node_id());
+            let local_voter = self.voters.iter().find(|voter| voter.id == self.node_id());
             let unroutable = endpoint.host.is_empty() || endpoint.host == "0.0.0.0";
-            match own.filter(|_| at == 0 && unroutable) {
+            match local_voter.filter(|_| index == 0 && unroutable) {
                 Some(voter) => endpoint.host = voter.host.clone(),
-                None if at == 0 && unroutable => endpoint.host = String::new(),
+                None if index == 0 && unroutable => endpoint.host = String::new(),
                 None => {}
             }
             found.push(endpoint);
@@ -454,8 +454,8 @@ impl NodeConfig {
 /// Trims all values, as Kafka's `ConfigDef` does. Keys with a listener's prefix are read as text, so they would otherwise
 /// keep a trailing space or the newline of a password file. If only one of `node.id` and `broker.id` is set, the other
 /// one gets the same value.
-fn normalize(given: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let trimmed = given
+fn normalize(configured: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let trimmed = configured
         .iter()
         .map(|(key, value)| (key.clone(), crate::java::trim(value).to_owned()));
     let mut all: BTreeMap<String, String> = trimmed.collect();
@@ -469,7 +469,7 @@ fn normalize(given: &BTreeMap<String, String>) -> BTreeMap<String, String> {
 
 /// Parses the values of all broker keys. An invalid value is an error, and the key keeps its default.
 fn parse_values(
-    given: &BTreeMap<String, String>,
+    configured: &BTreeMap<String, String>,
     originals: &BTreeMap<String, String>,
     problems: &mut Vec<Problem>,
 ) -> Vec<Option<Value>> {
@@ -479,7 +479,7 @@ fn parse_values(
             Some(text) => match key.parse(text) {
                 Ok(value) => Some(value),
                 Err(_) => {
-                    if given.contains_key(key.name) {
+                    if configured.contains_key(key.name) {
                         problems.push(bad_value(key, text));
                     }
                     key.default.clone()
@@ -523,7 +523,7 @@ fn check_support(
     values: &[Option<Value>],
     problems: &mut Vec<Problem>,
 ) {
-    for (at, key) in table().iter().enumerate() {
+    for (index, key) in table().iter().enumerate() {
         let Some(text) = originals.get(key.name) else {
             continue;
         };
@@ -532,13 +532,13 @@ fn check_support(
         } else {
             text.clone()
         };
-        if key.support == Support::NotYet && !is_default(key, values[at].as_ref()) {
+        if key.support == Support::NotYet && !is_default(key, values[index].as_ref()) {
             let message = match key.default_text() {
                 Some(default) => {
                     format!("not supported yet: only the default, {default:?}, is allowed")
                 }
                 None => match ALTERNATIVES.iter().find(|(name, _)| *name == key.name) {
-                    Some((_, instead)) => format!("Java classes cannot be loaded: {instead}"),
+                    Some((_, alternative)) => format!("Java classes cannot be loaded: {alternative}"),
                     None => "not supported yet: remove it".into(),
                 },
             };
@@ -569,7 +569,7 @@ fn is_default(key: &Key, value: Option<&Value>) -> bool {
 }
 
 /// Whether this is a known key with the prefix of a listener.
-fn is_of_listener(name: &str) -> bool {
+fn is_listener_key(name: &str) -> bool {
     listener_base(name).is_some_and(|base| table().get(base).is_some())
 }
 
@@ -585,7 +585,7 @@ fn unknown_keys(originals: &BTreeMap<String, String>) -> Vec<Warning> {
     ];
     let is_known = |name: &str| {
         let has_prefix = prefixes.iter().any(|prefix| name.starts_with(prefix));
-        table().get(name).is_some() || is_of_listener(name) || has_prefix
+        table().get(name).is_some() || is_listener_key(name) || has_prefix
     };
     originals
         .keys()

@@ -13,7 +13,7 @@ pub enum OffsetReset {
 
 impl OffsetReset {
     /// Parses a validated value. An invalid value gives `Latest`.
-    pub fn of(text: &str) -> OffsetReset {
+    pub fn parse(text: &str) -> OffsetReset {
         match (text, text.strip_prefix("by_duration:").and_then(duration)) {
             (_, Some(duration)) => OffsetReset::Ago(duration),
             ("earliest", None) => OffsetReset::Earliest,
@@ -57,10 +57,10 @@ mod tests {
             ("P1DT2H3M4.5S", 93_784_500),
             ("pt90m", 5_400_000),
         ] {
-            let reset = OffsetReset::of(&format!("by_duration:{text}"));
+            let reset = OffsetReset::parse(&format!("by_duration:{text}"));
             assert_eq!(reset, OffsetReset::Ago(Duration::from_millis(ms)));
         }
-        assert_eq!(OffsetReset::of("earliest"), OffsetReset::Earliest);
-        assert_eq!(OffsetReset::of("latest"), OffsetReset::Latest);
+        assert_eq!(OffsetReset::parse("earliest"), OffsetReset::Earliest);
+        assert_eq!(OffsetReset::parse("latest"), OffsetReset::Latest);
     }
 }

@@ -49,7 +49,7 @@ impl Properties {
             while ends_in_odd_backslashes(&logical) {
                 logical.pop();
                 match lines.next() {
-                    Some((_, more)) => logical.push_str(more.trim_start_matches(is_blank)),
+                    Some((_, continuation)) => logical.push_str(continuation.trim_start_matches(is_blank)),
                     None => break,
                 }
             }
@@ -195,7 +195,7 @@ mod tests {
             .collect()
     }
 
-    fn one(text: &str) -> (String, String) {
+    fn single(text: &str) -> (String, String) {
         let mut all = parse(text);
         assert_eq!(all.len(), 1, "{all:?}");
         all.remove(0)
@@ -204,14 +204,14 @@ mod tests {
     #[test]
     fn separators_blanks_and_escapes_are_parsed_as_in_java() {
         for text in ["a=b", "a:b", "a b", "  a = b", "a\t:\u{c}b", "\\a=\\b"] {
-            assert_eq!(one(text), ("a".into(), "b".into()), "{text}");
+            assert_eq!(single(text), ("a".into(), "b".into()), "{text}");
         }
-        assert_eq!(one("a=b "), ("a".into(), "b ".into()));
-        assert_eq!(one("a==b"), ("a".into(), "=b".into()));
-        assert_eq!(one("a\\ b=c"), ("a b".into(), "c".into()));
-        assert_eq!(one("a"), ("a".into(), String::new()));
+        assert_eq!(single("a=b "), ("a".into(), "b ".into()));
+        assert_eq!(single("a==b"), ("a".into(), "=b".into()));
+        assert_eq!(single("a\\ b=c"), ("a b".into(), "c".into()));
+        assert_eq!(single("a"), ("a".into(), String::new()));
         assert_eq!(
-            one("a=\\t\\u00e9\\uD83D\\uDE00\\\\"),
+            single("a=\\t\\u00e9\\uD83D\\uDE00\\\\"),
             ("a".into(), "\té😀\\".into())
         );
     }
@@ -219,8 +219,8 @@ mod tests {
     #[test]
     fn comments_are_skipped_and_continued_lines_joined() {
         assert_eq!(parse("# a=b\n! c=d\n\n   \n").len(), 0);
-        assert_eq!(one("a=b,\\\r\n   c,\\\n\td"), ("a".into(), "b,c,d".into()));
-        assert_eq!(one("a=b\\\\\n#x"), ("a".into(), "b\\".into()));
+        assert_eq!(single("a=b,\\\r\n   c,\\\n\td"), ("a".into(), "b,c,d".into()));
+        assert_eq!(single("a=b\\\\\n#x"), ("a".into(), "b\\".into()));
         assert_eq!(
             parse("a=1\ra=2\r\nb=3"),
             [("a".into(), "2".into()), ("b".into(), "3".into())]

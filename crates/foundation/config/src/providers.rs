@@ -77,8 +77,8 @@ impl Properties {
     /// A provider that is not one of Kafka's own, and a reference to a value that is not there. Apache Kafka leaves such
     /// a reference as text, which would then be a password that everybody can read in the file.
     pub fn resolve(&mut self, sources: Sources<'_>) -> Result<(), ProviderError> {
-        let given = self.clone();
-        self.resolve_with(&given, sources)
+        let original = self.clone();
+        self.resolve_with(&original, sources)
     }
 
     /// Resolves command-line properties with the providers of a file.
@@ -87,7 +87,7 @@ impl Properties {
         file: &Properties,
         sources: Sources<'_>,
     ) -> Result<(), ProviderError> {
-        let providers = Providers::of(file)?;
+        let providers = Providers::from_properties(file)?;
         if providers.0.is_empty() {
             return Ok(());
         }
@@ -113,11 +113,11 @@ enum Provider {
 }
 
 impl Providers {
-    fn of(properties: &Properties) -> Result<Providers, ProviderError> {
+    fn from_properties(properties: &Properties) -> Result<Providers, ProviderError> {
         let names = split_list(properties.get(PROVIDERS).unwrap_or_default());
         let named = names.into_iter().filter(|name| !name.is_empty());
         let provider = |name: String| {
-            let provider = Provider::of(&name, properties)?;
+            let provider = Provider::from_properties(&name, properties)?;
             Ok((name, provider))
         };
         named.map(provider).collect::<Result<_, _>>().map(Providers)
@@ -135,24 +135,24 @@ impl Providers {
             let reference = inner
                 .find('}')
                 .and_then(|end| Some((end, inner[..end].split_once(':')?)));
-            let Some((end, (name, place))) = reference else {
+            let Some((end, (name, location))) = reference else {
                 replaced.push_str(&rest[..at + 2]);
                 rest = inner;
                 continue;
             };
-            let (whole, after) = rest[at..].split_at(end + 3);
+            let (placeholder, after) = rest[at..].split_at(end + 3);
             replaced.push_str(&rest[..at]);
             match self.0.get(name) {
                 Some(provider) => {
-                    let (path, name) = place.split_once(':').unwrap_or(("", place));
+                    let (path, name) = location.split_once(':').unwrap_or(("", location));
                     let value = provider.value(path, name, sources);
                     replaced += &value.map_err(|cause| ProviderError::Lookup {
                         key: key.to_owned(),
-                        reference: whole.to_owned(),
+                        reference: placeholder.to_owned(),
                         cause,
                     })?;
                 }
-                None => replaced.push_str(whole),
+                None => replaced.push_str(placeholder),
             }
             rest = after;
         }
@@ -162,7 +162,7 @@ impl Providers {
 }
 
 impl Provider {
-    fn of(name: &str, properties: &Properties) -> Result<Provider, ProviderError> {
+    fn from_properties(name: &str, properties: &Properties) -> Result<Provider, ProviderError> {
         let key = format!("{PROVIDERS}.{name}.class");
         let Some(class) = properties.get(&key).map(str::trim) else {
             return Err(ProviderError::MissingClass(name.to_owned()));
@@ -175,7 +175,7 @@ impl Provider {
                 .filter(|value| !value.is_empty());
             value.map(|value| (key, value))
         };
-        let paths = || AllowedPaths::of(parameter("allowed.paths"));
+        let paths = || AllowedPaths::from_parameter(parameter("allowed.paths"));
         match class.strip_prefix(PACKAGE) {
             Some("FileConfigProvider") => Ok(Provider::File(paths()?)),
             Some("DirectoryConfigProvider") => Ok(Provider::Directory(paths()?)),
@@ -236,7 +236,7 @@ impl Provider {
 struct AllowedPaths(Option<Vec<PathBuf>>);
 
 impl AllowedPaths {
-    fn of(parameter: Option<(String, &str)>) -> Result<AllowedPaths, ProviderError> {
+    fn from_parameter(parameter: Option<(String, &str)>) -> Result<AllowedPaths, ProviderError> {
         let Some((key, list)) = parameter else {
             return Ok(AllowedPaths(None));
         };
@@ -303,8 +303,8 @@ mod tests {
         Ok(properties)
     }
 
-    fn value(more: &str, value: &str) -> Result<String, ProviderError> {
-        let resolved = resolve(&format!("{ALL}{more}\nx={value}"))?;
+    fn value(extra: &str, value: &str) -> Result<String, ProviderError> {
+        let resolved = resolve(&format!("{ALL}{extra}\nx={value}"))?;
         Ok(resolved.get("x").expect("it was set").to_owned())
     }
 
@@ -324,8 +324,8 @@ mod tests {
         assert_eq!(without.get("x"), Some("${env:PORT}"));
     }
 
-    fn lookup_error(more: &str, text: &str) -> LookupError {
-        match value(more, text) {
+    fn lookup_error(extra: &str, text: &str) -> LookupError {
+        match value(extra, text) {
             Err(ProviderError::Lookup {
                 key,
                 reference,

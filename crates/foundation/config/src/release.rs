@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::own_keys::{
+use crate::extension_keys::{
     DELAY, DELAY_MAX, MULTIPLIER, NOT_BEFORE_MAX, ExtensionKey, Owner, millis, number,
 };
 
@@ -27,18 +27,18 @@ impl ReleaseDelays {
     };
 
     /// Reads the keys through `value`. Invalid values are treated as unset.
-    pub fn of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> ReleaseDelays {
-        let of_key = |name: &str| {
-            let key = ExtensionKey::of(Owner::Group, name).expect("the table has it");
-            let set = value(name).filter(|set| key.check(set).is_ok());
-            set.unwrap_or(key.default)
+    pub fn from_config<'a>(value: impl Fn(&str) -> Option<&'a str>) -> ReleaseDelays {
+        let value_of = |name: &str| {
+            let key = ExtensionKey::find(Owner::Group, name).expect("the table has it");
+            let configured = value(name).filter(|configured| key.check(configured).is_ok());
+            configured.unwrap_or(key.default)
         };
-        let span = |name: &str| Duration::from_millis(millis(of_key(name)).unwrap_or(0));
+        let duration = |name: &str| Duration::from_millis(millis(value_of(name)).unwrap_or(0));
         ReleaseDelays {
-            first: span(DELAY),
-            multiplier: number(of_key(MULTIPLIER)).unwrap_or(1.0),
-            max: span(DELAY_MAX),
-            not_before_max: span(NOT_BEFORE_MAX),
+            first: duration(DELAY),
+            multiplier: number(value_of(MULTIPLIER)).unwrap_or(1.0),
+            max: duration(DELAY_MAX),
+            not_before_max: duration(NOT_BEFORE_MAX),
         }
     }
 
@@ -49,8 +49,8 @@ impl ReleaseDelays {
 
     /// The delay for a record that has been delivered this many times.
     pub fn after(&self, deliveries: i16) -> Duration {
-        let more = i32::from(deliveries.max(1)) - 1;
-        let seconds = self.first.as_secs_f64() * self.multiplier.powi(more);
+        let exponent = i32::from(deliveries.max(1)) - 1;
+        let seconds = self.first.as_secs_f64() * self.multiplier.powi(exponent);
         if seconds < self.max.as_secs_f64() {
             Duration::from_secs_f64(seconds)
         } else {
@@ -65,16 +65,16 @@ mod tests {
 
     #[test]
     fn a_delay_grows_up_to_its_maximum() {
-        let set = |key: &str| match key {
+        let configured = |key: &str| match key {
             DELAY => Some("100"),
             MULTIPLIER => Some("3"),
             DELAY_MAX => Some("1000"),
             _ => None,
         };
-        let delays = ReleaseDelays::of(set);
+        let delays = ReleaseDelays::from_config(configured);
         let millis = [1, 2, 3, 4, i16::MAX].map(|count| delays.after(count).as_millis());
         assert_eq!(millis, [100, 300, 900, 1000, 1000]);
-        assert!(ReleaseDelays::of(|_| None).is_off());
-        assert!(ReleaseDelays::of(|_| Some("nonsense")).is_off());
+        assert!(ReleaseDelays::from_config(|_| None).is_off());
+        assert!(ReleaseDelays::from_config(|_| Some("nonsense")).is_off());
     }
 }

@@ -33,9 +33,9 @@ pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
     let others = named.filter(|(_, class)| !class.ends_with(".JmxReporter"));
     let warning = |(key, class): (&&str, &String)| {
         let known = ALTERNATIVES.iter().find(|(part, _)| class.contains(part));
-        let instead = known.map_or(DEFAULT_ALTERNATIVE, |(_, instead)| instead);
+        let alternative = known.map_or(DEFAULT_ALTERNATIVE, |(_, alternative)| alternative);
         Warning(format!(
-            "{key}={class}: Java classes cannot be loaded; {instead}"
+            "{key}={class}: Java classes cannot be loaded; {alternative}"
         ))
     };
     others.map(warning).collect()

@@ -31,7 +31,7 @@ pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: 
         rules.broker();
         rules.cordoned();
     }
-    rules.early();
+    rules.early_start();
     rules.advertised();
     rules.connections();
     rules.groups();
@@ -48,8 +48,8 @@ struct RuleCheck<'a> {
 }
 
 impl RuleCheck<'_> {
-    fn require(&mut self, holds: bool, key: &str, message: impl Into<String>) {
-        if !holds {
+    fn require(&mut self, condition: bool, key: &str, message: impl Into<String>) {
+        if !condition {
             self.problems.push(self.config.problem(key, message.into()));
         }
     }
@@ -158,10 +158,10 @@ impl RuleCheck<'_> {
             self.voter_list()
         );
         self.require(!self.is_voter(), "node.id", message);
-        let own: BTreeSet<&str> = config.listener_names();
+        let listeners: BTreeSet<&str> = config.listener_names();
         for name in config.controller_listener_names() {
             self.require(
-                !own.contains(name.as_str()),
+                !listeners.contains(name.as_str()),
                 "controller.listener.names",
                 format!("{name} must not be among listeners when process.roles is broker only"),
             );
@@ -197,12 +197,12 @@ impl RuleCheck<'_> {
 
     fn controller_only(&mut self) {
         let config = self.config;
-        let own = config.listener_names();
-        let only = own
+        let listeners = config.listener_names();
+        let has_only_controllers = listeners
             .iter()
             .all(|name| is_in(config.controller_listener_names(), name));
         self.require(
-            only,
+            has_only_controllers,
             "listeners",
             "a controller-only node may have only the listeners in controller.listener.names",
         );
@@ -230,11 +230,11 @@ impl RuleCheck<'_> {
             "node.id",
             message,
         );
-        let own = config.listener_names();
+        let listeners = config.listener_names();
         for name in config.controller_listener_names() {
             let message = format!("{name} is not among listeners, and this node is a controller");
             self.require(
-                own.contains(name.as_str()),
+                listeners.contains(name.as_str()),
                 "controller.listener.names",
                 message,
             );
@@ -259,11 +259,11 @@ impl RuleCheck<'_> {
                 names.join(", ")
             ),
         );
-        let own = config.listener_names();
+        let listeners = config.listener_names();
         for name in &names {
-            let known: Vec<&str> = own.iter().copied().collect();
+            let known: Vec<&str> = listeners.iter().copied().collect();
             self.require(
-                own.contains(name),
+                listeners.contains(name),
                 "advertised.listeners",
                 format!(
                     "{name} is not among listeners, which has {}",
@@ -273,7 +273,7 @@ impl RuleCheck<'_> {
         }
     }
 
-    fn early(&mut self) {
+    fn early_start(&mut self) {
         let config = self.config;
         let known = config.listener_names();
         for name in config.list("early.start.listeners") {
@@ -289,9 +289,9 @@ impl RuleCheck<'_> {
         let config = self.config;
         let cordoned = config.list("cordoned.log.dirs");
         if cordoned.iter().any(|dir| dir == "*") {
-            let alone = cordoned.len() == 1;
+            let is_only_entry = cordoned.len() == 1;
             self.require(
-                alone,
+                is_only_entry,
                 "cordoned.log.dirs",
                 "* means all directories and cannot be combined with other entries",
             );
@@ -319,7 +319,7 @@ impl RuleCheck<'_> {
             "must be an IPv4 gateway and a prefix length, such as 172.18.0.1/16",
         );
         self.require(
-            !config.boolean(crate::DYNAMIC_ADDRESS) || config.is_alone(),
+            !config.boolean(crate::DYNAMIC_ADDRESS) || config.is_single_node(),
             crate::DYNAMIC_ADDRESS,
             "requires a single node that is both broker and controller",
         );
@@ -385,12 +385,12 @@ impl RuleCheck<'_> {
             "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)",
         );
         for kind in ["consumer", "share", "streams"] {
-            for what in [
+            for suffix in [
                 "heartbeat.interval.ms",
                 "session.timeout.ms",
                 "assignment.interval.ms",
             ] {
-                let key = |bound: &str| format!("group.{kind}.{bound}{what}");
+                let key = |bound: &str| format!("group.{kind}.{bound}{suffix}");
                 self.bounded(&key("min."), &key(""), &key("max."));
             }
             let heartbeat = format!("group.{kind}.heartbeat.interval.ms");
@@ -403,12 +403,12 @@ impl RuleCheck<'_> {
                 format!("must be less than {session}={value}"),
             );
         }
-        for what in [
+        for suffix in [
             "delivery.count.limit",
             "partition.max.record.locks",
             "record.lock.duration.ms",
         ] {
-            let key = |bound: &str| format!("group.share.{bound}{what}");
+            let key = |bound: &str| format!("group.share.{bound}{suffix}");
             self.bounded(&key("min."), &key(""), &key("max."));
         }
         self.at_most("group.share.max.size", "group.share.max.share.sessions");

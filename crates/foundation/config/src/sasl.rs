@@ -77,7 +77,7 @@ fn foreign_at_listeners<'a>(config: &'a NodeConfig, key: &str) -> Vec<&'a str> {
 }
 
 pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: &mut Vec<Problem>) {
-    for (key, instead) in CLASSES {
+    for (key, alternative) in CLASSES {
         let is_set =
             !config.has_default(key) && !config.text(key).is_some_and(is_default_login_class);
         for key in is_set
@@ -85,7 +85,7 @@ pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: 
             .into_iter()
             .chain(foreign_at_listeners(config, key))
         {
-            let message = format!("Java classes cannot be loaded; {instead}");
+            let message = format!("Java classes cannot be loaded; {alternative}");
             problems.push(config.problem(key, message));
         }
     }
@@ -109,7 +109,7 @@ fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
         (CONTROLLER, controllers.map(String::as_str)),
     ];
     for (key, listener) in listeners {
-        let Some(listener) = listener.filter(|name| config.takes_logins(name)) else {
+        let Some(listener) = listener.filter(|name| config.uses_sasl(name)) else {
             continue;
         };
         let enabled = config.at_listener(listener, "sasl.enabled.mechanisms");
@@ -132,7 +132,7 @@ fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
 
 impl NodeConfig {
     /// Whether this listener uses SASL authentication.
-    pub fn takes_logins(&self, listener: &str) -> bool {
+    pub fn uses_sasl(&self, listener: &str) -> bool {
         let protocol = self.security_protocols().get(listener);
         protocol.is_some_and(|protocol| protocol.has_sasl())
     }

@@ -87,7 +87,7 @@ pub(crate) fn is_new_value(current: &ConfigValues, name: &str, value: Option<&st
     value.is_some() && value != current.get(name).map(String::as_str)
 }
 
-pub(crate) fn refusal(name: &str) -> AlterError {
+pub(crate) fn rejection(name: &str) -> AlterError {
     AlterError::request(format!(
         "{name} cannot be changed dynamically: set it in the properties file and restart the node"
     ))
@@ -133,7 +133,7 @@ mod tests {
         ] {
             assert_eq!(
                 check(&ConfigValues::new(), name, Some("1")),
-                Err(refusal(name))
+                Err(rejection(name))
             );
         }
         for name in [

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use crate::java::{split_list, trim};
 use crate::proxy::Proxy;
 use crate::value::Secret;
-use crate::zookeeper_guard::ZooKeeperSecurity;
+use crate::zookeeper_security::ZooKeeperSecurity;
 
 const TRUST_STORE: &str = "javax.net.ssl.trustStore";
 const TRUST_STORE_TYPE: &str = "javax.net.ssl.trustStoreType";
@@ -105,28 +105,28 @@ pub struct SystemProperties {
 impl SystemProperties {
     /// Reads the options of a `java` command, as a shell splits an unquoted `$KAFKA_OPTS`. The last one of a name
     /// counts, and other options are left to Java.
-    pub fn of_options(options: &str) -> SystemProperties {
-        let mut read = SystemProperties::default();
+    pub fn from_options(options: &str) -> SystemProperties {
+        let mut system = SystemProperties::default();
         let defined = options
             .split_whitespace()
             .filter_map(|word| word.strip_prefix("-D"));
         let mut values = BTreeMap::new();
         for option in defined {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
-            read.set(name, trim(value));
+            system.set(name, trim(value));
             values.insert(name, trim(value));
         }
         values.retain(|_, value| !value.is_empty());
-        read.read_trust_store(&values);
-        read.read_proxy(&values);
+        system.read_trust_store(&values);
+        system.read_proxy(&values);
         for name in values.keys() {
             let covers =
                 |known: &str| known == *name || known.ends_with('.') && name.starts_with(known);
             if let Some((_, reason)) = UNSUPPORTED.iter().find(|(known, _)| covers(known)) {
-                read.ignore(name, reason);
+                system.ignore(name, reason);
             }
         }
-        read
+        system
     }
 
     /// Returns the trimmed value of `key` from `configured`. If `configured` has no trust store, the `ssl.truststore.*`
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn the_options_of_kafkas_security_are_taken_from_a_java_command() {
-        let read = SystemProperties::of_options(
+        let read = SystemProperties::from_options(
             "-Xmx1g -Djava.security.auth.login.config=/old.conf\n -Dcom.x=y \
              -Djava.security.auth.login.config==file:///etc/jaas.conf -Djava.security.krb5.conf=/etc/krb5.conf \
              -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=https://a/jwks,https://b/token \
@@ -263,19 +263,19 @@ mod tests {
         };
         assert_eq!(read, expected);
         assert_eq!(
-            SystemProperties::of_options(""),
+            SystemProperties::from_options(""),
             SystemProperties::default()
         );
     }
 
     #[test]
     fn the_java_trust_store_applies_only_if_none_is_configured() {
-        let system = SystemProperties::of_options(
+        let system = SystemProperties::from_options(
             "-Djavax.net.ssl.trustStore=/java.jks -Djavax.net.ssl.trustStorePassword=changeit",
         );
         assert!(!format!("{system:?}").contains("changeit"));
-        let store = |own: &str| {
-            let configured = |key: &str| (key == own).then(|| "own\n".to_owned());
+        let store = |configured_key: &str| {
+            let configured = |key: &str| (key == configured_key).then(|| "own\n".to_owned());
             ["location", "password"]
                 .map(|part| system.tls_value(&configured, &format!("ssl.truststore.{part}")))
         };
@@ -289,7 +289,7 @@ mod tests {
 
     #[test]
     fn the_proxy_is_read_as_in_java() {
-        let proxy = |options| SystemProperties::of_options(options).https_proxy;
+        let proxy = |options| SystemProperties::from_options(options).https_proxy;
         assert_eq!(
             proxy("-Dhttps.proxyPort=1 -Dhttp.proxyHost=p -Dhttps.proxyHost="),
             None
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn properties_without_an_effect_are_reported() {
-        let system = SystemProperties::of_options(
+        let system = SystemProperties::from_options(
             "-Dfile.encoding=UTF-8 -Djavax.net.ssl.keyStore=/k -Djavax.net.ssl.keyStorePassword=secret \
              -Djdk.tls.client.protocols=TLSv1.3 -Dhttps.proxyHost=p -Dhttps.proxyPort=x \
              -Djavax.net.ssl.trustStoreType=PKCS11",

@@ -106,28 +106,28 @@ impl TopicSettings {
     /// The first value that cannot be parsed. Unknown keys are ignored, since a newer controller may have written them.
     pub fn resolve(
         config: &NodeConfig,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
     ) -> Result<TopicSettings, Invalid> {
-        Ok(TopicSettings::from_values(&resolve_values(config, own)?))
+        Ok(TopicSettings::from_values(&resolve_values(config, overrides)?))
     }
 
     /// Like [`TopicSettings::resolve`], but ignores invalid values. The messages name them.
     pub fn resolve_lenient(
         config: &NodeConfig,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
     ) -> (TopicSettings, Vec<Invalid>) {
         let mut values = broker_values(config);
-        let mut refused = Vec::new();
-        for (name, text) in own {
+        let mut errors = Vec::new();
+        for (name, text) in overrides {
             let Some(key) = keys(Scope::Topic).get(name) else {
                 continue;
             };
             match key.parse(text) {
                 Ok(value) => drop(values.insert(key.name, Some(value))),
-                Err(invalid) => refused.push(invalid),
+                Err(invalid) => errors.push(invalid),
             }
         }
-        (TopicSettings::from_values(&values), refused)
+        (TopicSettings::from_values(&values), errors)
     }
 
     /// The age at which a segment is closed: `segment.ms`, or less if compaction needs it earlier.
@@ -145,56 +145,56 @@ impl TopicSettings {
     }
 
     pub(crate) fn from_values(values: &TopicValues) -> TopicSettings {
-        let of = Reader(values);
+        let reader = Reader(values);
         TopicSettings {
             cleanup_policy: CleanupPolicy {
-                delete: of
+                delete: reader
                     .list("cleanup.policy")
                     .iter()
                     .any(|policy| policy == "delete"),
-                compact: of
+                compact: reader
                     .list("cleanup.policy")
                     .iter()
                     .any(|policy| policy == "compact"),
             },
-            compression_type: of.compression(),
-            delete_retention_ms: of.long("delete.retention.ms"),
-            file_delete_delay_ms: of.long("file.delete.delay.ms"),
-            flush_messages: of.long("flush.messages"),
-            flush_ms: of.long("flush.ms"),
-            follower_replication_throttled_replicas: of
+            compression_type: reader.compression(),
+            delete_retention_ms: reader.long("delete.retention.ms"),
+            file_delete_delay_ms: reader.long("file.delete.delay.ms"),
+            flush_messages: reader.long("flush.messages"),
+            flush_ms: reader.long("flush.ms"),
+            follower_replication_throttled_replicas: reader
                 .list("follower.replication.throttled.replicas"),
-            leader_replication_throttled_replicas: of.list("leader.replication.throttled.replicas"),
-            index_interval_bytes: of.int("index.interval.bytes"),
-            internal_segment_bytes: of.int_option("internal.segment.bytes"),
-            local_retention_bytes: of.long("local.retention.bytes"),
-            local_retention_ms: of.long("local.retention.ms"),
-            max_compaction_lag_ms: of.long("max.compaction.lag.ms"),
-            max_message_bytes: of.int("max.message.bytes"),
-            max_decompressed_message_bytes: of.int("max.decompressed.message.bytes"),
-            message_timestamp_after_max_ms: of.long("message.timestamp.after.max.ms"),
-            message_timestamp_before_max_ms: of.long("message.timestamp.before.max.ms"),
-            message_timestamp_type: match of.text("message.timestamp.type") {
+            leader_replication_throttled_replicas: reader.list("leader.replication.throttled.replicas"),
+            index_interval_bytes: reader.int("index.interval.bytes"),
+            internal_segment_bytes: reader.int_option("internal.segment.bytes"),
+            local_retention_bytes: reader.long("local.retention.bytes"),
+            local_retention_ms: reader.long("local.retention.ms"),
+            max_compaction_lag_ms: reader.long("max.compaction.lag.ms"),
+            max_message_bytes: reader.int("max.message.bytes"),
+            max_decompressed_message_bytes: reader.int("max.decompressed.message.bytes"),
+            message_timestamp_after_max_ms: reader.long("message.timestamp.after.max.ms"),
+            message_timestamp_before_max_ms: reader.long("message.timestamp.before.max.ms"),
+            message_timestamp_type: match reader.text("message.timestamp.type") {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
-            min_cleanable_dirty_ratio: of.double("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: of.long("min.compaction.lag.ms"),
-            min_insync_replicas: of.int("min.insync.replicas"),
-            preallocate: of.boolean("preallocate"),
-            remote_log_copy_disable: of.boolean("remote.log.copy.disable"),
-            remote_log_delete_on_disable: of.boolean("remote.log.delete.on.disable"),
-            remote_storage_enable: of.boolean("remote.storage.enable"),
-            retention_bytes: of.limit("retention.bytes"),
-            retention_ms: of.limit("retention.ms"),
-            segment_bytes: of.int("segment.bytes"),
-            segment_index_bytes: of.int("segment.index.bytes"),
-            segment_jitter_ms: of.long("segment.jitter.ms"),
-            segment_ms: of.long("segment.ms"),
-            unclean_leader_election_enable: of.boolean("unclean.leader.election.enable"),
-            errors_deadletterqueue_group_enable: of.boolean("errors.deadletterqueue.group.enable"),
-            remote_copy_lag_bytes: of.long("remote.copy.lag.bytes"),
-            remote_copy_lag_ms: of.long("remote.copy.lag.ms"),
+            min_cleanable_dirty_ratio: reader.double("min.cleanable.dirty.ratio"),
+            min_compaction_lag_ms: reader.long("min.compaction.lag.ms"),
+            min_insync_replicas: reader.int("min.insync.replicas"),
+            preallocate: reader.boolean("preallocate"),
+            remote_log_copy_disable: reader.boolean("remote.log.copy.disable"),
+            remote_log_delete_on_disable: reader.boolean("remote.log.delete.on.disable"),
+            remote_storage_enable: reader.boolean("remote.storage.enable"),
+            retention_bytes: reader.limit("retention.bytes"),
+            retention_ms: reader.limit("retention.ms"),
+            segment_bytes: reader.int("segment.bytes"),
+            segment_index_bytes: reader.int("segment.index.bytes"),
+            segment_jitter_ms: reader.long("segment.jitter.ms"),
+            segment_ms: reader.long("segment.ms"),
+            unclean_leader_election_enable: reader.boolean("unclean.leader.election.enable"),
+            errors_deadletterqueue_group_enable: reader.boolean("errors.deadletterqueue.group.enable"),
+            remote_copy_lag_bytes: reader.long("remote.copy.lag.bytes"),
+            remote_copy_lag_ms: reader.long("remote.copy.lag.ms"),
         }
     }
 }
@@ -314,9 +314,9 @@ fn broker_value(config: &NodeConfig, key: &Key) -> Option<Value> {
 
 /// The values for DescribeConfigs. The topic's own values are shown as they are, even if only an older version allowed
 /// them.
-pub(crate) fn shown_values(config: &NodeConfig, own: &BTreeMap<String, String>) -> TopicValues {
+pub(crate) fn described_values(config: &NodeConfig, overrides: &BTreeMap<String, String>) -> TopicValues {
     let mut values = broker_values(config);
-    for (name, text) in own {
+    for (name, text) in overrides {
         if let Some(key) = keys(Scope::Topic).get(name) {
             let value = key.parse(text);
             let value = value.unwrap_or_else(|_| Value::String(text.clone()));
@@ -329,10 +329,10 @@ pub(crate) fn shown_values(config: &NodeConfig, own: &BTreeMap<String, String>) 
 /// The broker's values, replaced by the topic's own ones.
 pub(crate) fn resolve_values(
     config: &NodeConfig,
-    own: &BTreeMap<String, String>,
+    overrides: &BTreeMap<String, String>,
 ) -> Result<TopicValues, Invalid> {
     let mut values = broker_values(config);
-    for (name, text) in own {
+    for (name, text) in overrides {
         if let Some(key) = keys(Scope::Topic).get(name) {
             values.insert(key.name, Some(key.parse(text)?));
         }
@@ -405,12 +405,12 @@ fn retentions(new: &TopicSettings, unit: &str) -> (i64, i64) {
 }
 
 fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
-    let (all, local) = retentions(new, unit);
+    let (retention, local) = retentions(new, unit);
     let reason = match local {
-        _ if all == -1 || local == -2 => return Ok(()),
-        -1 => format!("Value must not be -1 as retention.{unit} value is set as {all}."),
-        _ if local > all => {
-            format!("Value must not be more than retention.{unit} property value: {all}")
+        _ if retention == -1 || local == -2 => return Ok(()),
+        -1 => format!("Value must not be -1 as retention.{unit} value is set as {retention}."),
+        _ if local > retention => {
+            format!("Value must not be more than retention.{unit} property value: {retention}")
         }
         _ => return Ok(()),
     };
@@ -418,8 +418,8 @@ fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), AlterErr
 }
 
 fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
-    let (all, local) = retentions(new, unit);
-    let effective = if local == -2 { all } else { local };
+    let (retention, local) = retentions(new, unit);
+    let effective = if local == -2 { retention } else { local };
     let lag = if unit == "bytes" {
         new.remote_copy_lag_bytes
     } else {
@@ -434,8 +434,8 @@ fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
 }
 
 fn check_copy_disabled(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
-    let (all, local) = retentions(new, unit);
-    if !new.remote_log_copy_disable || local == -2 || local == all {
+    let (retention, local) = retentions(new, unit);
+    if !new.remote_log_copy_disable || local == -2 || local == retention {
         return Ok(());
     }
     Err(AlterError::config(format!(

@@ -9,59 +9,59 @@ use crate::{Advice, Disk, DiskError, File, OpenMode, read_all, replace};
 
 /// Runs the tests in `root`, an existing empty directory. Some files are left behind.
 pub fn disk_conformance(disk: &dyn Disk, root: &Path) {
-    opening(disk, root);
-    reading_and_writing(disk, root);
-    lengths(disk, root);
-    names(disk, root);
-    directories(disk, root);
-    removal_of_trees(disk, root);
-    handles_outlive_names(disk, root);
-    looking(disk, root);
-    locking(disk, root);
-    replacing(disk, root);
-    syncing_all(disk, root);
+    check_open(disk, root);
+    check_read_and_write(disk, root);
+    check_lengths(disk, root);
+    check_rename_and_remove(disk, root);
+    check_directories(disk, root);
+    check_remove_dir_all(disk, root);
+    check_handles_outlive_names(disk, root);
+    check_stat(disk, root);
+    check_lock(disk, root);
+    check_replace(disk, root);
+    check_file_system_sync(disk, root);
 }
 
-fn expect<T>(result: std::io::Result<T>, kind: ErrorKind, what: &str) {
+fn expect_error<T>(result: std::io::Result<T>, kind: ErrorKind, context: &str) {
     let error = match result {
-        Ok(_) => panic!("{what} must fail with {kind:?}"),
+        Ok(_) => panic!("{context} must fail with {kind:?}"),
         Err(error) => error,
     };
-    assert_eq!(error.kind(), kind, "{what}: {error}");
+    assert_eq!(error.kind(), kind, "{context}: {error}");
     assert!(
         DiskError::of(&error).is_some(),
-        "{what}: the error names no path"
+        "{context}: the error names no path"
     );
 }
 
-fn all(file: &dyn File) -> Vec<u8> {
+fn contents(file: &dyn File) -> Vec<u8> {
     let mut bytes = vec![0; file.len().unwrap() as usize];
     file.read_exact_at(&mut bytes, 0).unwrap();
     bytes
 }
 
-fn opening(disk: &dyn Disk, root: &Path) {
+fn check_open(disk: &dyn Disk, root: &Path) {
     let path = root.join("opening");
-    expect(
+    expect_error(
         disk.open(&path, OpenMode::Read),
         ErrorKind::NotFound,
         "Read",
     );
-    expect(
+    expect_error(
         disk.open(&path, OpenMode::ReadWrite),
         ErrorKind::NotFound,
         "ReadWrite",
     );
     let file = disk.open(&path, OpenMode::CreateNew).unwrap();
     file.write_all_at(&[b"kept"], 0).unwrap();
-    expect(
+    expect_error(
         disk.open(&path, OpenMode::CreateNew),
         ErrorKind::AlreadyExists,
         "CreateNew",
     );
     for mode in [OpenMode::Create, OpenMode::ReadWrite, OpenMode::Read] {
         let again = disk.open(&path, mode).unwrap();
-        assert_eq!(all(&*again), b"kept", "{mode:?} keeps what is there");
+        assert_eq!(contents(&*again), b"kept", "{mode:?} keeps what is there");
     }
     let read_only = disk.open(&path, OpenMode::Read).unwrap();
     assert!(
@@ -69,25 +69,25 @@ fn opening(disk: &dyn Disk, root: &Path) {
         "Read does not write"
     );
     assert!(read_only.set_len(0).is_err(), "Read does not cut");
-    let below_nothing = root.join("absent/opening");
-    expect(
-        disk.open(&below_nothing, OpenMode::Create),
+    let without_parent = root.join("absent/opening");
+    expect_error(
+        disk.open(&without_parent, OpenMode::Create),
         ErrorKind::NotFound,
         "a missing parent",
     );
-    expect(
+    expect_error(
         disk.open(&path.join("x"), OpenMode::Create),
         ErrorKind::NotADirectory,
         "a file as parent",
     );
 }
 
-fn reading_and_writing(disk: &dyn Disk, root: &Path) {
+fn check_read_and_write(disk: &dyn Disk, root: &Path) {
     let file = disk.open(&root.join("bytes"), OpenMode::Create).unwrap();
     assert!(file.is_empty().unwrap());
     file.write_all_at(&[], 0).unwrap();
     file.write_all_at(&[b"", b"he", b"", b"llo"], 0).unwrap();
-    assert_eq!(all(&*file), b"hello");
+    assert_eq!(contents(&*file), b"hello");
     let mut buf = [b'?'; 8];
     assert_eq!(
         file.read_at(&mut buf, 2).unwrap(),
@@ -101,7 +101,7 @@ fn reading_and_writing(disk: &dyn Disk, root: &Path) {
         0,
         "far past the end"
     );
-    expect(
+    expect_error(
         file.read_exact_at(&mut buf, 0),
         ErrorKind::UnexpectedEof,
         "a read past the end",
@@ -109,7 +109,7 @@ fn reading_and_writing(disk: &dyn Disk, root: &Path) {
     file.write_all_at(&[&[7; 5000], &[8; 5000]], 10_000)
         .unwrap();
     assert_eq!(file.len().unwrap(), 20_000);
-    let bytes = all(&*file);
+    let bytes = contents(&*file);
     assert!(bytes[5..10_000].iter().all(|byte| *byte == 0), "a gap");
     assert_eq!(
         (bytes[10_000], bytes[14_999], bytes[15_000], bytes[19_999]),
@@ -120,16 +120,16 @@ fn reading_and_writing(disk: &dyn Disk, root: &Path) {
     }
     file.sync_data().unwrap();
     file.sync_all().unwrap();
-    assert_eq!(all(&*file), bytes, "syncing and advising change nothing");
+    assert_eq!(contents(&*file), bytes, "syncing and advising change nothing");
 }
 
-fn lengths(disk: &dyn Disk, root: &Path) {
+fn check_lengths(disk: &dyn Disk, root: &Path) {
     let file = disk.open(&root.join("lengths"), OpenMode::Create).unwrap();
     file.write_all_at(&[&[9; 9000]], 0).unwrap();
     file.set_len(5000).unwrap();
-    assert_eq!(all(&*file), [9; 5000]);
+    assert_eq!(contents(&*file), [9; 5000]);
     file.set_len(9000).unwrap();
-    let bytes = all(&*file);
+    let bytes = contents(&*file);
     assert!(
         bytes[5000..].iter().all(|byte| *byte == 0),
         "what was cut off comes back as zeros"
@@ -140,23 +140,23 @@ fn lengths(disk: &dyn Disk, root: &Path) {
     assert!(file.is_empty().unwrap());
 }
 
-fn names(disk: &dyn Disk, root: &Path) {
+fn check_rename_and_remove(disk: &dyn Disk, root: &Path) {
     let (from, to) = (root.join("from"), root.join("to"));
-    let put = |path, bytes: &[u8]| {
+    let write = |path, bytes: &[u8]| {
         let file = disk.open(path, OpenMode::Create).unwrap();
         file.write_all_at(&[bytes], 0).unwrap();
     };
-    put(&from, b"new");
-    put(&to, b"old!");
+    write(&from, b"new");
+    write(&to, b"old!");
     disk.rename(&from, &to).unwrap();
     assert_eq!(read_all(disk, &to, 10).unwrap().unwrap(), b"new");
     assert!(disk.stat(&from).unwrap().is_none());
-    expect(
+    expect_error(
         disk.rename(&from, &to),
         ErrorKind::NotFound,
         "renaming nothing",
     );
-    expect(
+    expect_error(
         disk.remove_file(&from),
         ErrorKind::NotFound,
         "removing nothing",
@@ -164,14 +164,14 @@ fn names(disk: &dyn Disk, root: &Path) {
     disk.remove_file(&to).unwrap();
     assert!(disk.stat(&to).unwrap().is_none());
     disk.sync_dir(root).unwrap();
-    expect(
+    expect_error(
         disk.sync_dir(&root.join("absent")),
         ErrorKind::NotFound,
         "syncing no directory",
     );
 }
 
-fn directories(disk: &dyn Disk, root: &Path) {
+fn check_directories(disk: &dyn Disk, root: &Path) {
     let deep = root.join("tree/a/b");
     disk.create_dir_all(&deep).unwrap();
     disk.create_dir_all(&deep).unwrap();
@@ -179,17 +179,17 @@ fn directories(disk: &dyn Disk, root: &Path) {
     let file = disk.open(&deep.join("c"), OpenMode::Create).unwrap();
     file.write_all_at(&[b"12345"], 0).unwrap();
     let listed = disk.list(&deep).unwrap();
-    let brief: Vec<_> = listed
+    let summary: Vec<_> = listed
         .iter()
         .map(|e| (e.name.as_str(), e.is_dir, e.len))
         .collect();
-    assert_eq!(brief, [("c", false, 5), ("z", false, 0)], "sorted by name");
+    assert_eq!(summary, [("c", false, 5), ("z", false, 0)], "sorted by name");
     let top = disk.list(&root.join("tree")).unwrap();
     assert_eq!(
         (top[0].name.as_str(), top[0].is_dir, top[0].len),
         ("a", true, 0)
     );
-    expect(
+    expect_error(
         disk.list(&root.join("absent")),
         ErrorKind::NotFound,
         "listing nothing",
@@ -202,7 +202,7 @@ fn directories(disk: &dyn Disk, root: &Path) {
         "a directory moves whole"
     );
     disk.create_dir_all(&root.join("full/x")).unwrap();
-    expect(
+    expect_error(
         disk.rename(&moved, &root.join("full")),
         ErrorKind::DirectoryNotEmpty,
         "a full target",
@@ -211,20 +211,20 @@ fn directories(disk: &dyn Disk, root: &Path) {
     disk.rename(&moved, &root.join("empty")).unwrap();
 }
 
-fn removal_of_trees(disk: &dyn Disk, root: &Path) {
+fn check_remove_dir_all(disk: &dyn Disk, root: &Path) {
     let dir = root.join("doomed");
     disk.create_dir_all(&dir.join("x/y")).unwrap();
     drop(disk.open(&dir.join("x/f"), OpenMode::Create).unwrap());
     disk.remove_dir_all(&dir).unwrap();
     assert!(disk.stat(&dir).unwrap().is_none());
-    expect(
+    expect_error(
         disk.remove_dir_all(&dir),
         ErrorKind::NotFound,
         "removing it twice",
     );
 }
 
-fn handles_outlive_names(disk: &dyn Disk, root: &Path) {
+fn check_handles_outlive_names(disk: &dyn Disk, root: &Path) {
     let path = root.join("outlived");
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_all_at(&[b"before"], 0).unwrap();
@@ -233,17 +233,17 @@ fn handles_outlive_names(disk: &dyn Disk, root: &Path) {
     disk.rename(&path, &renamed).unwrap();
     file.write_all_at(&[b"BE"], 0).unwrap();
     disk.remove_file(&renamed).unwrap();
-    assert_eq!(all(&*reader), b"BEfore");
+    assert_eq!(contents(&*reader), b"BEfore");
     let other = disk.open(&path, OpenMode::CreateNew).unwrap();
     other.write_all_at(&[b"other"], 0).unwrap();
     assert_eq!(
-        all(&*reader),
+        contents(&*reader),
         b"BEfore",
         "a new file of the name is another file"
     );
 }
 
-fn looking(disk: &dyn Disk, root: &Path) {
+fn check_stat(disk: &dyn Disk, root: &Path) {
     let path = root.join("looked-at");
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_all_at(&[b"abc"], 0).unwrap();
@@ -266,11 +266,11 @@ fn looking(disk: &dyn Disk, root: &Path) {
     );
 }
 
-fn locking(disk: &dyn Disk, root: &Path) {
+fn check_lock(disk: &dyn Disk, root: &Path) {
     let path = root.join(".lock");
     let first = disk.lock(&path).unwrap();
-    expect(disk.lock(&path), ErrorKind::WouldBlock, "a second lock");
-    expect(
+    expect_error(disk.lock(&path), ErrorKind::WouldBlock, "a second lock");
+    expect_error(
         disk.lock(&path),
         ErrorKind::WouldBlock,
         "a third: the refusal did not release the first",
@@ -281,33 +281,33 @@ fn locking(disk: &dyn Disk, root: &Path) {
     drop(other);
 }
 
-fn replacing(disk: &dyn Disk, root: &Path) {
+fn check_replace(disk: &dyn Disk, root: &Path) {
     let path = root.join("replaced");
     assert_eq!(read_all(disk, &path, 10).unwrap(), None);
     for bytes in [&b"a longer text"[..], b"short", b""] {
         replace(disk, &path, bytes).unwrap();
         assert_eq!(read_all(disk, &path, 100).unwrap().unwrap(), bytes);
     }
-    let left = disk.list(root).unwrap();
+    let entries = disk.list(root).unwrap();
     assert!(
-        !left.iter().any(|entry| entry.name.ends_with(".tmp")),
+        !entries.iter().any(|entry| entry.name.ends_with(".tmp")),
         "no temporary file is left"
     );
     replace(disk, &path, b"12345").unwrap();
-    expect(
+    expect_error(
         read_all(disk, &path, 4),
         ErrorKind::InvalidData,
         "a file longer than expected",
     );
 }
 
-fn syncing_all(disk: &dyn Disk, root: &Path) {
+fn check_file_system_sync(disk: &dyn Disk, root: &Path) {
     let file = disk.open(&root.join("synced"), OpenMode::Create).unwrap();
     if let Some(system) = disk.file_system(root).unwrap() {
         file.write_all_at(&[b"with all others"], 0).unwrap();
         system.sync().unwrap();
     }
-    expect(
+    expect_error(
         disk.file_system(&root.join("absent")),
         ErrorKind::NotFound,
         "the file system of what is not there",

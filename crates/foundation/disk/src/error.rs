@@ -56,7 +56,7 @@ impl Op {
         matches!(self, Op::Sync | Op::SyncAll | Op::SyncDir)
     }
 
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Op::Open => "open",
             Op::Read => "read",
@@ -110,7 +110,7 @@ impl DiskError {
 
 impl fmt::Display for DiskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (op, path) = (self.op.words(), self.path.display());
+        let (op, path) = (self.op.description(), self.path.display());
         write!(f, "cannot {op} {path}: {}", self.source)
     }
 }

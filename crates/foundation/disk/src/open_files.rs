@@ -69,8 +69,8 @@ impl OpenFiles {
             return;
         }
         // Second-chance eviction: the first pass only clears a file's used flag.
-        let looks = 2 * self.slots().len();
-        for _ in 0..looks {
+        let attempts = 2 * self.slots().len();
+        for _ in 0..attempts {
             let Some(slot) = self.slots().pop_front() else {
                 return;
             };
@@ -83,7 +83,7 @@ impl OpenFiles {
         }
     }
 
-    fn list(&self, slot: &Arc<Slot>) {
+    fn register(&self, slot: &Arc<Slot>) {
         if self.max.load(Ordering::Relaxed) == usize::MAX {
             return;
         }
@@ -136,7 +136,7 @@ struct State {
     used: bool,
     /// Whether the file must stay open for its readers, because its name now refers to another file.
     pinned: bool,
-    is_listed: bool,
+    is_registered: bool,
     /// Number of writes that are durable.
     synced: u64,
     /// The error of a sync that no caller waited for. It is kept because the next sync would not report it again.
@@ -168,7 +168,7 @@ impl Slot {
         };
         let was_used = std::mem::take(&mut state.used);
         let Some(open) = &state.open else {
-            state.is_listed = false;
+            state.is_registered = false;
             return true;
         };
         let in_use = Arc::strong_count(&open.file) > 1;
@@ -188,7 +188,7 @@ impl Slot {
             }
         }
         state.open = None;
-        state.is_listed = false;
+        state.is_registered = false;
         true
     }
 
@@ -237,8 +237,8 @@ impl CachedFile {
         }
         let file = open()?;
         state.open = Some(OpenFile::new(Arc::clone(&file), files));
-        if !std::mem::replace(&mut state.is_listed, true) {
-            files.list(slot);
+        if !std::mem::replace(&mut state.is_registered, true) {
+            files.register(slot);
         }
         Ok(file)
     }
@@ -259,7 +259,7 @@ impl CachedFile {
     }
 
     /// Marks the file as modified. Call this before the file is released.
-    pub fn note_written(&self) {
+    pub fn mark_written(&self) {
         self.slot().written.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -326,10 +326,10 @@ mod tests {
         let (disk, files) = (SimDisk::new(1), OpenFiles::default());
         files.set_max(1000);
         let open = || {
-            let kept = CachedFile::default();
-            let file = kept.get(&files, || disk.open(Path::new("/f"), OpenMode::Create));
+            let cached = CachedFile::default();
+            let file = cached.get(&files, || disk.open(Path::new("/f"), OpenMode::Create));
             file.unwrap();
-            kept
+            cached
         };
         let _alive: Vec<CachedFile> = (0..10).map(|_| open()).collect();
         for _ in 0..10_000 {

@@ -28,18 +28,18 @@ thread_local! {
 }
 
 /// Sets this thread's hook for blocking I/O. A thread that serves many connections uses it for page cache misses.
-pub fn wait_by(wait: BlockingHook) {
-    BLOCKING_HOOK.set(Some(wait));
+pub fn set_blocking_hook(hook: BlockingHook) {
+    BLOCKING_HOOK.set(Some(hook));
 }
 
-/// Runs `work`, which may block, through this thread's hook ([`wait_by`]).
-pub fn wait<T>(work: impl FnOnce() -> T) -> T {
-    let Some(wait) = BLOCKING_HOOK.get() else {
+/// Runs `work`, which may block, through this thread's hook ([`set_blocking_hook`]).
+pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
+    let Some(hook) = BLOCKING_HOOK.get() else {
         return work();
     };
-    let (mut work, mut done) = (Some(work), None);
-    wait(&mut || done = work.take().map(|work| work()));
-    done.expect("a wait runs what it is given")
+    let (mut work, mut result) = (Some(work), None);
+    hook(&mut || result = work.take().map(|work| work()));
+    result.expect("a wait runs what it is given")
 }
 
 /// The file systems of this machine.
@@ -52,44 +52,44 @@ impl Disk for OsDisk {
         options.read(true).write(mode != OpenMode::Read);
         options.create(mode == OpenMode::Create);
         options.create_new(mode == OpenMode::CreateNew);
-        let is_made = matches!(mode, OpenMode::Create | OpenMode::CreateNew);
-        let private = is_made.then(|| private::of(path)).flatten();
+        let may_create = matches!(mode, OpenMode::Create | OpenMode::CreateNew);
+        let private = may_create.then(|| private::containing(path)).flatten();
         if private.is_some() {
             options.mode(0o600);
         }
-        let file = options.open(path).map_err(at(Op::Open, path))?;
+        let file = options.open(path).map_err(with_context(Op::Open, path))?;
         if let Some(private) = private {
-            private.take(&file).map_err(at(Op::Open, path))?;
+            private.restrict(&file).map_err(with_context(Op::Open, path))?;
         }
         let path = path.to_path_buf();
         Ok(Arc::new(OsFile { file, path }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to).map_err(at(Op::Rename, from))
+        fs::rename(from, to).map_err(with_context(Op::Rename, from))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path).map_err(at(Op::RemoveFile, path))
+        fs::remove_file(path).map_err(with_context(Op::RemoveFile, path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path).map_err(at(Op::RemoveDir, path))
+        fs::remove_dir_all(path).map_err(with_context(Op::RemoveDir, path))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path).map_err(at(Op::CreateDir, path))
+        fs::create_dir_all(path).map_err(with_context(Op::CreateDir, path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         // The parent of a relative path such as `data` is the empty path, which cannot be opened.
         let synced =
             fs::File::open(Path::new(".").join(path)).and_then(|dir| platform::sync_all(&dir));
-        synced.map_err(at(Op::SyncDir, path))
+        synced.map_err(with_context(Op::SyncDir, path))
     }
 
     fn file_system(&self, path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
-        platform::file_system(path).map_err(at(Op::Open, path))
+        platform::file_system(path).map_err(with_context(Op::Open, path))
     }
 
     fn open_files(&self) -> &OpenFiles {
@@ -98,8 +98,8 @@ impl Disk for OsDisk {
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
-        for entry in fs::read_dir(path).map_err(at(Op::List, path))? {
-            let entry = entry.map_err(at(Op::List, path))?;
+        for entry in fs::read_dir(path).map_err(with_context(Op::List, path))? {
+            let entry = entry.map_err(with_context(Op::List, path))?;
             // Reading the metadata through the open directory is faster than by path. Symbolic links are followed in
             // any case.
             let found = match entry.metadata() {
@@ -113,7 +113,7 @@ impl Disk for OsDisk {
                     len: file_len(&metadata),
                 }),
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                Err(e) => return Err(at(Op::List, &entry.path())(e)),
+                Err(e) => return Err(with_context(Op::List, &entry.path())(e)),
             }
         }
         entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -124,9 +124,9 @@ impl Disk for OsDisk {
         let metadata = match fs::metadata(path) {
             Ok(metadata) => metadata,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(e) => return Err(at(Op::Stat, path)(e)),
+            Err(e) => return Err(with_context(Op::Stat, path)(e)),
         };
-        let modified = metadata.modified().map_err(at(Op::Stat, path))?;
+        let modified = metadata.modified().map_err(with_context(Op::Stat, path))?;
         let since_1970 = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(Some(Stat {
             is_dir: metadata.is_dir(),
@@ -136,21 +136,21 @@ impl Disk for OsDisk {
     }
 
     fn set_read_only(&self, path: &Path) -> io::Result<()> {
-        let metadata = fs::metadata(path).map_err(at(Op::SetReadOnly, path))?;
+        let metadata = fs::metadata(path).map_err(with_context(Op::SetReadOnly, path))?;
         let mut permissions = metadata.permissions();
         permissions.set_mode(permissions.mode() & !0o222);
-        fs::set_permissions(path, permissions).map_err(at(Op::SetReadOnly, path))
+        fs::set_permissions(path, permissions).map_err(with_context(Op::SetReadOnly, path))
     }
 
-    fn keep_private(&self, dir: &Path) -> io::Result<()> {
-        private::keep(dir).map_err(at(Op::Open, dir))
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
+        private::register(dir).map_err(with_context(Op::Open, dir))
     }
 
     fn set_modified(&self, path: &Path, time: Timestamp) -> io::Result<()> {
         let since_1970 = Duration::from_millis(u64::try_from(time.0).unwrap_or(0));
         fs::File::open(path)
             .and_then(|file| file.set_modified(UNIX_EPOCH + since_1970))
-            .map_err(at(Op::SetModified, path))
+            .map_err(with_context(Op::SetModified, path))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -162,7 +162,7 @@ impl Disk for OsDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
-        let lock = os_lock::lock(path).map_err(at(Op::Lock, path))?;
+        let lock = os_lock::lock(path).map_err(with_context(Op::Lock, path))?;
         Ok(Box::new(lock))
     }
 }
@@ -171,7 +171,7 @@ fn file_len(metadata: &fs::Metadata) -> u64 {
     if metadata.is_dir() { 0 } else { metadata.len() }
 }
 
-fn at(op: Op, path: &Path) -> impl Fn(io::Error) -> io::Error + '_ {
+fn with_context(op: Op, path: &Path) -> impl Fn(io::Error) -> io::Error + '_ {
     move |source| DiskError::wrap(op, path, source)
 }
 
@@ -201,33 +201,33 @@ impl OsFile {
         }
     }
 
-    fn reads_at_once(&self, position: u64) -> bool {
+    fn is_byte_cached(&self, position: u64) -> bool {
         is_known_cached(platform::read_cached(&self.file, &mut [0], position))
     }
 
-    /// Reads once. A blocking read goes through this thread's hook ([`wait_by`]).
+    /// Reads once. A blocking read goes through this thread's hook ([`set_blocking_hook`]).
     fn read_some(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        let Some(wait) = BLOCKING_HOOK.get() else {
+        let Some(hook) = BLOCKING_HOOK.get() else {
             return self.file.read_at(buf, position);
         };
         if let Some(read) = cached_bytes(platform::read_cached(&self.file, buf, position)) {
             return Ok(read);
         }
         let mut read = Ok(0);
-        wait(&mut || read = self.file.read_at(buf, position));
+        hook(&mut || read = self.file.read_at(buf, position));
         read
     }
 }
 
 /// The result of a read from the page cache; `None` if a normal read has to follow. Linux 5.9 and 5.10 also return 0
 /// before the end of a file (`preadv2(2)`, "BUGS").
-fn cached_bytes(look: rustix::io::Result<usize>) -> Option<usize> {
-    look.ok().filter(|read| *read > 0)
+fn cached_bytes(result: rustix::io::Result<usize>) -> Option<usize> {
+    result.ok().filter(|read| *read > 0)
 }
 
 /// Whether the bytes are in the page cache. Returns `true` if the file system does not support the flag.
-fn is_known_cached(look: rustix::io::Result<usize>) -> bool {
-    !matches!(look, Ok(0) | Err(rustix::io::Errno::AGAIN))
+fn is_known_cached(result: rustix::io::Result<usize>) -> bool {
+    !matches!(result, Ok(0) | Err(rustix::io::Errno::AGAIN))
 }
 
 impl File for OsFile {
@@ -238,7 +238,7 @@ impl File for OsFile {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(at(Op::Read, &self.path)(e)),
+                Err(e) => return Err(with_context(Op::Read, &self.path)(e)),
             }
         }
         Ok(filled)
@@ -247,43 +247,43 @@ impl File for OsFile {
     fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         if self.read_at(buf, position)? < buf.len() {
             let end = io::ErrorKind::UnexpectedEof.into();
-            return Err(at(Op::Read, &self.path)(end));
+            return Err(with_context(Op::Read, &self.path)(end));
         }
         Ok(())
     }
 
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let total: usize = parts.iter().map(|part| part.len()).sum();
-        let mut done = 0;
-        while done < total {
-            done += self
-                .write_some(parts, done, position + done as u64)
-                .map_err(at(Op::Write, &self.path))?;
+        let mut written = 0;
+        while written < total {
+            written += self
+                .write_some(parts, written, position + written as u64)
+                .map_err(with_context(Op::Write, &self.path))?;
         }
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len).map_err(at(Op::SetLen, &self.path))
+        self.file.set_len(len).map_err(with_context(Op::SetLen, &self.path))
     }
 
     fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
         let flags = rustix::fs::FallocateFlags::empty();
         let allocated = rustix::fs::fallocate(&self.file, flags, position, len);
-        allocated.map_err(|error| at(Op::Write, &self.path)(error.into()))
+        allocated.map_err(|error| with_context(Op::Write, &self.path)(error.into()))
     }
 
     fn len(&self) -> io::Result<u64> {
-        let metadata = self.file.metadata().map_err(at(Op::Len, &self.path))?;
+        let metadata = self.file.metadata().map_err(with_context(Op::Len, &self.path))?;
         Ok(metadata.len())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        platform::sync_data(&self.file).map_err(at(Op::Sync, &self.path))
+        platform::sync_data(&self.file).map_err(with_context(Op::Sync, &self.path))
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        platform::sync_all(&self.file).map_err(at(Op::Sync, &self.path))
+        platform::sync_all(&self.file).map_err(with_context(Op::Sync, &self.path))
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -291,7 +291,7 @@ impl File for OsFile {
     }
 
     fn is_cached(&self, position: u64, len: u64) -> bool {
-        self.reads_at_once(position) && self.reads_at_once(position + len.saturating_sub(1))
+        self.is_byte_cached(position) && self.is_byte_cached(position + len.saturating_sub(1))
     }
 
     fn advise(&self, position: u64, len: u64, advice: Advice) {

@@ -34,7 +34,7 @@ impl DirLock for OsLock {}
 pub(crate) fn lock(path: &Path) -> io::Result<OsLock> {
     let mut locked = locked();
     match fs::metadata(path) {
-        Ok(metadata) if locked.contains(&id(&metadata)) => return Err(held("this process")),
+        Ok(metadata) if locked.contains(&id(&metadata)) => return Err(already_locked("this process")),
         Ok(_) => {}
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(e) => return Err(e),
@@ -45,7 +45,7 @@ pub(crate) fn lock(path: &Path) -> io::Result<OsLock> {
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
         Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
-            return Err(held("another process"));
+            return Err(already_locked("another process"));
         }
         Err(e) => return Err(e.into()),
     }
@@ -55,8 +55,8 @@ pub(crate) fn lock(path: &Path) -> io::Result<OsLock> {
     Ok(OsLock { file, id })
 }
 
-fn held(by: &str) -> io::Error {
-    let text = format!("it is locked by {by}");
+fn already_locked(holder: &str) -> io::Error {
+    let text = format!("it is locked by {holder}");
     io::Error::new(io::ErrorKind::WouldBlock, text)
 }
 

@@ -118,7 +118,7 @@ pub trait Disk: Send + Sync + Debug {
     fn set_read_only(&self, path: &Path) -> io::Result<()>;
 
     /// Restricts access to the directory's existing and future files to its owner and group.
-    fn keep_private(&self, dir: &Path) -> io::Result<()>;
+    fn make_private(&self, dir: &Path) -> io::Result<()>;
 
     /// Sets the time of a file's last change.
     fn set_modified(&self, path: &Path, time: Timestamp) -> io::Result<()>;

@@ -18,7 +18,7 @@ pub struct PrivateDir {
 }
 
 /// Makes a directory's files private: the existing ones, and those that this process creates later.
-pub fn keep(dir: &Path) -> io::Result<()> {
+pub fn register(dir: &Path) -> io::Result<()> {
     let owner = fs::metadata(dir)?;
     let private = PrivateDir {
         dir: dir.to_path_buf(),
@@ -29,37 +29,37 @@ pub fn keep(dir: &Path) -> io::Result<()> {
     all.retain(|other| other.dir != dir);
     all.push(private.clone());
     drop(all);
-    let mut done = Ok(());
+    let mut result = Ok(());
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        if metadata.is_file() && !private.fits(&metadata) {
-            let taken = File::open(entry.path()).and_then(|file| private.take(&file));
+        if metadata.is_file() && !private.is_restricted(&metadata) {
+            let restricted = File::open(entry.path()).and_then(|file| private.restrict(&file));
             // A failure on another user's file must not leave the remaining files readable.
-            done = done.and(taken);
+            result = result.and(restricted);
         }
     }
-    done
+    result
 }
 
 /// The private directory that contains this file, if any.
-pub fn of(file: &Path) -> Option<PrivateDir> {
+pub fn containing(file: &Path) -> Option<PrivateDir> {
     let dir = file.parent()?;
     let all = ALL.read().unwrap_or_else(PoisonError::into_inner);
     all.iter().find(|private| private.dir == dir).cloned()
 }
 
 impl PrivateDir {
-    fn fits(&self, file: &Metadata) -> bool {
+    fn is_restricted(&self, file: &Metadata) -> bool {
         let owner = (file.uid(), file.gid());
         file.mode() & 0o777 == shared_mode(file) && owner == (self.user, self.group)
     }
 
     /// Assigns a file to the directory's owner and group, as far as this process is permitted, and removes all other
     /// access. The group gets the owner's permissions, so that another program in the group can use the file.
-    pub fn take(&self, file: &File) -> io::Result<()> {
+    pub fn restrict(&self, file: &File) -> io::Result<()> {
         let metadata = file.metadata()?;
-        if self.fits(&metadata) {
+        if self.is_restricted(&metadata) {
             return Ok(());
         }
         if fchown(file, Some(self.user), Some(self.group)).is_err() {
@@ -77,8 +77,8 @@ impl PrivateDir {
 
 /// The owner's permissions, copied to the group.
 fn shared_mode(file: &Metadata) -> u32 {
-    let owners = file.mode() & 0o600;
-    owners | owners >> 3
+    let owner_bits = file.mode() & 0o600;
+    owner_bits | owner_bits >> 3
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
             fs::write(path(name), "x").expect("written");
             fs::set_permissions(path(name), Permissions::from_mode(mode)).expect("set");
         }
-        OsDisk.keep_private(root.path()).expect("it is ours");
+        OsDisk.make_private(root.path()).expect("it is ours");
         OsDisk
             .open(&path("new"), OpenMode::Create)
             .expect("it can be made");

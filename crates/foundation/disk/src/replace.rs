@@ -16,7 +16,7 @@ pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     };
     let staged = stage(disk, path, bytes)?;
     staged.sync_all().map_err(retryable_if_full)?;
-    place(disk, path)?;
+    commit_staged(disk, path)?;
     disk.sync_dir(dir)
 }
 
@@ -39,7 +39,7 @@ pub fn stage(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<Arc<dyn F
 }
 
 /// Renames a staged file to its final name. Its content has to be durable.
-pub fn place(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+pub fn commit_staged(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     disk.rename(&with_suffix(path, ".tmp"), path)
 }
 

@@ -50,26 +50,26 @@ impl BeanQuery {
     }
 
     /// Whether the query can match a name with this prefix.
-    fn may_match(&self, beginning: &str) -> bool {
-        self.compare(beginning, false)
+    fn may_match(&self, prefix: &str) -> bool {
+        self.compare(prefix, false)
     }
 
-    fn compare(&self, name: &str, is_whole: bool) -> bool {
+    fn compare(&self, name: &str, is_complete: bool) -> bool {
         let Some(name) = BeanQuery::parse(name) else {
             return false;
         };
-        let of = |all: &[(String, String)], key: &str| {
+        let value_of = |all: &[(String, String)], key: &str| {
             let found = all.iter().find(|(known, _)| known == key);
             found.map(|(_, value)| value.clone())
         };
         let has_required = self.properties.iter().all(|(key, pattern)| {
-            let value = of(&name.properties, key);
-            value.map_or(!is_whole, |value| fits(pattern, &value))
+            let value = value_of(&name.properties, key);
+            value.map_or(!is_complete, |value| glob_matches(pattern, &value))
         });
         let mut others = name.properties.iter();
         let has_no_other =
-            self.is_open || others.all(|(key, _)| of(&self.properties, key).is_some());
-        fits(&self.domain, &name.domain) && has_required && has_no_other
+            self.is_open || others.all(|(key, _)| value_of(&self.properties, key).is_some());
+        glob_matches(&self.domain, &name.domain) && has_required && has_no_other
     }
 }
 
@@ -83,7 +83,7 @@ fn parts(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// `*` matches any text, and `?` any single character.
-fn fits(pattern: &str, text: &str) -> bool {
+fn glob_matches(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
     let (mut at, mut seen) = (0, 0);
     // The position of the last `*`, and how much it has matched so far.
@@ -96,11 +96,11 @@ fn fits(pattern: &str, text: &str) -> bool {
             }
             Some(c) if *c == b'?' || *c == text[seen] => (at, seen) = (at + 1, seen + 1),
             _ => {
-                let Some((place, taken)) = star else {
+                let Some((star_at, consumed)) = star else {
                     return false;
                 };
-                star = Some((place, taken + 1));
-                (at, seen) = (place + 1, taken + 1);
+                star = Some((star_at, consumed + 1));
+                (at, seen) = (star_at + 1, consumed + 1);
             }
         }
     }
@@ -109,26 +109,26 @@ fn fits(pattern: &str, text: &str) -> bool {
 
 /// Writes `{"bean":"kafka.server:type=…","attribute":"Value","value":1}` for each series that Kafka shows by JMX.
 pub struct Beans<W: Write> {
-    to: BufWriter<W>,
+    out: BufWriter<W>,
     queries: Vec<BeanQuery>,
     bean: Option<Bean>,
     /// The first failure; nothing is written after it.
-    done: io::Result<()>,
+    result: io::Result<()>,
 }
 
 impl<W: Write> Beans<W> {
-    pub fn new(queries: Vec<BeanQuery>, to: W) -> Beans<W> {
+    pub fn new(queries: Vec<BeanQuery>, out: W) -> Beans<W> {
         Beans {
-            to: BufWriter::with_capacity(32 * 1024, to),
+            out: BufWriter::with_capacity(32 * 1024, out),
             queries,
             bean: None,
-            done: Ok(()),
+            result: Ok(()),
         }
     }
 
     pub fn end(mut self) -> io::Result<()> {
-        self.done?;
-        self.to.flush()
+        self.result?;
+        self.out.flush()
     }
 }
 
@@ -136,11 +136,11 @@ impl<W: Write> Sink for Beans<W> {
     fn family(&mut self, family: &Family<'_>) -> bool {
         let is_queried = |bean: &Bean| self.queries.iter().any(|query| query.may_match(bean.name));
         self.bean = family.bean.filter(is_queried);
-        self.bean.is_some() && self.done.is_ok()
+        self.bean.is_some() && self.result.is_ok()
     }
 
     fn series(&mut self, labels: &[(&str, Label<'_>)], value: f64) {
-        let Some(bean) = self.bean.filter(|_| self.done.is_ok()) else {
+        let Some(bean) = self.bean.filter(|_| self.result.is_ok()) else {
             return;
         };
         let (mut name, mut attribute) = (bean.name.to_owned(), bean.attribute.to_owned());
@@ -156,7 +156,7 @@ impl<W: Write> Sink for Beans<W> {
         }
         if self.queries.iter().any(|query| query.matches(&name)) {
             let line = json!({"bean": name, "attribute": attribute, "value": number(value)});
-            self.done = writeln!(self.to, "{line}");
+            self.result = writeln!(self.out, "{line}");
         }
     }
 }

@@ -11,12 +11,12 @@ impl Counter {
         Counter(AtomicU64::new(0))
     }
 
-    pub fn one(&self) {
+    pub fn increment(&self) {
         self.add(1);
     }
 
-    pub fn add(&self, many: u64) {
-        self.0.fetch_add(many, Ordering::Relaxed);
+    pub fn add(&self, amount: u64) {
+        self.0.fetch_add(amount, Ordering::Relaxed);
     }
 
     /// Increments the counter and returns its previous value.
@@ -40,8 +40,8 @@ impl Counter {
 pub struct SingleWriterCounter(AtomicU64);
 
 impl SingleWriterCounter {
-    pub fn add(&self, many: u64) {
-        self.0.store(self.get() + many, Ordering::Relaxed);
+    pub fn add(&self, amount: u64) {
+        self.0.store(self.get() + amount, Ordering::Relaxed);
     }
 
     pub fn get(&self) -> u64 {

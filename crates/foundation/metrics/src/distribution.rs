@@ -53,12 +53,12 @@ impl Distribution {
     }
 
     /// Shows a histogram without labels.
-    pub fn one(&'static self, sink: &mut dyn Sink, histogram: &Histogram, now: Instant) {
-        self.each(sink, &[(&[], histogram)], now);
+    pub fn report(&'static self, sink: &mut dyn Sink, histogram: &Histogram, now: Instant) {
+        self.report_each(sink, &[(&[], histogram)], now);
     }
 
     /// Shows histograms that differ in their labels.
-    pub fn each(
+    pub fn report_each(
         &'static self,
         sink: &mut dyn Sink,
         all: &[(&[(&str, Label<'_>)], &Histogram)],
@@ -66,11 +66,11 @@ impl Distribution {
     ) {
         let all = all.iter();
         let counted = all.map(|(labels, histogram)| (*labels, *histogram, histogram.count()));
-        self.sampled(sink, &counted.collect::<Vec<_>>(), now);
+        self.report_sampled(sink, &counted.collect::<Vec<_>>(), now);
     }
 
     /// Reports histograms that hold only a sample of the values, with an explicit total count.
-    pub fn sampled(&'static self, sink: &mut dyn Sink, all: &[Sampled<'_>], now: Instant) {
+    pub fn report_sampled(&'static self, sink: &mut dyn Sink, all: &[Sampled<'_>], now: Instant) {
         if sink.family(&self.quantiles) {
             for (labels, histogram, _) in all {
                 let mut labels = labels.to_vec();
@@ -108,7 +108,7 @@ mod tests {
         histogram.record(5_000);
         let mut page = Vec::new();
         let mut text = Text::new(&mut page);
-        TIME.one(&mut text, &histogram, Instant::from_millis(1));
+        TIME.report(&mut text, &histogram, Instant::from_millis(1));
         text.end().unwrap();
         let page = String::from_utf8(page).unwrap();
         assert!(

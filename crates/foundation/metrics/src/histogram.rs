@@ -35,7 +35,7 @@ pub struct Histogram {
 /// The state after the last read.
 #[derive(Debug, Default)]
 struct DecayedCounts {
-    looked: Instant,
+    last_read: Instant,
     /// Empty before the first read.
     seen: Vec<u64>,
     weights: Vec<f64>,
@@ -63,42 +63,42 @@ impl Histogram {
     /// The values at [`QUANTILES`], or zeros if nothing was recorded.
     pub fn quantiles(&self, now: Instant) -> [f64; QUANTILES.len()] {
         let mut recent = self.recent.lock().expect("no panic while held");
-        recent.look(&self.buckets, now);
+        recent.merge(&self.buckets, now);
         QUANTILES.map(|(_, quantile)| recent.at(quantile))
     }
 }
 
 impl DecayedCounts {
     /// Merges new values. If there are none, no decay is applied, so the last quantiles remain.
-    fn look(&mut self, buckets: &[AtomicU64], now: Instant) {
+    fn merge(&mut self, buckets: &[AtomicU64], now: Instant) {
         self.seen.resize(BUCKETS, 0);
         self.weights.resize(BUCKETS, 0.0);
         let counts: Vec<u64> = buckets.iter().map(|b| b.load(Ordering::Relaxed)).collect();
         if counts == self.seen {
             return;
         }
-        let seconds = now.since(self.looked).as_secs_f64();
-        let kept = (-DECAY_PER_SECOND * seconds).exp();
+        let seconds = now.since(self.last_read).as_secs_f64();
+        let decay = (-DECAY_PER_SECOND * seconds).exp();
         for ((weight, seen), count) in self.weights.iter_mut().zip(&self.seen).zip(&counts) {
-            *weight = *weight * kept + (count - seen) as f64;
+            *weight = *weight * decay + (count - seen) as f64;
         }
         self.seen = counts;
-        self.looked = now;
+        self.last_read = now;
     }
 
     /// Values are assumed to be uniformly distributed within a bucket.
     fn at(&self, quantile: f64) -> f64 {
-        let mut left = self.weights.iter().sum::<f64>() * quantile;
+        let mut remaining = self.weights.iter().sum::<f64>() * quantile;
         let mut last = 0.0;
         for (index, weight) in self.weights.iter().enumerate() {
             if *weight > 0.0 {
                 let (from, width) = bounds(index);
-                if left <= *weight {
-                    return from + (width - 1.0) * left / weight;
+                if remaining <= *weight {
+                    return from + (width - 1.0) * remaining / weight;
                 }
                 last = from + width - 1.0;
             }
-            left -= weight;
+            remaining -= weight;
         }
         last
     }

@@ -6,22 +6,22 @@
 #![forbid(unsafe_code)]
 
 mod beans;
-mod choice;
+mod filter;
 mod count;
 mod distribution;
 mod histogram;
 mod recent;
 mod text;
-mod unnamed;
+mod hidden_names;
 
 pub use beans::{BeanQuery, Beans};
-pub use choice::{FamilyFilter, FilteredSink};
+pub use filter::{FamilyFilter, FilteredSink};
 pub use count::{Counter, Gauge, SingleWriterCounter};
 pub use distribution::Distribution;
 pub use histogram::{Histogram, QUANTILES};
 pub use recent::WindowedStat;
 pub use text::Text;
-pub use unnamed::AnonymousSink;
+pub use hidden_names::AnonymousSink;
 
 /// One metric with all its series. This node's families are statics; client metrics are named at run time.
 #[derive(Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Family<'static> {
     }
 
     /// A metric that is specific to Milena or has no MBean.
-    pub const fn own(kind: Kind, name: &'static str, help: &'static str) -> Family<'static> {
+    pub const fn without_bean(kind: Kind, name: &'static str, help: &'static str) -> Family<'static> {
         Family {
             name,
             kind,
@@ -143,7 +143,7 @@ pub trait Sink {
     fn series(&mut self, labels: &[(&str, Label<'_>)], value: f64);
 
     /// A family of one series without labels.
-    fn one(&mut self, family: &Family<'_>, value: f64) {
+    fn single(&mut self, family: &Family<'_>, value: f64) {
         if self.family(family) {
             self.series(&[], value);
         }

@@ -14,13 +14,13 @@ pub struct WindowedStat(Mutex<Windows>);
 
 #[derive(Debug, Default)]
 struct Windows {
-    now: Window,
-    before: Window,
+    current: Window,
+    previous: Window,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Window {
-    begun: Instant,
+    started_at: Instant,
     count: u64,
     sum: f64,
     max: f64,
@@ -29,14 +29,14 @@ struct Window {
 impl WindowedStat {
     pub fn record(&self, value: f64, now: Instant) {
         let mut windows = self.0.lock().expect("no panic while held");
-        if windows.now.count == 0 || now.since(windows.now.begun) >= WINDOW {
-            windows.before = windows.now;
-            windows.now = Window {
-                begun: now,
+        if windows.current.count == 0 || now.since(windows.current.started_at) >= WINDOW {
+            windows.previous = windows.current;
+            windows.current = Window {
+                started_at: now,
                 ..Window::default()
             };
         }
-        let window = &mut windows.now;
+        let window = &mut windows.current;
         window.count += 1;
         window.sum += value;
         window.max = match window.count {
@@ -51,8 +51,8 @@ impl WindowedStat {
         let Some(first) = recent.first() else {
             return 0.0;
         };
-        let over = now.since(first.begun).max(WINDOW);
-        recent.iter().map(|window| window.sum).sum::<f64>() / over.as_secs_f64()
+        let span = now.since(first.started_at).max(WINDOW);
+        recent.iter().map(|window| window.sum).sum::<f64>() / span.as_secs_f64()
     }
 
     /// `None` if there are no recent values.
@@ -74,8 +74,8 @@ impl WindowedStat {
     /// The windows that are not too old, the oldest first.
     fn recent(&self, now: Instant) -> Vec<Window> {
         let windows = self.0.lock().expect("no panic while held");
-        let is_recent = |w: &Window| w.count > 0 && now.since(w.begun) < 2 * WINDOW;
-        let all = [windows.before, windows.now];
+        let is_recent = |w: &Window| w.count > 0 && now.since(w.started_at) < 2 * WINDOW;
+        let all = [windows.previous, windows.current];
         all.into_iter().filter(is_recent).collect()
     }
 }

@@ -9,8 +9,8 @@ const CHUNK_BYTES: usize = 32 * 1024;
 
 /// A metrics page that is written as it is generated.
 pub struct Text<W> {
-    to: W,
-    piece: Vec<u8>,
+    out: W,
+    chunk: Vec<u8>,
     /// The name of the current family.
     family: String,
     /// The start of the family's header until its first series. The header of an empty family is omitted.
@@ -20,10 +20,10 @@ pub struct Text<W> {
 }
 
 impl<W: Write> Text<W> {
-    pub fn new(to: W) -> Text<W> {
+    pub fn new(out: W) -> Text<W> {
         Text {
-            to,
-            piece: Vec::with_capacity(CHUNK_BYTES + 1024),
+            out,
+            chunk: Vec::with_capacity(CHUNK_BYTES + 1024),
             family: String::new(),
             head: None,
             failed: None,
@@ -33,39 +33,39 @@ impl<W: Write> Text<W> {
     /// Writes the remaining output. Fails if any chunk could not be written.
     pub fn end(mut self) -> io::Result<()> {
         self.drop_empty_head();
-        self.write_piece();
+        self.write_chunk();
         match self.failed {
             Some(error) => Err(error),
-            None => self.to.flush(),
+            None => self.out.flush(),
         }
     }
 
     fn drop_empty_head(&mut self) {
         if let Some(at) = self.head.take() {
-            self.piece.truncate(at);
+            self.chunk.truncate(at);
         }
     }
 
-    fn write_piece(&mut self) {
+    fn write_chunk(&mut self) {
         if self.failed.is_none() {
-            self.failed = self.to.write_all(&self.piece).err();
+            self.failed = self.out.write_all(&self.chunk).err();
         }
-        self.piece.clear();
+        self.chunk.clear();
     }
 
     fn write_labels(&mut self, labels: &[(&str, Label<'_>)]) {
         for (at, (name, value)) in labels.iter().enumerate() {
-            self.piece.push(if at == 0 { b'{' } else { b',' });
-            self.piece.extend_from_slice(name.as_bytes());
-            self.piece.extend_from_slice(b"=\"");
+            self.chunk.push(if at == 0 { b'{' } else { b',' });
+            self.chunk.extend_from_slice(name.as_bytes());
+            self.chunk.extend_from_slice(b"=\"");
             match value {
-                Label::Text(text) => escape(text, &mut self.piece),
-                Label::Number(number) => write_whole(&mut self.piece, *number),
+                Label::Text(text) => escape(text, &mut self.chunk),
+                Label::Number(number) => write_integer(&mut self.chunk, *number),
             }
-            self.piece.push(b'"');
+            self.chunk.push(b'"');
         }
         if !labels.is_empty() {
-            self.piece.push(b'}');
+            self.chunk.push(b'}');
         }
     }
 }
@@ -73,7 +73,7 @@ impl<W: Write> Text<W> {
 impl<W: Write> Sink for Text<W> {
     fn family(&mut self, family: &Family<'_>) -> bool {
         self.drop_empty_head();
-        self.head = Some(self.piece.len());
+        self.head = Some(self.chunk.len());
         family.name.clone_into(&mut self.family);
         let kind = match family.kind {
             Kind::Counter => "counter",
@@ -81,44 +81,44 @@ impl<W: Write> Sink for Text<W> {
         };
         let (name, help) = (family.name, family.help);
         let head = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
-        self.piece.extend_from_slice(head.as_bytes());
+        self.chunk.extend_from_slice(head.as_bytes());
         self.failed.is_none()
     }
 
     fn series(&mut self, labels: &[(&str, Label<'_>)], value: f64) {
         self.head = None;
-        self.piece.extend_from_slice(self.family.as_bytes());
+        self.chunk.extend_from_slice(self.family.as_bytes());
         self.write_labels(labels);
-        self.piece.push(b' ');
-        write_number(&mut self.piece, value);
-        self.piece.push(b'\n');
-        if self.piece.len() >= CHUNK_BYTES {
-            self.write_piece();
+        self.chunk.push(b' ');
+        write_number(&mut self.chunk, value);
+        self.chunk.push(b'\n');
+        if self.chunk.len() >= CHUNK_BYTES {
+            self.write_chunk();
         }
     }
 }
 
 /// Rust writes `inf`, which Prometheus accepts. Integers have no decimal point.
-fn write_number(to: &mut Vec<u8>, value: f64) {
-    let whole = value as i64;
-    if whole as f64 == value && whole != i64::MAX {
-        write_whole(to, whole)
+fn write_number(out: &mut Vec<u8>, value: f64) {
+    let integer = value as i64;
+    if integer as f64 == value && integer != i64::MAX {
+        write_integer(out, integer)
     } else {
-        write!(to, "{value}").expect("memory can be written to")
+        write!(out, "{value}").expect("memory can be written to")
     }
 }
 
-fn write_whole(to: &mut Vec<u8>, value: i64) {
-    write!(to, "{value}").expect("memory can be written to");
+fn write_integer(out: &mut Vec<u8>, value: i64) {
+    write!(out, "{value}").expect("memory can be written to");
 }
 
 /// Line breaks, quotes and backslashes must be escaped in a label value.
-fn escape(text: &str, to: &mut Vec<u8>) {
+fn escape(text: &str, out: &mut Vec<u8>) {
     for byte in text.bytes() {
         match byte {
-            b'\n' => to.extend_from_slice(b"\\n"),
-            b'"' | b'\\' => to.extend_from_slice(&[b'\\', byte]),
-            _ => to.push(byte),
+            b'\n' => out.extend_from_slice(b"\\n"),
+            b'"' | b'\\' => out.extend_from_slice(&[b'\\', byte]),
+            _ => out.push(byte),
         }
     }
 }
@@ -134,7 +134,7 @@ mod tests {
         bean: None,
     };
 
-    static EMPTY: Family<'static> = Family::own(Kind::Gauge, "kafka_nothing", "Has no series.");
+    static EMPTY: Family<'static> = Family::without_bean(Kind::Gauge, "kafka_nothing", "Has no series.");
 
     #[test]
     fn a_page_names_a_family_once_and_escapes_labels() {

@@ -17,7 +17,7 @@ pub struct Bucket {
 impl Bucket {
     /// The current token count. The capacity is the quota over all windows.
     fn fill(&mut self, quota: f64, windows: Windows, now: Instant) -> f64 {
-        let capacity = quota * windows.whole().as_secs_f64();
+        let capacity = quota * windows.total().as_secs_f64();
         let tokens = self.tokens.map_or(capacity, |(tokens, at)| {
             capacity.min(tokens + quota * now.since(at).as_secs_f64())
         });
@@ -45,7 +45,7 @@ pub struct Allowance {
 
 impl Allowance {
     /// `quota` is in tokens per second. Unless `strict` is set, nothing is rejected.
-    pub fn of(
+    pub fn new(
         mut bucket: Bucket,
         quota: f64,
         windows: Windows,
@@ -75,7 +75,7 @@ impl Allowance {
     }
 
     /// The throttle time; zero if the request was within the quota.
-    pub fn wait(&self) -> Duration {
+    pub fn throttle_time(&self) -> Duration {
         if self.exceeded {
             seconds(-self.tokens / self.quota)
         } else {

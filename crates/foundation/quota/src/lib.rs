@@ -19,18 +19,18 @@ pub use recent::ExpiringMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Windows {
     pub count: usize,
-    pub each: Duration,
+    pub size: Duration,
 }
 
 impl Windows {
     /// How long recorded usage is retained.
-    pub fn whole(self) -> Duration {
-        self.each * self.count as u32
+    pub fn total(self) -> Duration {
+        self.size * self.count as u32
     }
 
     /// The shortest time that an average is taken over.
     pub fn shortest(self) -> Duration {
-        self.each * self.count_min()
+        self.size * self.count_min()
     }
 
     /// All missing windows but one count as elapsed time, so that an initial burst does not inflate the rate.

@@ -11,27 +11,27 @@ use milena_base::Instant;
 pub struct ExpiringMap<K, V> {
     young: BTreeMap<K, V>,
     old: BTreeMap<K, V>,
-    turned: Instant,
-    keep: Duration,
+    rotated_at: Instant,
+    retention: Duration,
     capacity: usize,
 }
 
 impl<K: Clone + Ord, V: Default> ExpiringMap<K, V> {
-    /// `keep` is the minimum retention of a value. If there are more than `capacity` values, the least recently used are
+    /// `retention` is the minimum retention of a value. If there are more than `capacity` values, the least recently used are
     /// evicted earlier.
-    pub fn new(keep: Duration, capacity: usize) -> ExpiringMap<K, V> {
+    pub fn new(retention: Duration, capacity: usize) -> ExpiringMap<K, V> {
         ExpiringMap {
             young: BTreeMap::new(),
             old: BTreeMap::new(),
-            turned: Instant::ZERO,
-            keep,
+            rotated_at: Instant::ZERO,
+            retention,
             capacity,
         }
     }
 
     /// Returns the value of a key, inserting a new one if it is missing.
     pub fn get(&mut self, key: &K, now: Instant) -> &mut V {
-        self.forget(now);
+        self.evict(now);
         if self.young.len() >= self.capacity / 2 && !self.young.contains_key(key) {
             self.rotate(now);
         }
@@ -44,15 +44,15 @@ impl<K: Clone + Ord, V: Default> ExpiringMap<K, V> {
     }
 
     /// Evicts unused entries when due. If it is called periodically, all idle entries are eventually evicted.
-    pub fn forget(&mut self, now: Instant) {
-        if now.since(self.turned) >= self.keep {
+    pub fn evict(&mut self, now: Instant) {
+        if now.since(self.rotated_at) >= self.retention {
             self.rotate(now);
         }
     }
 
     fn rotate(&mut self, now: Instant) {
         self.old = std::mem::take(&mut self.young);
-        self.turned = now;
+        self.rotated_at = now;
     }
 
     /// All values of both generations.

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 const KAFKA_WINDOWS: Windows = Windows {
     count: 11,
-    each: Duration::from_secs(1),
+    size: Duration::from_secs(1),
 };
 const QUOTA: f64 = 1000.0;
 
@@ -22,7 +22,7 @@ fn greedy(amount: f64, pause: u64, until: u64) -> Vec<u64> {
     while at < until {
         rate.record(amount, KAFKA_WINDOWS, ms(at));
         used.push(at);
-        let wait = rate.wait(QUOTA, KAFKA_WINDOWS, ms(at));
+        let wait = rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(at));
         at += pause + wait.as_nanos().div_ceil(1_000_000) as u64;
     }
     used
@@ -32,11 +32,11 @@ fn greedy(amount: f64, pause: u64, until: u64) -> Vec<u64> {
 fn the_first_burst_is_ten_seconds_worth() {
     let mut rate = Rate::default();
     rate.record(10_000.0, KAFKA_WINDOWS, ms(0));
-    assert_eq!(rate.wait(QUOTA, KAFKA_WINDOWS, ms(0)), Duration::ZERO);
+    assert_eq!(rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(0)), Duration::ZERO);
     rate.record(2_500.0, KAFKA_WINDOWS, ms(0));
-    let wait = rate.wait(QUOTA, KAFKA_WINDOWS, ms(0));
+    let wait = rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(0));
     assert_eq!(wait, Duration::from_millis(2_500));
-    assert_eq!(rate.wait(QUOTA, KAFKA_WINDOWS, ms(11_000)), Duration::ZERO);
+    assert_eq!(rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(11_000)), Duration::ZERO);
     rate.record(1_000.0, KAFKA_WINDOWS, ms(20_000));
     let refused = rate.take(9_002.0, QUOTA, KAFKA_WINDOWS, ms(20_000));
     assert_eq!(refused, Err(Duration::from_millis(2)));
@@ -48,7 +48,7 @@ fn the_first_burst_is_ten_seconds_worth() {
 fn an_amount_above_all_windows_is_accepted_when_they_are_empty() {
     let mut rate = Rate::default();
     assert_eq!(rate.take(30_000.0, QUOTA, KAFKA_WINDOWS, ms(0)), Ok(()));
-    let wait = rate.wait(QUOTA, KAFKA_WINDOWS, ms(0));
+    let wait = rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(0));
     assert_eq!(wait, Duration::from_secs(20), "it is paid for behind");
     assert!(rate.take(1.0, QUOTA, KAFKA_WINDOWS, ms(10_999)).is_err());
 }
@@ -57,7 +57,7 @@ fn an_amount_above_all_windows_is_accepted_when_they_are_empty() {
 fn a_tiny_quota_waits_for_ever_and_breaks_nothing() {
     let mut rate = Rate::default();
     rate.record(1e9, KAFKA_WINDOWS, ms(0));
-    assert_eq!(rate.wait(f64::MIN_POSITIVE, KAFKA_WINDOWS, ms(0)), Duration::MAX);
+    assert_eq!(rate.throttle_time(f64::MIN_POSITIVE, KAFKA_WINDOWS, ms(0)), Duration::MAX);
 }
 
 proptest! {
@@ -74,7 +74,7 @@ proptest! {
             prop_assert!(sum <= 30.0 * QUOTA + 2.0 * amount, "{sum} from {start} on");
         }
         let mean = used.len() as f64 * amount / 120.0;
-        let overdrawn = amount / KAFKA_WINDOWS.whole().as_secs_f64();
+        let overdrawn = amount / KAFKA_WINDOWS.total().as_secs_f64();
         prop_assert!(mean <= QUOTA * 1.1 + overdrawn, "{mean} a second");
         // It also gets its full quota, unless it requests less.
         let requested = amount * 1000.0 / pause as f64;
@@ -84,19 +84,19 @@ proptest! {
 
 #[test]
 fn a_bucket_may_be_overdrawn_once_and_fills_again() {
-    let draw = |bucket, strict, at| Allowance::of(bucket, 2.0, KAFKA_WINDOWS, strict, ms(at));
+    let draw = |bucket, strict, at| Allowance::new(bucket, 2.0, KAFKA_WINDOWS, strict, ms(at));
     let mut first = draw(Bucket::default(), true, 0);
     assert!(first.take(22.0) && first.take(8.0), "11 seconds' worth");
     assert!(!first.take(1.0));
-    assert_eq!(first.wait(), Duration::from_secs(4));
+    assert_eq!(first.throttle_time(), Duration::from_secs(4));
     let mut early = draw(first.into_bucket(), true, 3_999);
     assert!(!early.take(1.0));
     let mut old = draw(early.into_bucket(), false, 3_999);
     assert!(old.take(1.0), "an old client is served, and waits then");
-    assert_eq!(old.wait().as_millis(), 501);
+    assert_eq!(old.throttle_time().as_millis(), 501);
     let mut late = draw(old.into_bucket(), true, 4_500);
     assert!(late.take(100.0));
-    assert_eq!(late.wait(), Duration::ZERO, "it was given what it wanted");
+    assert_eq!(late.throttle_time(), Duration::ZERO, "it was given what it wanted");
 }
 
 #[test]

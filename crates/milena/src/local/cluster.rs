@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::cluster_files::{self, ClusterDir, at};
+use super::cluster_files::{self, ClusterDir, with_path};
 use super::ports::Ports;
 use super::{Options, cluster_node};
 
@@ -50,7 +50,7 @@ async fn run(nodes: u16, options: &Options, overrides: &[String]) -> Result<(), 
             "the cluster in {} is already running; a second one needs its own --data DIR and --port PORT",
             dir.0.display()
         ),
-        TryLockError::Error(error) => at(&dir.0)(error),
+        TryLockError::Error(error) => with_path(&dir.0)(error),
     })?;
     let ports = options.ports.unwrap_or_default();
     for warning in dir.prepare(nodes, ports, &overrides)? {
@@ -104,7 +104,7 @@ impl Cluster {
             .arg(node.to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(log.map_err(at(&path))?)
+            .stderr(log.map_err(with_path(&path))?)
             // Ctrl-C reaches only the supervisor, which can then distinguish a stop from a crash.
             .process_group(0)
             .spawn()
@@ -207,7 +207,7 @@ impl Cluster {
     /// Stops all nodes, including those that a user restarted. Another signal kills the child processes.
     async fn stop(&mut self, events: &mut UnboundedReceiver<Event>) -> Result<(), String> {
         print("Stopping the cluster.");
-        self.lock.unlock().map_err(at(&self.dir.0))?;
+        self.lock.unlock().map_err(with_path(&self.dir.0))?;
         let deadline = Instant::now() + STOP_TIMEOUT;
         while Instant::now() < deadline {
             // The pause comes first, so that every node has taken its shared lock before the check.

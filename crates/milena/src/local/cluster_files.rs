@@ -46,7 +46,7 @@ struct Manifest {
 }
 
 /// Formats an I/O error with its path.
-pub fn at(path: &Path) -> impl Fn(io::Error) -> String {
+pub fn with_path(path: &Path) -> impl Fn(io::Error) -> String {
     move |error| format!("{}: {error}", path.display())
 }
 
@@ -85,7 +85,7 @@ impl ClusterDir {
             .append(true)
             .create(true)
             .open(&path)
-            .map_err(at(&path))
+            .map_err(with_path(&path))
     }
 
     pub fn create(&self) -> Result<(), String> {
@@ -95,7 +95,7 @@ impl ClusterDir {
                 "{dir} contains the data of a single broker; choose another directory with --data DIR"
             ));
         }
-        fs::create_dir_all(&self.0).map_err(at(&self.0))
+        fs::create_dir_all(&self.0).map_err(with_path(&self.0))
     }
 
     /// Writes the properties files and formats the nodes that are new. Returns the warnings about the configuration.
@@ -136,8 +136,8 @@ impl ClusterDir {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         for (node, properties, config) in prepared {
             let file = self.properties(node);
-            fs::create_dir_all(self.node(node)).map_err(at(&file))?;
-            fs::write(&file, render(&properties)).map_err(at(&file))?;
+            fs::create_dir_all(self.node(node)).map_err(with_path(&file))?;
+            fs::write(&file, render(&properties)).map_err(with_path(&file))?;
             if !config.log_dirs()[0].join("meta.properties").exists() {
                 let request = FormatRequest::new(&config, &manifest.cluster_id);
                 format(&disk, &request, &mut prng, Clock::start().now().wall)
@@ -221,7 +221,7 @@ impl ClusterDir {
 
     fn read_manifest(&self) -> Result<Option<Manifest>, String> {
         let path = self.0.join(MANIFEST);
-        if !path.try_exists().map_err(at(&path))? {
+        if !path.try_exists().map_err(with_path(&path))? {
             return Ok(None);
         }
         let properties = settings::read(&path)?;

@@ -12,7 +12,7 @@ use std::thread;
 
 use rustix::process::{Signal, getpid, kill_process};
 
-use super::cluster_files::{ClusterDir, at};
+use super::cluster_files::{ClusterDir, with_path};
 
 pub const COMMAND: &str = "cluster-node";
 const USAGE: &str =
@@ -41,11 +41,11 @@ fn attach(args: &[OsString]) -> Result<OsString, String> {
     let node = node.to_str().and_then(|id| id.parse().ok()).ok_or(usage)?;
     let dir = ClusterDir(dir.into());
     let properties = dir.properties(node);
-    properties.metadata().map_err(at(&properties))?;
+    properties.metadata().map_err(with_path(&properties))?;
     let lock = dir.open_lock()?;
     match lock.try_lock_shared() {
         Err(TryLockError::WouldBlock) => {}
-        Err(TryLockError::Error(error)) => return Err(at(&dir.0)(error)),
+        Err(TryLockError::Error(error)) => return Err(with_path(&dir.0)(error)),
         Ok(()) => return Err("the cluster is not running; start it with --nodes".into()),
     }
     let watch = move || {

@@ -98,9 +98,9 @@ impl Options {
         properties.set("console.listener", ports.console());
         properties.set("metrics.listener", ports.metrics(1));
         let (client, controller) = (ports.client(1), ports.single_controller());
-        let own = format!("PLAINTEXT://{client},CONTROLLER://{controller}");
+        let default_listeners = format!("PLAINTEXT://{client},CONTROLLER://{controller}");
         let overrides = parse_overrides(overrides)?;
-        let listeners = overrides.get("listeners").unwrap_or(&own);
+        let listeners = overrides.get("listeners").unwrap_or(&default_listeners);
         properties.set("listeners", listeners);
         properties.set("advertised.listeners", listeners);
         let mut entries = listeners.split(',');
@@ -111,14 +111,14 @@ impl Options {
             address => address.replace("0.0.0.0:", "localhost:"),
         };
         properties.set("controller.quorum.bootstrap.servers", address);
-        if listeners == own {
+        if listeners == default_listeners {
             return Ok(properties);
         }
         // The node derives the advertised addresses from the listeners, which may be wildcard addresses.
-        let kept = properties
+        let retained = properties
             .iter()
             .filter(|(key, _)| *key != "advertised.listeners");
-        Ok(kept.collect())
+        Ok(retained.collect())
     }
 }
 

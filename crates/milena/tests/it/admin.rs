@@ -44,13 +44,13 @@ impl Shell {
             Some(line) => (true, line),
             None => (false, line),
         };
-        let mut words = line.split(' ').map(|word| word.replace("WORK", &work));
-        let name = words.next().expect("a tool");
+        let mut args = line.split(' ').map(|word| word.replace("WORK", &work));
+        let name = args.next().expect("a tool");
         self.commands += 1;
         let mut child = Command::new(env!("CARGO_BIN_EXE_milena"))
             .arg(name)
             .args(["--bootstrap-server", &self.node.address])
-            .args(words)
+            .args(args)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -66,7 +66,7 @@ impl Shell {
         });
         drop(pipe);
         let output = child.wait_with_output().expect("the tool ends");
-        let shown = |bytes: &[u8], mark: &str| {
+        let render = |bytes: &[u8], mark: &str| {
             let text = String::from_utf8_lossy(bytes);
             let text = text
                 .replace(&work, "WORK")
@@ -80,8 +80,8 @@ impl Shell {
                 all
             })
         };
-        let stdout = shown(&output.stdout, "|");
-        let stderr = shown(&output.stderr, "!");
+        let stdout = render(&output.stdout, "|");
+        let stderr = render(&output.stderr, "!");
         let status = output.status.code().expect("a status");
         format!("{stdout}{stderr}status {status}\n")
     }

@@ -16,17 +16,17 @@ const BASE_TIMESTAMP: usize = 27;
 const COUNT: usize = 57;
 const NOW: i64 = 1_700_000_000_000;
 
-fn good() -> Vec<u8> {
+fn valid_batch() -> Vec<u8> {
     batch(&[b"one", b"two", b"three"], NOW, Codec::NONE).to_vec()
 }
 
 /// Overwrites bytes in a batch and recomputes its CRC.
-fn with(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Bytes {
+fn patched(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Bytes {
     batch[at..at + bytes.len()].copy_from_slice(bytes);
-    sealed(batch)
+    with_valid_crc(batch)
 }
 
-fn sealed(mut batch: Vec<u8>) -> Bytes {
+fn with_valid_crc(mut batch: Vec<u8>) -> Bytes {
     let header = BatchHeader::parse(&batch).expect("a whole header");
     let crc = header.computed_crc(&batch[HEADER_BYTES..]);
     batch[CRC..CRC + 4].copy_from_slice(&crc.to_be_bytes());
@@ -43,27 +43,27 @@ const TOO_LARGE: &[ErrorCode] = &[ErrorCode::MessageTooLarge];
 const TOO_LATE: &[ErrorCode] = &[ErrorCode::InvalidTimestamp];
 
 fn bad_frames() -> Vec<Case> {
-    let mut wrong_crc = good();
+    let mut wrong_crc = valid_batch();
     wrong_crc[CRC] ^= 1;
-    let mut flipped = good();
+    let mut flipped = valid_batch();
     *flipped.last_mut().expect("bytes") ^= 0x10;
     let two_gib = [0x7f, 0xff, 0xff, 0xff];
-    let trailed = [good(), vec![0; 20]].concat();
+    let with_trailing_bytes = [valid_batch(), vec![0; 20]].concat();
     vec![
         ("no bytes", Bytes::new(), INVALID),
-        ("a header cut", good()[..40].to_vec().into(), EITHER),
-        ("records cut", good()[..70].to_vec().into(), EITHER),
-        ("bytes after the batch", trailed.into(), EITHER),
-        ("two batches", good().repeat(2).into(), INVALID),
+        ("a header cut", valid_batch()[..40].to_vec().into(), EITHER),
+        ("records cut", valid_batch()[..70].to_vec().into(), EITHER),
+        ("bytes after the batch", with_trailing_bytes.into(), EITHER),
+        ("two batches", valid_batch().repeat(2).into(), INVALID),
         ("wrong CRC", wrong_crc.into(), CORRUPT),
         ("a bit flipped in a record", flipped.into(), CORRUPT),
-        ("magic 0", with(good(), MAGIC, &[0]), EITHER),
-        ("magic 1", with(good(), MAGIC, &[1]), EITHER),
-        ("magic 3", with(good(), MAGIC, &[3]), EITHER),
-        ("magic -1", with(good(), MAGIC, &[0xff]), EITHER),
-        ("length 0", with(good(), LENGTH, &[0; 4]), EITHER),
-        ("length -1", with(good(), LENGTH, &[0xff; 4]), EITHER),
-        ("length 2 GiB", with(good(), LENGTH, &two_gib), EITHER),
+        ("magic 0", patched(valid_batch(), MAGIC, &[0]), EITHER),
+        ("magic 1", patched(valid_batch(), MAGIC, &[1]), EITHER),
+        ("magic 3", patched(valid_batch(), MAGIC, &[3]), EITHER),
+        ("magic -1", patched(valid_batch(), MAGIC, &[0xff]), EITHER),
+        ("length 0", patched(valid_batch(), LENGTH, &[0; 4]), EITHER),
+        ("length -1", patched(valid_batch(), LENGTH, &[0xff; 4]), EITHER),
+        ("length 2 GiB", patched(valid_batch(), LENGTH, &two_gib), EITHER),
     ]
 }
 
@@ -71,43 +71,43 @@ fn bad_contents() -> Vec<Case> {
     let gzipped = batch(&[&[b'a'; 500]], NOW, Codec::of(Compression::Gzip)).to_vec();
     let broken = gzipped.len() - 20;
     let large = batch(&[&vec![b'x'; 1_100_000]], NOW, Codec::NONE);
-    let late = with(
-        good(),
+    let late = patched(
+        valid_batch(),
         BASE_TIMESTAMP,
         &(NOW + 1_000_000_000_000).to_be_bytes(),
     );
     let max = [0x7f, 0xff, 0xff, 0xff];
-    let coded = |codec| with(good(), ATTRIBUTES, &[0, codec]);
-    let counted = |count: &[u8; 4]| with(good(), COUNT, count);
+    let with_codec = |codec| patched(valid_batch(), ATTRIBUTES, &[0, codec]);
+    let with_count = |count: &[u8; 4]| patched(valid_batch(), COUNT, count);
     vec![
-        ("control", with(good(), ATTRIBUTES, &[0, 0x20]), INVALID),
-        ("gzip that is none", coded(1), EITHER),
-        ("snappy that is none", coded(2), EITHER),
-        ("lz4 that is none", coded(3), EITHER),
-        ("zstd that is none", coded(4), EITHER),
+        ("control", patched(valid_batch(), ATTRIBUTES, &[0, 0x20]), INVALID),
+        ("gzip that is none", with_codec(1), EITHER),
+        ("snappy that is none", with_codec(2), EITHER),
+        ("lz4 that is none", with_codec(3), EITHER),
+        ("zstd that is none", with_codec(4), EITHER),
         (
             "gzip broken inside",
-            with(gzipped, broken, &[0xff; 8]),
+            patched(gzipped, broken, &[0xff; 8]),
             EITHER,
         ),
-        ("one record too few", counted(&[0, 0, 0, 4]), INVALID),
-        ("one record too many", counted(&[0, 0, 0, 2]), INVALID),
-        ("count 0", counted(&[0; 4]), INVALID),
-        ("count -1", counted(&[0xff; 4]), INVALID),
-        ("count 2^31", counted(&max), INVALID),
+        ("one record too few", with_count(&[0, 0, 0, 4]), INVALID),
+        ("one record too many", with_count(&[0, 0, 0, 2]), INVALID),
+        ("count 0", with_count(&[0; 4]), INVALID),
+        ("count -1", with_count(&[0xff; 4]), INVALID),
+        ("count 2^31", with_count(&max), INVALID),
         (
             "last delta",
-            with(good(), LAST_DELTA, &[0, 0, 0, 9]),
+            patched(valid_batch(), LAST_DELTA, &[0, 0, 0, 9]),
             INVALID,
         ),
         (
             "last delta -1",
-            with(good(), LAST_DELTA, &[0xff; 4]),
+            patched(valid_batch(), LAST_DELTA, &[0xff; 4]),
             INVALID,
         ),
         (
             "a record's length",
-            with(good(), HEADER_BYTES, &[0xff]),
+            patched(valid_batch(), HEADER_BYTES, &[0xff]),
             INVALID,
         ),
         ("far in the future", late, TOO_LATE),
@@ -121,26 +121,26 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("strict", 1, &[]);
-    assert_eq!(wire.produce("strict", good().into(), -1).error_code, 0);
+    assert_eq!(wire.produce("strict", valid_batch().into(), -1).error_code, 0);
     let all = [bad_frames(), bad_contents()].concat();
-    for (what, bytes, codes) in &all {
+    for (case, bytes, codes) in &all {
         let response = wire.produce("strict", bytes.clone(), 1);
         let code = ErrorCode::from_code(response.error_code);
-        let code = code.unwrap_or_else(|| panic!("{what}: code {}", response.error_code));
+        let code = code.unwrap_or_else(|| panic!("{case}: code {}", response.error_code));
         assert!(
             codes.contains(&code),
-            "{what}: {code:?} {:?}",
+            "{case}: {code:?} {:?}",
             response.error_message
         );
-        assert_eq!(response.base_offset, -1, "{what}");
-        assert_eq!(wire.log_end("strict"), 3, "{what}");
+        assert_eq!(response.base_offset, -1, "{case}");
+        assert_eq!(wire.log_end("strict"), 3, "{case}");
     }
     // As in Kafka, trailing bytes that are too few for a batch header are dropped.
-    let rest = [good(), vec![0; 11]].concat();
+    let rest = [valid_batch(), vec![0; 11]].concat();
     assert_eq!(wire.produce("strict", rest.into(), 1).error_code, 0);
     let segment = std::fs::metadata(node_dir.partition_file("strict", ".log"));
-    assert_eq!(segment.unwrap().len(), 2 * good().len() as u64);
-    let unknown_acks = wire.produce("strict", good().into(), 7);
+    assert_eq!(segment.unwrap().len(), 2 * valid_batch().len() as u64);
+    let unknown_acks = wire.produce("strict", valid_batch().into(), 7);
     let refused = ErrorCode::InvalidRequiredAcks.code();
     assert_eq!(unknown_acks.error_code, refused);
     // With acks=0 there is no response to carry the error, so the connection is closed.
@@ -158,7 +158,7 @@ fn batches_with_random_bits_break_nothing() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("bits", 1, &[]);
     let mut prng = Prng::new(22);
-    let (mut taken, mut refused) = (0, 0);
+    let (mut accepted, mut refused) = (0, 0);
     for compression in [
         Compression::None,
         Compression::Gzip,
@@ -172,17 +172,17 @@ fn batches_with_random_bits_break_nothing() {
             // Skip the length and magic, without which the bytes would not be a batch.
             let at = ATTRIBUTES + prng.below((bytes.len() - ATTRIBUTES) as u64) as usize;
             bytes[at] ^= 1 << prng.below(8);
-            match wire.produce("bits", sealed(bytes), 1).error_code {
-                0 => taken += 1,
+            match wire.produce("bits", with_valid_crc(bytes), 1).error_code {
+                0 => accepted += 1,
                 _ => refused += 1,
             }
         }
     }
-    let good = wire.produce("bits", good().into(), 1);
-    assert_eq!(good.error_code, 0, "the log still takes what is right");
+    let valid = wire.produce("bits", valid_batch().into(), 1);
+    assert_eq!(valid.error_code, 0, "the log still takes what is right");
     assert!(refused > 0, "no bit matters");
     assert!(!node_dir.log().contains("panicked"), "{}", node_dir.log());
-    println!("random bits: {refused} batches refused, {taken} taken");
+    println!("random bits: {refused} batches refused, {accepted} taken");
 }
 
 #[test]

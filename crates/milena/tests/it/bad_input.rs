@@ -35,17 +35,17 @@ fn request(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
         correlation_id: 1,
         client_id: Some("raw".into()),
     };
-    let form = api.request_header_version(version);
-    header.encode(&mut writer, form).expect("a header");
+    let header_version = api.request_header_version(version);
+    header.encode(&mut writer, header_version).expect("a header");
     writer.raw(body);
     frame(&writer.into_bytes().expect("bytes"))
 }
 
 /// Sends bytes on a new connection.
-fn sent(address: &str, bytes: &[u8], within: Duration) -> Outcome {
+fn send_on_new_connection(address: &str, bytes: &[u8], timeout: Duration) -> Outcome {
     let mut wire = Wire::connect(address);
     wire.send_raw(bytes);
-    wire.outcome(within)
+    wire.outcome(timeout)
 }
 
 /// Address and served APIs of both listeners.
@@ -78,7 +78,7 @@ fn codec(api: ApiKey) -> &'static Codec {
 }
 
 /// Checks that an existing and a new connection both work, that nothing panicked, and that memory is bounded.
-fn still_well(node_dir: &NodeDir, node: &Node, bystander: &mut Wire) {
+fn assert_healthy(node_dir: &NodeDir, node: &Node, bystander: &mut Wire) {
     assert!(bystander.is_served(), "the bystander is served");
     assert!(Wire::connect(&node.address).is_served(), "a newcomer is");
     let log = node_dir.log();
@@ -121,7 +121,7 @@ fn frames_that_are_none_close_their_connection() {
             bad.push(frame(&whole[4..4 + cut]));
         }
         for bytes in &bad {
-            let outcome = sent(&address, bytes, RESPONSE_TIMEOUT);
+            let outcome = send_on_new_connection(&address, bytes, RESPONSE_TIMEOUT);
             assert_eq!(outcome, Outcome::Closed, "{bytes:02x?}");
             cases += 1;
         }
@@ -132,7 +132,7 @@ fn frames_that_are_none_close_their_connection() {
         assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
         cases += 1;
     }
-    still_well(&node_dir, &node, &mut bystander);
+    assert_healthy(&node_dir, &node, &mut bystander);
     println!("bad frames: {cases} cases");
 }
 
@@ -184,7 +184,7 @@ fn bodies_cut_short_close_their_connection() {
                     };
                     let cut = prng.below(bound) as usize;
                     let bytes = request(api, version, &body[..cut]);
-                    let outcome = sent(&address, &bytes, RESPONSE_TIMEOUT);
+                    let outcome = send_on_new_connection(&address, &bytes, RESPONSE_TIMEOUT);
                     let cut_at = format!("{api:?} v{version} cut at {cut} of {}", body.len());
                     // ApiVersions v0 to v2 have no body. From v3 on, an invalid body gets a response or closes the
                     // connection.
@@ -194,7 +194,7 @@ fn bodies_cut_short_close_their_connection() {
             }
         }
     }
-    still_well(&node_dir, &node, &mut bystander);
+    assert_healthy(&node_dir, &node, &mut bystander);
     println!("cut bodies: {cases} cases over {apis} APIs of both listeners");
 }
 
@@ -222,7 +222,7 @@ fn announced_lengths_reserve_nothing() {
                 let mut bad = body[..at].to_vec();
                 bad.extend_from_slice(huge);
                 bad.extend_from_slice(&body[at..]);
-                match sent(&address, &request(api, version, &bad), SHORT_WAIT) {
+                match send_on_new_connection(&address, &request(api, version, &bad), SHORT_WAIT) {
                     Outcome::Response(_) => responded += 1,
                     Outcome::TimedOut => waiting += 1,
                     Outcome::Closed => {}
@@ -231,7 +231,7 @@ fn announced_lengths_reserve_nothing() {
             }
         }
     }
-    still_well(&node_dir, &node, &mut bystander);
+    assert_healthy(&node_dir, &node, &mut bystander);
     println!("huge lengths: {cases} cases, {responded} answered, {waiting} waiting");
 }
 
@@ -242,8 +242,8 @@ fn random_requests_break_nothing() {
     let mut bystander = Wire::connect(&node.address);
     let mut prng = Prng::new(20);
     let (mut cases, mut responded) = (0, 0);
-    let both = listeners(&node);
-    let (address, served) = &both[0];
+    let endpoints = listeners(&node);
+    let (address, served) = &endpoints[0];
     for &(api, version) in served {
         for shape in Shape::ALL {
             let value = codec(api).instance(version, shape, &mut prng);
@@ -252,12 +252,12 @@ fn random_requests_break_nothing() {
                 let at = prng.below(body.len() as u64) as usize;
                 body[at] ^= 1 << prng.below(8);
             }
-            let outcome = sent(address, &request(api, version, &body), SHORT_WAIT);
+            let outcome = send_on_new_connection(address, &request(api, version, &body), SHORT_WAIT);
             responded += usize::from(matches!(outcome, Outcome::Response(_)));
             cases += 1;
         }
     }
-    still_well(&node_dir, &node, &mut bystander);
+    assert_healthy(&node_dir, &node, &mut bystander);
     println!("random requests: {cases} cases, {responded} answered at once");
 }
 
@@ -269,7 +269,7 @@ fn frames_beyond_the_limit_are_not_waited_for() {
     let small = vec![0_u8; 64 * 1024];
     // Frames just above and far above the limit close the connection as soon as the length is read.
     for length in [1_048_577_i32, 100 << 20, i32::MAX] {
-        let outcome = sent(&node.address, &length.to_be_bytes(), RESPONSE_TIMEOUT);
+        let outcome = send_on_new_connection(&node.address, &length.to_be_bytes(), RESPONSE_TIMEOUT);
         assert_eq!(outcome, Outcome::Closed, "{length}");
     }
     // Unfinished frames within the limit use only as much memory as was sent.
@@ -278,7 +278,7 @@ fn frames_beyond_the_limit_are_not_waited_for() {
         wire.send_raw(&1_048_576_i32.to_be_bytes());
         wire.send_raw(&small);
     }
-    still_well(&node_dir, &node, &mut bystander);
+    assert_healthy(&node_dir, &node, &mut bystander);
     drop(slow);
     // Many requests queued on one connection are all answered, in order.
     let mut eager = Wire::connect(&node.address);
@@ -291,6 +291,6 @@ fn frames_beyond_the_limit_are_not_waited_for() {
             "the answer {at}: {outcome:?}"
         );
     }
-    still_well(&node_dir, &node, &mut bystander);
+    assert_healthy(&node_dir, &node, &mut bystander);
     println!("limits: 3 oversized frames, 50 unfinished ones, 500 queued requests");
 }

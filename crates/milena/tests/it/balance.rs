@@ -39,13 +39,13 @@ pub fn start(node_dirs: &[NodeDir]) -> Vec<Node> {
 }
 
 /// Runs a command line, and returns its exit status, standard output and standard error.
-fn attempt(node: &Node, line: &str) -> (i32, String, String) {
-    let words: Vec<&str> = line.split(' ').collect();
-    tool(node, words[0], &words[1..])
+fn try_run(node: &Node, line: &str) -> (i32, String, String) {
+    let args: Vec<&str> = line.split(' ').collect();
+    tool(node, args[0], &args[1..])
 }
 
 pub fn run(node: &Node, line: &str) -> String {
-    let (status, out, err) = attempt(node, line);
+    let (status, out, err) = try_run(node, line);
     assert_eq!(status, 0, "{line}: {out}{err}");
     out
 }
@@ -104,10 +104,10 @@ fn a_new_broker_is_filled_and_decommissioned() {
         .set("console.listener", format!("127.0.0.1:{console}"));
     let mut nodes = start(&node_dirs);
     let (third, first) = (nodes.pop().unwrap(), &nodes[0]);
-    let own = "leader.replication.throttled.replicas=0:1";
+    let operator_throttle = "leader.replication.throttled.replicas=0:1";
     run(
         first,
-        &format!("kafka-topics --create --topic t --replica-assignment 1:2,1:2,1:2 --config {own}"),
+        &format!("kafka-topics --create --topic t --replica-assignment 1:2,1:2,1:2 --config {operator_throttle}"),
     );
     fill(first, "t", 1);
     let offsets = run(first, "kafka-get-offsets --topic t");
@@ -128,11 +128,11 @@ fn a_new_broker_is_filled_and_decommissioned() {
     );
     assert_eq!(query(first, "balance")["moves"], json!([]));
     until("only the operator's throttle is left", || {
-        (throttles(first) == own).then_some(())
+        (throttles(first) == operator_throttle).then_some(())
     });
 
     run(first, "balance --topic t --replication-factor 3 --execute");
-    let (status, _, err) = attempt(first, "decommission --broker 3 --execute");
+    let (status, _, err) = try_run(first, "decommission --broker 3 --execute");
     assert!(
         status == 1 && err.contains("topic t needs 3 replicas"),
         "{err}"
@@ -142,7 +142,7 @@ fn a_new_broker_is_filled_and_decommissioned() {
         false
     );
     assert!(
-        attempt(first, "decommission --broker 1")
+        try_run(first, "decommission --broker 1")
             .2
             .contains("last voter")
     );
@@ -392,12 +392,12 @@ fn a_decommission_that_is_refused_after_its_start_lifts_its_cordon() {
 
 #[test]
 fn the_automatic_mode_fills_a_new_broker_and_survives_the_loss_of_its_controller() {
-    let quick = [
+    let fast_settings = [
         ("balancer.settle.ms", "500"),
         ("balancer.throttle.bytes.per.second", "1000000"),
         ("balancer.broker.lost.ms", "2000"),
     ];
-    let node_dirs = format_nodes(3, &free_ports::<3>(), &quick);
+    let node_dirs = format_nodes(3, &free_ports::<3>(), &fast_settings);
     let mut nodes = start(&node_dirs);
     run(
         &nodes[0],

@@ -41,14 +41,14 @@ pub fn static_voters(ports: &[u16]) -> String {
     voters.join(",")
 }
 
-/// Polls until `poll` returns a value, and fails with `what` on timeout.
-pub fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+/// Polls until `poll` returns a value, and fails with `description` on timeout.
+pub fn until<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = poll() {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "waited in vain: {description}");
         thread::sleep(Duration::from_millis(50));
     }
 }
@@ -83,8 +83,8 @@ pub fn create(address: &str, topic: &str) -> i16 {
 pub fn all_caught_up(address: &str, replicas: usize) -> Option<Described> {
     let quorum = describe(address);
     let replica_states = quorum.current_voters.iter().chain(&quorum.observers);
-    let there = replica_states.filter(|r| r.log_end_offset >= quorum.high_watermark);
-    (quorum.error_code == 0 && there.count() == replicas).then_some(quorum)
+    let caught_up = replica_states.filter(|r| r.log_end_offset >= quorum.high_watermark);
+    (quorum.error_code == 0 && caught_up.count() == replicas).then_some(quorum)
 }
 
 /// Runs two controllers, a combined node and a broker.
@@ -190,13 +190,13 @@ fn a_quorum_grows_and_loses_its_first_leader() {
     wait_voters(&broker, &[1], 2);
     let properties = node_dirs[1].path().join("server.properties");
     let properties = properties.display().to_string();
-    let by_broker = [
+    let broker_args = [
         "--bootstrap-server",
         &broker,
         "--command-config",
         &properties,
     ];
-    quorum_tool(&[&by_broker[..], &["add-controller"]].concat());
+    quorum_tool(&[&broker_args[..], &["add-controller"]].concat());
     wait_voters(&broker, &[1, 2], 2);
     let third = node_dirs[2].start();
     let quorum = wait_voters(&broker, &[1, 2, 3], 3);

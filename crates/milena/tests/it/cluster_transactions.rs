@@ -30,7 +30,7 @@ fn coordinator_of(wire: &mut Wire, key_type: i8, key: &str) -> Option<i32> {
 }
 
 /// Returns one of the keys that the given broker coordinates.
-fn key_at(wire: &mut Wire, key_type: i8, keys: &[&'static str], broker: i32) -> &'static str {
+fn key_coordinated_by(wire: &mut Wire, key_type: i8, keys: &[&'static str], broker: i32) -> &'static str {
     let at = |wire: &mut Wire, key: &str| {
         until("a coordinator", || coordinator_of(wire, key_type, key)) == broker
     };
@@ -59,7 +59,7 @@ fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
 }
 
 /// One combined node and two brokers. Their group coordinators have one, two and three threads.
-fn three() -> Vec<NodeDir> {
+fn three_nodes() -> Vec<NodeDir> {
     let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
     let roles = ["broker,controller", "broker", "broker"];
@@ -81,7 +81,7 @@ fn three() -> Vec<NodeDir> {
 
 #[test]
 fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
-    let node_dirs = three();
+    let node_dirs = three_nodes();
     let started: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
     let nodes = started.into_iter().map(|node| node.wait_ready());
     let mut nodes: BTreeMap<i32, Node> = (1..).zip(nodes).collect();
@@ -92,10 +92,10 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
     let first = wires.get_mut(&1).expect("it runs");
     // Broker 2 coordinates the transaction. Broker 3 has its partition and the group's offsets.
     let keys = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
-    let group = key_at(first, GROUP, &keys, 3);
-    let old = key_at(first, TRANSACTION, &keys, 2);
+    let group = key_coordinated_by(first, GROUP, &keys, 3);
+    let old = key_coordinated_by(first, TRANSACTION, &keys, 2);
     let other = keys.iter().copied().filter(|key| *key != old);
-    let new = key_at(first, TRANSACTION, &other.collect::<Vec<_>>(), 2);
+    let new = key_coordinated_by(first, TRANSACTION, &other.collect::<Vec<_>>(), 2);
     create(first, "t", &[3]);
     let mut third = wires.remove(&3).expect("it runs");
     third.log_end("t");
@@ -103,10 +103,10 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
     let mut offset = 0;
     for (name, versions) in [(old, TV1), (new, TV2)] {
         let wires = [address(&nodes, 3), address(&nodes, 2)];
-        let mut producer = Producer::of(wires, name, group, versions, 60_000);
+        let mut producer = Producer::from_wires(wires, name, group, versions, 60_000);
         for commits in [true, false, true] {
             let before = last_stable(&mut third, "t");
-            producer.sent("t", &format!("{name} {commits}"));
+            producer.send_ok("t", &format!("{name} {commits}"));
             assert_eq!(last_stable(&mut third, "t"), before);
             assert_eq!(producer.commit_offset("t", offset + 1), 0);
             assert_eq!(producer.end(commits), 0);
@@ -121,14 +121,14 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
             assert_eq!(offset_of_group(&mut third, group, "t", true), (0, offset));
         }
     }
-    let kept = |name: &str| format!("{name} true");
-    let mut all = vec![kept(old), kept(old), kept(new), kept(new)];
+    let committed_value = |name: &str| format!("{name} true");
+    let mut all = vec![committed_value(old), committed_value(old), committed_value(new), committed_value(new)];
     assert_eq!(committed(&mut third, "t"), all);
     assert_eq!(read(&mut third, "t", 0).len(), 6);
     // The coordinator is killed during a transaction, which its successor completes.
     let wires = [address(&nodes, 3), address(&nodes, 2)];
-    let mut producer = Producer::of(wires, new, group, TV2, 60_000);
-    producer.sent("t", "outlived");
+    let mut producer = Producer::from_wires(wires, new, group, TV2, 60_000);
+    producer.send_ok("t", "outlived");
     nodes.remove(&2).expect("it runs").kill();
     let mut first = address(&nodes, 1);
     let next = until("another coordinator", || {

@@ -40,7 +40,7 @@ fn alter(wire: &mut Wire, kind: i8, name: &str, key: &str, value: &str) {
     assert_eq!(code, 0, "{key}={value}: {message:?}");
 }
 
-fn keyed(records: &[(Option<&str>, Option<&str>)], timestamp: i64) -> Bytes {
+fn keyed_batch(records: &[(Option<&str>, Option<&str>)], timestamp: i64) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     for (key, value) in records {
         let record = NewRecord {
@@ -55,18 +55,18 @@ fn keyed(records: &[(Option<&str>, Option<&str>)], timestamp: i64) -> Bytes {
 }
 
 /// Creates a compacted topic whose segments roll by time.
-fn compacted(wire: &mut Wire, topic: &str, more: &[(&str, &str)]) {
+fn create_compacted(wire: &mut Wire, topic: &str, extra_configs: &[(&str, &str)]) {
     let mut configs = vec![("cleanup.policy", "compact"), ("segment.ms", "1000")];
-    configs.extend(more);
+    configs.extend(extra_configs);
     wire.create_topic(topic, 1, &configs);
 }
 
 /// Produces one batch with every key from `0` to `keys` and a later timestamp than all previous batches.
-fn round(wire: &mut Wire, topic: &str, keys: usize, value: Option<&str>) {
+fn produce_round(wire: &mut Wire, topic: &str, keys: usize, value: Option<&str>) {
     let keys: Vec<String> = (0..keys).map(|key| key.to_string()).collect();
     let records: Vec<_> = keys.iter().map(|key| (Some(key.as_str()), value)).collect();
     let at = NOW + wire.log_end(topic) * ROUND_MS;
-    let response = wire.produce(topic, keyed(&records, at), -1);
+    let response = wire.produce(topic, keyed_batch(&records, at), -1);
     assert_eq!(response.error_code, 0);
 }
 
@@ -129,11 +129,11 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     let node_dir = node_dir();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    compacted(&mut wire, "kept", &[("min.cleanable.dirty.ratio", "0")]);
+    create_compacted(&mut wire, "kept", &[("min.cleanable.dirty.ratio", "0")]);
     for value in ["a", "b", "c", "d"] {
-        round(&mut wire, "kept", 3, Some(value));
+        produce_round(&mut wire, "kept", 3, Some(value));
     }
-    node_dir.within(EFFECT_TIMEOUT, "the first rounds go", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "the first rounds go", || {
         is_clean(&mut wire, "kept", 3, 3)
     });
     let expected = |range: std::ops::Range<i64>, value: &str| {
@@ -145,7 +145,7 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     // The last round is in the active segment. The previous round has the latest values in the older segments.
     assert_eq!(found, [expected(6..9, "c"), expected(9..12, "d")].concat());
     let checkpoint = node_dir.data().join("cleaner-offset-checkpoint");
-    node_dir.within(EFFECT_TIMEOUT, "the checkpoint", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "the checkpoint", || {
         std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains("kept 0 9\n"))
     });
     // The result survives a kill, and the next cleaning resumes from the checkpoint.
@@ -153,11 +153,11 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(read_all(&mut wire, "kept"), found);
-    round(&mut wire, "kept", 3, Some("e"));
-    node_dir.within(EFFECT_TIMEOUT, "the next round goes", || {
+    produce_round(&mut wire, "kept", 3, Some("e"));
+    node_dir.wait_until(EFFECT_TIMEOUT, "the next round goes", || {
         is_clean(&mut wire, "kept", 3, 4)
     });
-    let refused = wire.produce("kept", keyed(&[(None, Some("x"))], NOW), -1);
+    let refused = wire.produce("kept", keyed_batch(&[(None, Some("x"))], NOW), -1);
     assert_eq!(refused.error_code, ErrorCode::InvalidRecord.code());
     println!(
         "compaction: {} records of 15 left",
@@ -171,21 +171,21 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     // Each of these topics is not cleaned for a different reason, except for one.
-    compacted(&mut wire, "ratio", &[("min.cleanable.dirty.ratio", "1")]);
+    create_compacted(&mut wire, "ratio", &[("min.cleanable.dirty.ratio", "1")]);
     let lag = i64::MAX.to_string();
     let young = [
         ("min.cleanable.dirty.ratio", "0"),
         ("min.compaction.lag.ms", &lag),
     ];
-    compacted(&mut wire, "young", &young);
-    compacted(&mut wire, "late", &[("min.cleanable.dirty.ratio", "1")]);
-    compacted(&mut wire, "other", &[("min.cleanable.dirty.ratio", "0")]);
+    create_compacted(&mut wire, "young", &young);
+    create_compacted(&mut wire, "late", &[("min.cleanable.dirty.ratio", "1")]);
+    create_compacted(&mut wire, "other", &[("min.cleanable.dirty.ratio", "0")]);
     for topic in ["ratio", "young", "late", "other"] {
         for _ in 0..3 {
-            round(&mut wire, topic, 2, Some("v"));
+            produce_round(&mut wire, topic, 2, Some("v"));
         }
     }
-    node_dir.within(EFFECT_TIMEOUT, "one is cleaned", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "one is cleaned", || {
         is_clean(&mut wire, "other", 2, 2)
     });
     for topic in ["ratio", "young", "late"] {
@@ -198,13 +198,13 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
     ];
     for (topic, key, value) in changes {
         alter(&mut wire, TOPIC, topic, key, value);
-        node_dir.within(EFFECT_TIMEOUT, key, || is_clean(&mut wire, topic, 2, 2));
+        node_dir.wait_until(EFFECT_TIMEOUT, key, || is_clean(&mut wire, topic, 2, 2));
     }
     // Tombstones are removed immediately with zero retention, and kept with a retention of one day.
     alter(&mut wire, TOPIC, "other", "delete.retention.ms", "0");
     alter(&mut wire, TOPIC, "ratio", "min.cleanable.dirty.ratio", "0");
     for topic in ["other", "ratio"] {
-        round(&mut wire, topic, 2, None);
+        produce_round(&mut wire, topic, 2, None);
     }
     let mut tombstones = |topic: &str| {
         let found = read_all(&mut wire, topic);
@@ -213,11 +213,11 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
             .iter()
             .filter(|(at, _, value)| *at < newest && value.is_none());
         let dead = dead.count();
-        round(&mut wire, topic, 1, Some("another"));
+        produce_round(&mut wire, topic, 1, Some("another"));
         dead
     };
     assert_eq!(tombstones("ratio"), 1);
-    node_dir.within(EFFECT_TIMEOUT, "delete.retention.ms", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "delete.retention.ms", || {
         tombstones("other") == 0
     });
     assert_eq!(tombstones("ratio"), 2);
@@ -234,9 +234,9 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         .with("log.cleaner.io.buffer.load.factor", "0.0001");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    compacted(&mut wire, "ruled", &[]);
+    create_compacted(&mut wire, "ruled", &[]);
     for _ in 0..3 {
-        round(&mut wire, "ruled", 20, Some("v"));
+        produce_round(&mut wire, "ruled", 20, Some("v"));
     }
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(read_all(&mut wire, "ruled").len(), 60, "nothing is cleaned");
@@ -254,7 +254,7 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         "log.cleaner.io.max.bytes.per.second",
         "1000000000",
     );
-    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.io.max.bytes.per.second", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "log.cleaner.io.max.bytes.per.second", || {
         is_clean(&mut wire, "ruled", 20, 2)
     });
     // 43,690 slots of 24 bytes at a load factor of 0.0001 hold four keys.
@@ -267,14 +267,14 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         "log.cleaner.dedupe.buffer.size",
         "2097154",
     );
-    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.dedupe.buffer.size", || {
-        round(&mut wire, "ruled", 20, Some("w"));
+    node_dir.wait_until(EFFECT_TIMEOUT, "log.cleaner.dedupe.buffer.size", || {
+        produce_round(&mut wire, "ruled", 20, Some("w"));
         has_logged(8)
     });
     let before = node_dir.log().len();
     alter(&mut wire, BROKER, "", "log.cleaner.threads", "2");
-    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.threads", || {
-        round(&mut wire, "ruled", 20, Some("x"));
+    node_dir.wait_until(EFFECT_TIMEOUT, "log.cleaner.threads", || {
+        produce_round(&mut wire, "ruled", 20, Some("x"));
         // Two cleaner threads share the buffer.
         node_dir.log()[before..].contains(" keys=4 ")
     });
@@ -288,15 +288,15 @@ fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
     let mut wire = Wire::connect(&node.address);
     let topics = ["a", "b", "c", "d", "e"];
     for topic in topics {
-        compacted(&mut wire, topic, &[("min.cleanable.dirty.ratio", "0")]);
+        create_compacted(&mut wire, topic, &[("min.cleanable.dirty.ratio", "0")]);
     }
     for _ in 0..6 {
         for topic in topics {
-            round(&mut wire, topic, 20, Some("v"));
+            produce_round(&mut wire, topic, 20, Some("v"));
         }
     }
     for topic in topics {
-        node_dir.within(EFFECT_TIMEOUT, topic, || is_clean(&mut wire, topic, 20, 5));
+        node_dir.wait_until(EFFECT_TIMEOUT, topic, || is_clean(&mut wire, topic, 20, 5));
     }
     node.stop();
     let node = node_dir.start();
@@ -319,23 +319,23 @@ fn broker_defaults_apply_to_topics_without_overrides() {
         .with("log.cleaner.min.compaction.lag.ms", &never);
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    compacted(&mut wire, "plain", &[]);
+    create_compacted(&mut wire, "plain", &[]);
     for _ in 0..4 {
-        round(&mut wire, "plain", 2, Some("v"));
+        produce_round(&mut wire, "plain", 2, Some("v"));
     }
     alter(&mut wire, BROKER, "", "log.cleaner.backoff.ms", "20");
     // The log is now checked continuously, but its records are never old enough.
-    compacted(&mut wire, "old", &[("min.compaction.lag.ms", "0")]);
+    create_compacted(&mut wire, "old", &[("min.compaction.lag.ms", "0")]);
     for _ in 0..4 {
-        round(&mut wire, "old", 2, Some("v"));
+        produce_round(&mut wire, "old", 2, Some("v"));
     }
-    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.backoff.ms", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "log.cleaner.backoff.ms", || {
         is_clean(&mut wire, "old", 2, 3)
     });
     assert_eq!(read_all(&mut wire, "plain").len(), 8);
     let key = "log.cleaner.min.compaction.lag.ms";
     alter(&mut wire, BROKER, "", key, "0");
-    node_dir.within(EFFECT_TIMEOUT, key, || is_clean(&mut wire, "plain", 2, 3));
+    node_dir.wait_until(EFFECT_TIMEOUT, key, || is_clean(&mut wire, "plain", 2, 3));
     // No log reaches the dirty ratio, but then the maximum compaction lag is exceeded.
     alter(
         &mut wire,
@@ -344,12 +344,12 @@ fn broker_defaults_apply_to_topics_without_overrides() {
         "log.cleaner.min.cleanable.ratio",
         "1",
     );
-    round(&mut wire, "plain", 2, None);
-    round(&mut wire, "plain", 2, Some("x"));
+    produce_round(&mut wire, "plain", 2, None);
+    produce_round(&mut wire, "plain", 2, Some("x"));
     let before = read_all(&mut wire, "plain").len();
     let key = "log.cleaner.max.compaction.lag.ms";
     alter(&mut wire, BROKER, "", key, "1000");
-    node_dir.within(EFFECT_TIMEOUT, key, || {
+    node_dir.wait_until(EFFECT_TIMEOUT, key, || {
         read_all(&mut wire, "plain").len() < before
     });
     let tombstones = |wire: &mut Wire| {
@@ -364,10 +364,10 @@ fn broker_defaults_apply_to_topics_without_overrides() {
         "log.cleaner.delete.retention.ms",
         "0",
     );
-    round(&mut wire, "plain", 2, None);
-    round(&mut wire, "plain", 1, None);
-    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.delete.retention.ms", || {
-        round(&mut wire, "plain", 1, Some("y"));
+    produce_round(&mut wire, "plain", 2, None);
+    produce_round(&mut wire, "plain", 1, None);
+    node_dir.wait_until(EFFECT_TIMEOUT, "log.cleaner.delete.retention.ms", || {
+        produce_round(&mut wire, "plain", 1, Some("y"));
         tombstones(&mut wire) == 0
     });
     println!("compaction: 5 keys of the broker for its topics");
@@ -386,22 +386,22 @@ fn a_small_buffer_takes_more_steps() {
     let node_dir = node_dir().with("log.cleaner.io.buffer.size", "1048576");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    compacted(&mut wire, "read", &[("min.cleanable.dirty.ratio", "0")]);
+    create_compacted(&mut wire, "read", &[("min.cleanable.dirty.ratio", "0")]);
     for _ in 0..3 {
-        round(&mut wire, "read", 2, Some("v"));
+        produce_round(&mut wire, "read", 2, Some("v"));
     }
-    node_dir.within(EFFECT_TIMEOUT, "it is cleaned", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "it is cleaned", || {
         is_clean(&mut wire, "read", 2, 2)
     });
-    let few = steps(&node_dir);
+    let initial_steps = steps(&node_dir);
     // A one-byte buffer holds one batch at a time.
     alter(&mut wire, BROKER, "", "log.cleaner.io.buffer.size", "2");
     for _ in 0..4 {
-        wire.produce("read", keyed(&[(Some("0"), Some("w"))], NOW), -1);
+        wire.produce("read", keyed_batch(&[(Some("0"), Some("w"))], NOW), -1);
     }
-    round(&mut wire, "read", 2, Some("w"));
-    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.io.buffer.size", || {
-        steps(&node_dir) > few
+    produce_round(&mut wire, "read", 2, Some("w"));
+    node_dir.wait_until(EFFECT_TIMEOUT, "log.cleaner.io.buffer.size", || {
+        steps(&node_dir) > initial_steps
     });
 }
 
@@ -410,34 +410,34 @@ fn compact_and_delete_do_both() {
     let node_dir = node_dir().with("log.retention.check.interval.ms", "20");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    let both = [
+    let configs = [
         ("cleanup.policy", "compact,delete"),
         ("min.cleanable.dirty.ratio", "0"),
         ("segment.ms", "1000"),
     ];
-    wire.create_topic("both", 1, &both);
+    wire.create_topic("both", 1, &configs);
     for value in ["a", "b", "c"] {
-        round(&mut wire, "both", 3, Some(value));
+        produce_round(&mut wire, "both", 3, Some(value));
     }
-    node_dir.within(EFFECT_TIMEOUT, "it is compacted", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "it is compacted", || {
         is_clean(&mut wire, "both", 3, 2)
     });
     assert_eq!(read_all(&mut wire, "both").len(), 6);
     // The records are years old.
     alter(&mut wire, TOPIC, "both", "retention.ms", "60000");
-    node_dir.within(EFFECT_TIMEOUT, "it is deleted", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "it is deleted", || {
         log_start(&mut wire, "both") == wire.log_end("both")
     });
     // A topic can switch between the cleanup policies.
     alter(&mut wire, TOPIC, "both", "retention.ms", "-1");
     alter(&mut wire, TOPIC, "both", "cleanup.policy", "delete");
     for value in ["a", "b", "c"] {
-        round(&mut wire, "both", 3, Some(value));
+        produce_round(&mut wire, "both", 3, Some(value));
     }
     assert_eq!(read_all(&mut wire, "both").len(), 9);
     alter(&mut wire, TOPIC, "both", "cleanup.policy", "compact");
     let end = wire.log_end("both");
-    node_dir.within(EFFECT_TIMEOUT, "it is compacted again", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "it is compacted again", || {
         let found = read_all(&mut wire, "both");
         found.len() == 6 && found[0].0 == end - 6
     });
@@ -488,12 +488,12 @@ fn committed(wire: &mut Wire) -> i64 {
 }
 
 /// The total size of a topic's segments.
-fn bytes_of(node_dir: &NodeDir, topic: &str) -> u64 {
+fn topic_size(node_dir: &NodeDir, topic: &str) -> u64 {
     let dirs = std::fs::read_dir(node_dir.data()).expect("the data directory");
     let partitions = dirs.filter_map(Result::ok).filter(|dir| {
         let name = dir.file_name();
         let name = name.to_string_lossy();
-        name.rsplit_once('-').is_some_and(|(of, _)| of == topic)
+        name.rsplit_once('-').is_some_and(|(prefix, _)| prefix == topic)
     });
     let files = partitions.flat_map(|dir| std::fs::read_dir(dir.path()).expect("a directory"));
     let logs = files.filter_map(Result::ok).filter(|file| {
@@ -505,7 +505,7 @@ fn bytes_of(node_dir: &NodeDir, topic: &str) -> u64 {
         .sum()
 }
 
-fn with_coordinator(node: &Node) -> Wire {
+fn connect_to_coordinator(node: &Node) -> Wire {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let find = FindCoordinatorRequest {
@@ -523,29 +523,29 @@ fn the_offsets_of_groups_stay_small() {
         .with("offsets.topic.segment.bytes", &SEGMENT_BYTES.to_string())
         .with("log.segment.delete.delay.ms", "100");
     let node = node_dir.start();
-    let mut wire = with_coordinator(&node);
-    node_dir.within(EFFECT_TIMEOUT, "the first commit", || {
+    let mut wire = connect_to_coordinator(&node);
+    node_dir.wait_until(EFFECT_TIMEOUT, "the first commit", || {
         commit(&mut wire, 0) == 0
     });
     let mut max_bytes = 0;
     for offset in 1..=COMMITS {
         assert_eq!(commit(&mut wire, offset), 0);
-        max_bytes = max_bytes.max(bytes_of(&node_dir, OFFSETS));
+        max_bytes = max_bytes.max(topic_size(&node_dir, OFFSETS));
     }
     // Only the active segment and one earlier commit remain.
-    node_dir.within(EFFECT_TIMEOUT, "it becomes small", || {
-        bytes_of(&node_dir, OFFSETS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
+    node_dir.wait_until(EFFECT_TIMEOUT, "it becomes small", || {
+        topic_size(&node_dir, OFFSETS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
     });
     assert_eq!(committed(&mut wire), COMMITS);
     node.kill();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    node_dir.within(EFFECT_TIMEOUT, "it is loaded", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "it is loaded", || {
         committed(&mut wire) == COMMITS
     });
     println!(
         "compaction: {COMMITS} commits, at most {max_bytes} bytes of offsets, {} in the end",
-        bytes_of(&node_dir, OFFSETS)
+        topic_size(&node_dir, OFFSETS)
     );
 }
 
@@ -565,23 +565,23 @@ fn the_states_of_transactions_stay_small() {
     let mut producer = Producer::start(&node, name, TV2, 60_000);
     let mut max_bytes = 0;
     for _ in 0..COUNT {
-        producer.sent("t", "v");
+        producer.send_ok("t", "v");
         assert_eq!(producer.end(true), 0);
-        max_bytes = max_bytes.max(bytes_of(&node_dir, TRANSACTIONS));
+        max_bytes = max_bytes.max(topic_size(&node_dir, TRANSACTIONS));
     }
-    node_dir.within(EFFECT_TIMEOUT, "it becomes small", || {
-        bytes_of(&node_dir, TRANSACTIONS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
+    node_dir.wait_until(EFFECT_TIMEOUT, "it becomes small", || {
+        topic_size(&node_dir, TRANSACTIONS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
     });
     node.kill();
     let node = node_dir.start();
     let mut next = Producer::start(&node, name, TV2, 60_000);
     assert_eq!((next.id, next.epoch), (producer.id, producer.epoch + 1));
-    next.sent("t", "v");
+    next.send_ok("t", "v");
     assert_eq!(state(&mut next.coordinator, name), "Ongoing");
     assert_eq!(next.end(true), 0);
     println!(
         "compaction: {COUNT} transactions, at most {max_bytes} bytes of their states, {} in the end",
-        bytes_of(&node_dir, TRANSACTIONS)
+        topic_size(&node_dir, TRANSACTIONS)
     );
 }
 
@@ -592,9 +592,9 @@ fn zero_cleaner_threads_disable_compaction() {
         .with("log.cleaner.min.cleanable.ratio", "0");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    compacted(&mut wire, "kept", &[]);
+    create_compacted(&mut wire, "kept", &[]);
     for _ in 0..3 {
-        round(&mut wire, "kept", 20, Some("v"));
+        produce_round(&mut wire, "kept", 20, Some("v"));
     }
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(read_all(&mut wire, "kept").len(), 60);

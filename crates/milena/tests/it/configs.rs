@@ -25,7 +25,7 @@ fn alter(wire: &mut Wire, topic: &str, key: &str, value: Option<&str>) -> i16 {
 }
 
 /// Value and source of a topic's config.
-fn described(wire: &mut Wire, topic: &str, key: &str) -> (Option<String>, i8) {
+fn describe(wire: &mut Wire, topic: &str, key: &str) -> (Option<String>, i8) {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: TOPIC,
@@ -81,18 +81,18 @@ fn changed_configs_rule_the_next_produce() {
         0
     );
     let too_large = ErrorCode::MessageTooLarge.code();
-    node_dir.within(EFFECT_TIMEOUT, "max.message.bytes", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "max.message.bytes", || {
         wire.produce("ruled", records.clone(), -1).error_code == too_large
     });
     assert_eq!(
-        described(&mut wire, "ruled", "max.message.bytes"),
+        describe(&mut wire, "ruled", "max.message.bytes"),
         (Some("2000".into()), 1)
     );
     assert_eq!(alter(&mut wire, "ruled", "max.message.bytes", None), 0);
-    node_dir.within(EFFECT_TIMEOUT, "its default", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "its default", || {
         wire.produce("ruled", records.clone(), -1).error_code == 0
     });
-    assert_eq!(described(&mut wire, "ruled", "max.message.bytes").1, 5);
+    assert_eq!(describe(&mut wire, "ruled", "max.message.bytes").1, 5);
 
     let mut codecs = 0;
     for (name, codec) in [
@@ -103,7 +103,7 @@ fn changed_configs_rule_the_next_produce() {
         ("uncompressed", Compression::None),
     ] {
         assert_eq!(alter(&mut wire, "ruled", "compression.type", Some(name)), 0);
-        node_dir.within(EFFECT_TIMEOUT, name, || {
+        node_dir.wait_until(EFFECT_TIMEOUT, name, || {
             let response = wire.produce("ruled", records.clone(), -1);
             assert_eq!(response.error_code, 0);
             header_at(&mut wire, "ruled", response.base_offset).compression() == Ok(codec)
@@ -111,21 +111,21 @@ fn changed_configs_rule_the_next_produce() {
         codecs += 1;
     }
 
-    let stamped = Some("LogAppendTime");
+    let append_time = Some("LogAppendTime");
     assert_eq!(
-        alter(&mut wire, "ruled", "message.timestamp.type", stamped),
+        alter(&mut wire, "ruled", "message.timestamp.type", append_time),
         0
     );
-    node_dir.within(EFFECT_TIMEOUT, "message.timestamp.type", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "message.timestamp.type", || {
         let response = wire.produce("ruled", records.clone(), -1);
         let header = header_at(&mut wire, "ruled", response.base_offset);
-        let by_log = header.timestamp_type() == TimestampType::LogAppendTime;
-        assert_eq!(by_log, response.log_append_time_ms > NOW);
+        let is_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
+        assert_eq!(is_append_time, response.log_append_time_ms > NOW);
         assert_eq!(
-            by_log,
+            is_append_time,
             header.max_timestamp().0 == response.log_append_time_ms
         );
-        by_log
+        is_append_time
     });
     println!("configs: 1 size, 1 default, {codecs} codecs, 1 timestamp type");
 }
@@ -142,7 +142,7 @@ fn retention_deletes_what_is_too_old() {
     }
     assert_eq!(wire.list_offset("old", 0, -2).2, 0);
     assert_eq!(alter(&mut wire, "old", "retention.ms", Some("1000")), 0);
-    node_dir.within(EFFECT_TIMEOUT, "retention.ms", || {
+    node_dir.wait_until(EFFECT_TIMEOUT, "retention.ms", || {
         wire.list_offset("old", 0, -2).2 == 3
     });
     assert_eq!(wire.log_end("old"), 3);
@@ -159,8 +159,8 @@ fn min_insync_replicas_is_capped_at_the_replication_factor() {
     wire.create_topic("alone", 1, &[("min.insync.replicas", "3")]);
     let records = batch(&[b"kept"], NOW, Codec::NONE);
     assert_eq!(wire.produce("alone", records, -1).error_code, 0);
-    let shown = described(&mut wire, "alone", "min.insync.replicas");
-    assert_eq!(shown, (Some("3".into()), 1));
+    let config = describe(&mut wire, "alone", "min.insync.replicas");
+    assert_eq!(config, (Some("3".into()), 1));
     println!("configs: 1 min.insync.replicas");
 }
 
@@ -270,10 +270,10 @@ fn a_key_is_set_once_and_to_a_value() {
                 ..Default::default()
             };
             let response = wire.call(&request, 1);
-            let one = &response.responses[0];
-            let message = one.error_message.as_deref().unwrap_or_default();
+            let result = &response.responses[0];
+            let message = result.error_message.as_deref().unwrap_or_default();
             assert_eq!(
-                (one.error_code, message.strip_suffix(key).unwrap_or(message)),
+                (result.error_code, message.strip_suffix(key).unwrap_or(message)),
                 (invalid, expected)
             );
             let config = |(_, value): &(i8, Option<&str>)| alter_configs_request::AlterableConfig {
@@ -295,6 +295,6 @@ fn a_key_is_set_once_and_to_a_value() {
             );
         }
     }
-    let kept = described(&mut wire, "c", "retention.ms");
-    assert_eq!(kept.0.as_deref(), Some("777"));
+    let unchanged = describe(&mut wire, "c", "retention.ms");
+    assert_eq!(unchanged.0.as_deref(), Some("777"));
 }

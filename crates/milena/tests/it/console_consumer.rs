@@ -58,8 +58,8 @@ fn a_topic_partition_or_offset_that_is_not_there_is_named() {
 fn a_consumer_exits_when_its_output_is_closed() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
-    let sent = ["--topic", "t", "--max-messages", "10"];
-    tool(&node, "kafka-verifiable-producer", &sent);
+    let producer_args = ["--topic", "t", "--max-messages", "10"];
+    tool(&node, "kafka-verifiable-producer", &producer_args);
     let mut child = consumer(&node, &["--topic", "t", "--from-beginning"])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -70,6 +70,6 @@ fn a_consumer_exits_when_its_output_is_closed() {
     reader.read_line(&mut line).expect("a record comes");
     assert_eq!(line, "0\n");
     drop(reader);
-    let ended = child.wait().expect("it is our child");
-    assert_eq!(ended.code(), Some(0));
+    let status = child.wait().expect("it is our child");
+    assert_eq!(status.code(), Some(0));
 }

@@ -63,11 +63,11 @@ struct Group {
     wire: Wire,
     topic: (&'static str, milena_base::Uuid),
     members: Vec<Member>,
-    beats: usize,
+    heartbeats: usize,
 }
 
 impl Group {
-    fn beat(&mut self) {
+    fn heartbeat(&mut self) {
         for member in &mut self.members {
             let response = self.wire.call(&member.request(self.topic), 1);
             assert_eq!(response.error_code, 0, "{:?}", response.error_message);
@@ -76,7 +76,7 @@ impl Group {
                 let topics = assignment.topic_partitions.into_iter();
                 member.owned = topics.flat_map(|topic| topic.partitions).collect();
             }
-            self.beats += 1;
+            self.heartbeats += 1;
         }
         let mut owners = BTreeMap::new();
         for member in &self.members {
@@ -88,16 +88,16 @@ impl Group {
     }
 
     /// Waits until the members have these numbers of partitions.
-    fn settles_at(&mut self, expected: &[usize]) {
+    fn wait_for_assignment(&mut self, expected: &[usize]) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            self.beat();
-            let mut has: Vec<usize> = self.members.iter().map(|m| m.owned.len()).collect();
-            has.sort_unstable();
-            if has == expected {
+            self.heartbeat();
+            let mut actual: Vec<usize> = self.members.iter().map(|m| m.owned.len()).collect();
+            actual.sort_unstable();
+            if actual == expected {
                 return;
             }
-            assert!(Instant::now() < deadline, "{has:?} instead of {expected:?}");
+            assert!(Instant::now() < deadline, "{actual:?} instead of {expected:?}");
             thread::sleep(Duration::from_millis(20));
         }
     }
@@ -117,7 +117,7 @@ fn node_dir() -> NodeDir {
 }
 
 /// FindCoordinator triggers the creation of the offsets topic.
-fn coordinator_serves(wire: &mut Wire) {
+fn wait_for_coordinator(wire: &mut Wire) {
     let find = FindCoordinatorRequest {
         coordinator_keys: vec![GROUP.into()],
         ..Default::default()
@@ -144,27 +144,27 @@ fn partitions_have_one_reader_and_move_when_it_dies() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 3, &[]);
     let topic = ("t", wire.topic_id("t"));
-    coordinator_serves(&mut wire);
+    wait_for_coordinator(&mut wire);
     let mut group = Group {
         wire,
         topic,
         members: Vec::new(),
-        beats: 0,
+        heartbeats: 0,
     };
     group.join("one");
-    group.settles_at(&[3]);
+    group.wait_for_assignment(&[3]);
     group.join("two");
     group.join("three");
-    group.settles_at(&[1, 1, 1]);
+    group.wait_for_assignment(&[1, 1, 1]);
     group.join("four");
-    group.settles_at(&[0, 1, 1, 1]);
+    group.wait_for_assignment(&[0, 1, 1, 1]);
     // A member with a partition stops sending heartbeats. The partition moves when its session expires.
     let busy = group.members.iter().position(|m| !m.owned.is_empty());
     group.members.remove(busy.expect("three of them"));
-    group.settles_at(&[1, 1, 1]);
+    group.wait_for_assignment(&[1, 1, 1]);
     group.members.truncate(1);
-    group.settles_at(&[3]);
-    println!("{} heartbeats", group.beats);
+    group.wait_for_assignment(&[3]);
+    println!("{} heartbeats", group.heartbeats);
 }
 
 /// The error code for a classic member that joins a group with a KIP-848 member.
@@ -173,7 +173,7 @@ fn classic_join_under(policy: &str) -> i16 {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    coordinator_serves(&mut wire);
+    wait_for_coordinator(&mut wire);
     let first = join(&mut wire, "a", None);
     assert_eq!(first.error_code, 0, "{:?}", first.error_message);
     let request = JoinGroupRequest {
@@ -194,12 +194,12 @@ fn the_migration_policy_decides_whether_protocols_mix() {
     let refused = classic_join_under("disabled");
     assert_eq!(refused, ErrorCode::InconsistentGroupProtocol.code());
     // It receives a member id with which it may join.
-    let taken = classic_join_under("Bidirectional");
-    assert_eq!(taken, ErrorCode::MemberIdRequired.code());
+    let accepted = classic_join_under("Bidirectional");
+    assert_eq!(accepted, ErrorCode::MemberIdRequired.code());
 }
 
 #[test]
-fn keys_bound_classic_groups() {
+fn broker_configs_limit_classic_groups() {
     let node_dir = NodeDir::new()
         .with("group.min.session.timeout.ms", "2000")
         .with("group.max.session.timeout.ms", "4000")
@@ -207,7 +207,7 @@ fn keys_bound_classic_groups() {
         .with("group.initial.rebalance.delay.ms", "0");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    coordinator_serves(&mut wire);
+    wait_for_coordinator(&mut wire);
     let mut join = |session_timeout_ms| {
         let request = JoinGroupRequest {
             group_id: GROUP.into(),
@@ -247,15 +247,15 @@ fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    coordinator_serves(&mut wire);
+    wait_for_coordinator(&mut wire);
     let first = join(&mut wire, "a", None);
     assert_eq!(first.error_code, 0, "{:?}", first.error_message);
     assert_eq!(first.heartbeat_interval_ms, 100);
-    let refused = |response: ConsumerGroupHeartbeatResponse| response.error_code;
+    let error_code = |response: ConsumerGroupHeartbeatResponse| response.error_code;
     let full = join(&mut wire, "b", None);
-    assert_eq!(refused(full), ErrorCode::GroupMaxSizeReached.code());
+    assert_eq!(error_code(full), ErrorCode::GroupMaxSizeReached.code());
     let unknown = join(&mut wire, "a", Some("uniform"));
-    assert_eq!(refused(unknown), ErrorCode::UnsupportedAssignor.code());
+    assert_eq!(error_code(unknown), ErrorCode::UnsupportedAssignor.code());
 
     let set = |name: &str, value: &str| AlterableConfig {
         name: Str::copy(name),
@@ -289,7 +289,7 @@ fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
         thread::sleep(Duration::from_millis(20));
     }
     // It stops sending heartbeats, so another member can join once its session expires.
-    while refused(join(&mut wire, "b", None)) != 0 {
+    while error_code(join(&mut wire, "b", None)) != 0 {
         assert!(Instant::now() < deadline, "the session does not end");
         thread::sleep(Duration::from_millis(20));
     }

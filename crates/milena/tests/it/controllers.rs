@@ -68,9 +68,9 @@ fn create_until(address: &str, stop: &AtomicBool) -> (Vec<String>, Duration) {
             break;
         }
         let name = format!("t{at}");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let response = wire.call(&request(&name, 1), 7);
-        longest = longest.max(begun.elapsed());
+        longest = longest.max(started_at.elapsed());
         if response.topics[0].error_code == 0 {
             acked.push(name);
         }
@@ -95,7 +95,7 @@ fn metadata_outlives_its_controllers() {
     let mut nodes = start(&node_dirs);
     let broker = nodes[3].as_ref().expect("it runs").address.clone();
     let stop = Arc::new(AtomicBool::new(false));
-    let creating = thread::spawn({
+    let creator = thread::spawn({
         let (broker, stop) = (broker.clone(), stop.clone());
         move || create_until(&broker, &stop)
     });
@@ -103,7 +103,7 @@ fn metadata_outlives_its_controllers() {
     for round in 0..ROUNDS {
         let quorum = until("every replica caught up", || all_caught_up(&broker, 4));
         let (leader, epoch) = (quorum.leader_id as usize, quorum.leader_epoch);
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let node = nodes[leader - 1].take().expect("it runs");
         let paused = if round % 2 == 0 {
             node.kill();
@@ -116,7 +116,7 @@ fn metadata_outlives_its_controllers() {
             let now = describe(&broker);
             (now.leader_epoch > epoch && now.leader_id as usize != leader).then_some(())
         });
-        slowest = slowest.max(begun.elapsed());
+        slowest = slowest.max(started_at.elapsed());
         nodes[leader - 1] = Some(match paused {
             None => node_dirs[leader - 1].start(),
             Some(node) => {
@@ -126,12 +126,12 @@ fn metadata_outlives_its_controllers() {
         });
     }
     stop.store(true, Ordering::Relaxed);
-    let (acked, longest) = creating.join().expect("the creating thread");
+    let (acked, longest) = creator.join().expect("the creating thread");
     let quorum = until("every replica caught up", || all_caught_up(&broker, 4));
     assert!(acked.len() > ROUNDS, "metadata went on: {}", acked.len());
     until("every acknowledged topic is there", || {
-        let there = topics(&broker);
-        acked.iter().all(|name| there.contains(name)).then_some(())
+        let existing = topics(&broker);
+        acked.iter().all(|name| existing.contains(name)).then_some(())
     });
     println!(
         "{} topics acknowledged, none lost; {ROUNDS} faults, epoch {}; slowest succession {slowest:?}, longest wait of a client {longest:?}",
@@ -171,7 +171,7 @@ fn unregister_controller(wire: &mut Wire, controller_id: i32) -> ErrorCode {
 }
 
 #[test]
-fn what_several_nodes_refuse() {
+fn a_cluster_rejects_invalid_admin_requests() {
     let node_dirs = format_nodes(2);
     let mut nodes = start(&node_dirs);
     let broker = nodes[3].as_ref().expect("it runs").address.clone();
@@ -185,13 +185,13 @@ fn what_several_nodes_refuse() {
     let expected = "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 2 broker(s) are registered or some brokers have all their log directories cordoned.";
     assert_eq!(refused.error_message.as_deref(), Some(expected));
     // An unknown level, a downgrade without permission, and then a downgrade and an upgrade.
-    let wrong = ErrorCode::InvalidUpdateVersion;
-    assert_eq!(set_feature(&mut wire, "group.version", 9, 1), wrong);
-    assert_eq!(set_feature(&mut wire, "group.version", 0, 1), wrong);
+    let invalid = ErrorCode::InvalidUpdateVersion;
+    assert_eq!(set_feature(&mut wire, "group.version", 9, 1), invalid);
+    assert_eq!(set_feature(&mut wire, "group.version", 0, 1), invalid);
     // This succeeds only after every controller has registered.
     until("group.version goes down", || {
-        let done = set_feature(&mut wire, "group.version", 0, 2);
-        (done == ErrorCode::None).then_some(())
+        let result = set_feature(&mut wire, "group.version", 0, 2);
+        (result == ErrorCode::None).then_some(())
     });
     assert_eq!(
         set_feature(&mut wire, "group.version", 1, 1),
@@ -199,8 +199,8 @@ fn what_several_nodes_refuse() {
     );
     // The static quorum becomes dynamic, which cannot be undone.
     until("kraft.version goes up", || {
-        let done = set_feature(&mut wire, "kraft.version", 1, 1);
-        (done == ErrorCode::None).then_some(())
+        let result = set_feature(&mut wire, "kraft.version", 1, 1);
+        (result == ErrorCode::None).then_some(())
     });
     let quorum = until("every replica caught up", || all_caught_up(&broker, 5));
     let voters = quorum.current_voters.iter();
@@ -209,7 +209,7 @@ fn what_several_nodes_refuse() {
             .clone()
             .all(|voter| !voter.replica_directory_id.is_zero())
     );
-    assert_eq!(set_feature(&mut wire, "kraft.version", 0, 3), wrong);
+    assert_eq!(set_feature(&mut wire, "kraft.version", 0, 3), invalid);
     // A dead broker can be unregistered.
     let unknown = ErrorCode::BrokerIdNotRegistered;
     assert_eq!(unregister_broker(&mut wire, 9), unknown);
@@ -242,23 +242,23 @@ fn strangers_are_refused_by_name() {
     let first = member(1, "broker,controller");
     first.format_with(&cluster, InitialControllers::Standalone);
     let _node = first.start();
-    let stranger = member(4, "broker");
+    let foreign = member(4, "broker");
     let other = Uuid([8; 16]).to_string();
-    stranger.format_with(&other, InitialControllers::Unspecified);
-    let output = stranger.refusal();
-    let words =
+    foreign.format_with(&other, InitialControllers::Unspecified);
+    let output = foreign.start_expecting_failure();
+    let expected =
         format!("{servers} belongs to another cluster: the cluster.id of this node is {other}");
-    assert!(output.contains(&words), "{output}");
+    assert!(output.contains(&expected), "{output}");
     let key = "initial.broker.registration.timeout.ms";
     assert!(output.contains(key), "{output}");
     // A copy of another broker's directory, made to look like this node's.
     let copy = member(5, "broker");
     copy.format_with(&cluster, InitialControllers::Unspecified);
-    let theirs = fs::read_to_string(first.data().join("meta.properties")).expect("it is there");
-    let ours = theirs.replace("node.id=1", "node.id=5");
-    assert_ne!(ours, theirs);
-    fs::write(copy.data().join("meta.properties"), ours).expect("it is written");
-    let output = copy.refusal();
+    let original = fs::read_to_string(first.data().join("meta.properties")).expect("it is there");
+    let edited = original.replace("node.id=1", "node.id=5");
+    assert_ne!(edited, original);
+    fs::write(copy.data().join("meta.properties"), edited).expect("it is written");
+    let output = copy.start_expecting_failure();
     assert!(output.contains("INVALID_REGISTRATION"), "{output}");
     assert!(output.contains("directory.id"), "{output}");
     println!("strangers: 2");

@@ -182,8 +182,8 @@ fn an_offline_log_directory_is_found_until_its_disk_is_replaced() {
 
 #[test]
 fn mistakes_in_a_properties_file_are_found_until_they_are_corrected() {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port();
+    let occupied = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = occupied.local_addr().unwrap().port();
     let mut node_dir = single_node().with("log.retention.ms", "1000000");
     let correct = node_dir.properties.clone();
     let listeners = correct.get("listeners").unwrap();

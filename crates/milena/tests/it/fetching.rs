@@ -51,7 +51,7 @@ impl Topic {
     }
 }
 
-pub fn only(response: &FetchResponse) -> &PartitionData {
+pub fn only_partition(response: &FetchResponse) -> &PartitionData {
     assert_eq!(response.error_code, 0);
     assert_eq!(response.responses.len(), 1, "{response:?}");
     &response.responses[0].partitions[0]
@@ -86,7 +86,7 @@ fn a_fetch_waits_for_data_or_its_time() {
     let before = Instant::now();
     let empty = reader.call(&fetch, 18);
     assert!(before.elapsed() >= Duration::from_millis(300));
-    assert!(bytes(only(&empty)).is_empty());
+    assert!(bytes(only_partition(&empty)).is_empty());
     // New data completes the fetch long before its timeout.
     fetch.max_wait_ms = 120_000;
     reader.send(&fetch, 18);
@@ -95,7 +95,7 @@ fn a_fetch_waits_for_data_or_its_time() {
     let size = records.len();
     assert_eq!(writer.produce("polled", records, -1).error_code, 0);
     let found = reader.receive::<FetchRequest>(18);
-    assert_eq!(bytes(only(&found)).len(), size);
+    assert_eq!(bytes(only_partition(&found)).len(), size);
     // The fetch waits until `min_bytes` are available.
     fetch.min_bytes = 2 * size as i32;
     reader.send(&fetch, 18);
@@ -103,7 +103,7 @@ fn a_fetch_waits_for_data_or_its_time() {
     let records = batch(&[b"more"], NOW, Codec::NONE);
     assert_eq!(writer.produce("polled", records, -1).error_code, 0);
     let found = reader.receive::<FetchRequest>(18);
-    assert_eq!(bytes(only(&found)).len(), 2 * size);
+    assert_eq!(bytes(only_partition(&found)).len(), 2 * size);
     println!("long poll: 3 waits");
 }
 
@@ -117,7 +117,7 @@ fn close_during_waiting_fetch(end: impl FnOnce(&mut Wire)) {
     fetch.max_wait_ms = 500;
     wire.send(&fetch, 18);
     end(&mut wire);
-    assert!(bytes(only(&wire.receive::<FetchRequest>(18))).is_empty());
+    assert!(bytes(only_partition(&wire.receive::<FetchRequest>(18))).is_empty());
     assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 }
 
@@ -127,7 +127,7 @@ fn a_waiting_fetch_gets_its_response_before_the_connection_closes() {
         // Closing the connection is the only way to report a failed acks=0 produce.
         wire.send(&produce("unknown", batch(&[b"v"], NOW, Codec::NONE), 0), 9);
         wire.send(&api_versions(), 3);
-        wire.take_back(2);
+        wire.rewind_correlation_id(2);
     });
     close_during_waiting_fetch(|wire| wire.send_raw(&[0, 0, 0, 4, 0, 0, 0, 99])); // Produce v99
     close_during_waiting_fetch(Wire::finish);
@@ -141,7 +141,7 @@ fn bytes_are_bounded_but_the_first_batch_always_comes() {
     let topic = Topic::new(&mut wire, "bounded", 2);
     let size = fill(&mut wire, "bounded");
     let mut cases = 0;
-    for (partition_max, max, least, expected_max) in [
+    for (partition_max, max, expected_min, expected_max) in [
         (1, 1, size, size),
         (1, 10 << 20, size, size),
         (10 << 20, 1, size, size),
@@ -153,10 +153,10 @@ fn bytes_are_bounded_but_the_first_batch_always_comes() {
         fetch.max_bytes = max;
         fetch.topics[0].partitions[0].partition_max_bytes = partition_max;
         let found = wire.call(&fetch, 18);
-        let got = bytes(only(&found)).len();
+        let actual = bytes(only_partition(&found)).len();
         assert!(
-            (least..=expected_max).contains(&got),
-            "{got} of {partition_max}, {max}"
+            (expected_min..=expected_max).contains(&actual),
+            "{actual} of {partition_max}, {max}"
         );
         cases += 1;
     }
@@ -177,7 +177,7 @@ fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
     }
     let mut fetch = topic.fetch(&[(0, 0)]);
     fetch.topics[0].partitions[0].partition_max_bytes = 10 << 20;
-    let warm = bytes(only(&wire.call(&fetch, 18)));
+    let warm = bytes(only_partition(&wire.call(&fetch, 18)));
     assert_eq!(warm.len(), sent.iter().sum::<usize>());
     let log = OsDisk.open(&node_dir.partition_file("cold", ".log"), OpenMode::ReadWrite);
     let log = log.expect("the log");
@@ -187,11 +187,11 @@ fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
         // The second response waits for the first.
         wire.send(&fetch, 18);
         wire.send(&topic.fetch(&[(0, 5)]), 18);
-        wire.take_back(1);
-        assert_eq!(bytes(only(&wire.receive::<FetchRequest>(18))), warm);
-        wire.take_back(-1);
-        let behind = wire.receive::<FetchRequest>(18);
-        assert!(bytes(only(&behind)).is_empty());
+        wire.rewind_correlation_id(1);
+        assert_eq!(bytes(only_partition(&wire.receive::<FetchRequest>(18))), warm);
+        wire.rewind_correlation_id(-1);
+        let second = wire.receive::<FetchRequest>(18);
+        assert!(bytes(only_partition(&second)).is_empty());
     }
     println!("cold fetches: 3 of {} bytes", warm.len());
 }
@@ -208,7 +208,7 @@ fn every_version_reads_the_same_records() {
             let mut fetch = topic.fetch(&[(0, 2)]);
             fetch.isolation_level = isolation;
             let found = wire.call(&fetch, version);
-            let data = only(&found);
+            let data = only_partition(&found);
             assert_eq!((data.error_code, data.high_watermark), (0, 5), "v{version}");
             assert_eq!(data.last_stable_offset, 5, "v{version}");
             let records = bytes(data);
@@ -228,21 +228,21 @@ fn every_version_reads_the_same_records() {
     ] {
         let found = wire.call(&topic.fetch(&[(partition, offset)]), 18);
         assert_eq!(
-            only(&found).error_code,
+            only_partition(&found).error_code,
             code.code(),
             "{partition}, {offset}"
         );
         cases += 1;
     }
-    let nowhere = Topic {
+    let unknown_topic = Topic {
         name: "nowhere",
         id: Uuid([3; 16]),
     };
-    let by_id = wire.call(&nowhere.fetch(&[(0, 0)]), 18);
-    assert_eq!(only(&by_id).error_code, ErrorCode::UnknownTopicId.code());
-    let by_name = wire.call(&nowhere.fetch(&[(0, 0)]), 12);
+    let by_id = wire.call(&unknown_topic.fetch(&[(0, 0)]), 18);
+    assert_eq!(only_partition(&by_id).error_code, ErrorCode::UnknownTopicId.code());
+    let by_name = wire.call(&unknown_topic.fetch(&[(0, 0)]), 12);
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
-    assert_eq!(only(&by_name).error_code, unknown);
+    assert_eq!(only_partition(&by_name).error_code, unknown);
     println!("fetch: {} cases", cases + 2);
 }
 
@@ -267,17 +267,17 @@ fn a_session_returns_only_changed_partitions() {
     };
     assert_eq!(wire.call(&next(1), 18).responses, []);
     fill(&mut wire, "session");
-    let news = wire.call(&next(2), 18);
-    assert_eq!(news.responses[0].partitions.len(), 1);
-    assert_eq!(only(&news).partition_index, 0);
+    let incremental = wire.call(&next(2), 18);
+    assert_eq!(incremental.responses[0].partitions.len(), 1);
+    assert_eq!(only_partition(&incremental).partition_index, 0);
     // A forgotten partition is no longer returned, although it has records.
-    let mut forget = next(3);
-    forget.forgotten_topics_data = vec![ForgottenTopic {
+    let mut forget_request = next(3);
+    forget_request.forgotten_topics_data = vec![ForgottenTopic {
         topic: Str::default(),
         topic_id: topic.id,
         partitions: vec![0],
     }];
-    assert_eq!(wire.call(&forget, 18).responses, []);
+    assert_eq!(wire.call(&forget_request, 18).responses, []);
     let stale = wire.call(&next(2), 18);
     let code = ErrorCode::InvalidFetchSessionEpoch.code();
     assert_eq!(stale.error_code, code);
@@ -366,9 +366,9 @@ fn deleted_records_stay_deleted() {
     let mut wire = Wire::connect(&node.address);
     let topic = Topic::new(&mut wire, "deleted", 1);
     fill(&mut wire, "deleted");
-    let outside = ErrorCode::OffsetOutOfRange.code();
-    assert_eq!(delete_before(&mut wire, 6), (outside, -1));
-    assert_eq!(delete_before(&mut wire, -2).0, outside);
+    let out_of_range = ErrorCode::OffsetOutOfRange.code();
+    assert_eq!(delete_before(&mut wire, 6), (out_of_range, -1));
+    assert_eq!(delete_before(&mut wire, -2).0, out_of_range);
     assert_eq!(delete_before(&mut wire, 3), (0, 3));
     assert_eq!(
         delete_before(&mut wire, 2),
@@ -377,11 +377,11 @@ fn deleted_records_stay_deleted() {
     );
     assert_eq!(wire.list_offset("deleted", 0, -2).2, 3);
     assert_eq!(
-        only(&wire.call(&topic.fetch(&[(0, 2)]), 18)).error_code,
-        outside
+        only_partition(&wire.call(&topic.fetch(&[(0, 2)]), 18)).error_code,
+        out_of_range
     );
     assert_eq!(
-        only(&wire.call(&topic.fetch(&[(0, 3)]), 18)).log_start_offset,
+        only_partition(&wire.call(&topic.fetch(&[(0, 3)]), 18)).log_start_offset,
         3
     );
     node.stop();
@@ -400,7 +400,7 @@ fn deleted_records_stay_deleted() {
 }
 
 /// A batch of one record by an idempotent producer.
-fn sequenced(id: i64, epoch: i16, sequence: i32) -> Bytes {
+fn idempotent_batch(id: i64, epoch: i16, sequence: i32) -> Bytes {
     let mut builder = BatchBuilder::new(Codec::NONE).producer(id, epoch, sequence);
     let record = NewRecord {
         timestamp: Timestamp(NOW),
@@ -421,12 +421,12 @@ fn sequences_are_kept_over_a_kill() {
         transactional_id: None,
         ..InitProducerIdRequest::default()
     };
-    let given = wire.call(&without_transactions, 5);
-    assert_eq!((given.error_code, given.producer_epoch), (0, 0));
-    let id = given.producer_id;
+    let init_response = wire.call(&without_transactions, 5);
+    assert_eq!((init_response.error_code, init_response.producer_epoch), (0, 0));
+    let id = init_response.producer_id;
     assert_ne!(wire.call(&without_transactions, 5).producer_id, id);
     let send = |wire: &mut Wire, epoch, sequence| {
-        let response = wire.produce("sequences", sequenced(id, epoch, sequence), -1);
+        let response = wire.produce("sequences", idempotent_batch(id, epoch, sequence), -1);
         (response.error_code, response.base_offset)
     };
     for sequence in 0..3 {

@@ -49,7 +49,7 @@ impl Process {
     }
 
     /// Waits for a complete line with `text`, and returns what follows the text.
-    fn after(&self, text: &str) -> String {
+    fn wait_for(&self, text: &str) -> String {
         until(text, || {
             Some(
                 self.output()
@@ -95,12 +95,12 @@ fn is_listening(port: u16) -> bool {
 fn the_default_broker_moves_to_other_ports_with_its_data() {
     let (dir, (port, _claim)) = (tempfile::tempdir().unwrap(), claim_ports());
     let mut first = Process::milena(dir.path(), &format!("--port {port} --data d"));
-    let ready = first.after(&format!("serves on localhost:{port} "));
+    let ready = first.wait_for(&format!("serves on localhost:{port} "));
     assert!(
         ready.contains(&format!("localhost:{}", port - 12)),
         "{ready}"
     );
-    first.after("Kafka Server started");
+    first.wait_for("Kafka Server started");
     // A machine may have no IPv6.
     for host in ["127.0.0.1", "::1"]
         .into_iter()
@@ -114,12 +114,12 @@ fn the_default_broker_moves_to_other_ports_with_its_data() {
     for flags in ["--data e", "--data f --nodes 1"] {
         let mut second = Process::milena(dir.path(), &format!("--port {port} {flags}"));
         assert_eq!(second.status(), Some(1));
-        second.after("Choose other ports with --port");
+        second.wait_for("Choose other ports with --port");
     }
     first.interrupt();
     let port = port + 5;
     let moved = Process::milena(dir.path(), &format!("--data d --port {port}"));
-    moved.after("serves on ");
+    moved.wait_for("serves on ");
     assert_eq!(topics(port, "--create --topic u"), "Created topic u.\n");
     assert_eq!(topics(port, "--list"), "t\nu\n");
 }
@@ -129,32 +129,32 @@ fn a_local_cluster_survives_a_killed_node_and_a_restart() {
     let (dir, (port, _claim)) = (tempfile::tempdir().unwrap(), claim_ports());
     let line = format!("--nodes 3 --port {port}");
     let mut cluster = Process::milena(dir.path(), &line);
-    assert!(cluster.after("serves on ").contains("Console: http"));
+    assert!(cluster.wait_for("serves on ").contains("Console: http"));
     topics(port, "--create --topic t --partitions 3");
     let describe = || topics(port, "--describe --topic t");
     until("three replicas", || {
         describe().contains("ReplicationFactor: 3").then_some(())
     });
     assert!(describe().contains("Leader: 2"));
-    let mut twice = Process::milena(dir.path(), &line);
-    assert_eq!(twice.status(), Some(1));
-    twice.after("already running");
+    let mut duplicate = Process::milena(dir.path(), &line);
+    assert_eq!(duplicate.status(), Some(1));
+    duplicate.wait_for("already running");
 
-    let node = cluster.after(&format!("Node 2: localhost:{}, pid ", port + 1));
+    let node = cluster.wait_for(&format!("Node 2: localhost:{}, pid ", port + 1));
     let (pid, restart) = node.split_once(". Restart: ").unwrap();
     kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
-    cluster.after("Node 2 exited");
+    cluster.wait_for("Node 2 exited");
     let has_moved = |text: String| text.contains("Leader: ") && !text.contains("Leader: 2");
     until("new leaders", || has_moved(describe()).then_some(()));
     let mut restarted = Process::spawn(Command::new("sh").args(["-c", &format!("exec {restart}")]));
-    restarted.after("serves on ");
+    restarted.wait_for("serves on ");
     cluster.interrupt();
     assert!(!(port..port + 3).any(is_listening));
     assert_eq!(restarted.status(), Some(0));
 
     let port = port + 5;
     let mut again = Process::milena(dir.path(), &format!("--nodes 3 --port {port}"));
-    again.after("serves on ");
+    again.wait_for("serves on ");
     assert_eq!(topics(port, "--list"), "t\n");
     again.child.kill().unwrap();
     let lock = File::open(dir.path().join("milena-cluster/cluster.lock")).unwrap();
@@ -174,7 +174,7 @@ fn conflicting_arguments_are_refused_before_anything_is_written() {
     ] {
         let mut process = Process::milena(dir.path(), line);
         assert_eq!(process.status(), Some(1));
-        process.after(error);
+        process.wait_for(error);
     }
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }

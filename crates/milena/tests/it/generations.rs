@@ -15,7 +15,7 @@ use crate::lost_metadata::copy;
 use crate::node::{NodeDir, Node};
 use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::restore::{
-    commit, empty_node, files, filled, read, refused, restore, restored, row, run, wait_for_backup,
+    commit, empty_node, files, filled_node, read, assert_restore_fails, restore, restore_ok, row, run, wait_for_backup,
     with_backups, write,
 };
 use crate::schema_registry::{register, with_registry};
@@ -24,7 +24,7 @@ use crate::wire::Wire;
 
 /// The ids that `--list` shows, oldest first.
 fn generations(node_dir: &NodeDir) -> Vec<String> {
-    let listed = restored(node_dir, &["--list"]);
+    let listed = restore_ok(node_dir, &["--list"]);
     let ids = listed.lines().flat_map(|it| it.strip_prefix("Generation "));
     ids.map(str::to_owned).collect()
 }
@@ -33,7 +33,7 @@ fn wait_for_generations(node_dir: &NodeDir, count: usize) -> Vec<String> {
     until("the generations are complete", || {
         // A generation can appear between the two listings, so the second one checks that all are complete.
         let ids = generations(node_dir);
-        let is_complete = !restored(node_dir, &["--list"]).contains("Complete as of:  -");
+        let is_complete = !restore_ok(node_dir, &["--list"]).contains("Complete as of:  -");
         (is_complete && ids.len() == count).then_some(ids)
     })
 }
@@ -57,7 +57,7 @@ fn with_table(bucket: &Path) -> (NodeDir, Node) {
 #[test]
 fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled(bucket.path());
+    let (_home, node) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
     node.kill();
     let (target, before) = (empty_node(bucket.path()), files(bucket.path()));
@@ -76,16 +76,16 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
         offsets_of_table(&target, &["--generation", &ids[0]]),
         Some(30)
     );
-    refused(&target, &["--remove-generation", &ids[1]], "still writing");
+    assert_restore_fails(&target, &["--remove-generation", &ids[1]], "still writing");
     node.kill();
 
     let copy = empty_node(bucket.path()).with("remote.storage.read.only", "true");
-    refused(
+    assert_restore_fails(
         &copy,
         &["--remove-generation", &ids[0]],
         "the store is not changed",
     );
-    restored(&target, &["--remove-generation", &ids[1]]);
+    restore_ok(&target, &["--remove-generation", &ids[1]]);
     let [before, after] = [before, files(bucket.path())].map(|mut all| {
         all.retain(|path, _| path.starts_with(bucket.path().join("milena-backup")));
         all
@@ -145,7 +145,7 @@ fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
 #[test]
 fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled(bucket.path());
+    let (_home, node) = filled_node(bucket.path());
     let mut wire = Wire::connect(&node.address);
     commit(&mut wire, "readers", "plain", 5);
     wait_for_backup(bucket.path());
@@ -168,12 +168,12 @@ fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
     fs::remove_file(manifests[2]).unwrap();
     let [port] = free_ports();
     let node_dir = with_registry(empty_node(bucket.path()), port);
-    refused(&node_dir, &["--dry-run"], "tiered-0 has a gap");
-    refused(&node_dir, &[], "--accept-loss");
-    let printed = restored(&node_dir, &["--accept-loss"]);
+    assert_restore_fails(&node_dir, &["--dry-run"], "tiered-0 has a gap");
+    assert_restore_fails(&node_dir, &[], "--accept-loss");
+    let printed = restore_ok(&node_dir, &["--accept-loss"]);
     assert!(printed.contains("group readers are dropped"), "{printed}");
     let again = empty_node(bucket.path());
-    refused(&again, &["--accept-loss"], "was already restored");
+    assert_restore_fails(&again, &["--accept-loss"], "was already restored");
 
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -190,13 +190,13 @@ fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
 #[test]
 fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
     let bucket = tempfile::tempdir().unwrap();
-    let (node_dir, node) = filled(bucket.path());
+    let (node_dir, node) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
     let alter = "--alter --entity-type brokers --entity-default";
     let disable = "--add-config remote.storage.backup.interval.ms=-1";
     run(&node, "kafka-configs", &format!("{alter} {disable}"));
-    let forget = "--delete-config remote.storage.backup.generation";
-    run(&node, "kafka-configs", &format!("{alter} {forget}"));
+    let delete_generation = "--delete-config remote.storage.backup.generation";
+    run(&node, "kafka-configs", &format!("{alter} {delete_generation}"));
     node.stop();
 
     // The objects of both formats have the same contents.
@@ -216,7 +216,7 @@ fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
         fs::rename(path, old.join("positions/1")).unwrap();
     }
     assert_eq!(generations(&target), ["v1"]);
-    let printed = restored(&target, &["--read-only"]);
+    let printed = restore_ok(&target, &["--read-only"]);
     assert_eq!(row(&printed, "table"), Some(("backup".into(), 30, 0)));
     assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 30)));
 
@@ -236,7 +236,7 @@ fn a_copy_stays_read_only_if_a_client_replaces_the_cluster_wide_configs() {
     let (_home, node) = with_table(bucket.path());
     node.kill();
     let node_dir = empty_node(bucket.path());
-    restored(&node_dir, &["--read-only"]);
+    restore_ok(&node_dir, &["--read-only"]);
     let copy = node_dir.start();
     let config = |(name, value): (&'static str, &'static str)| AlterableConfig {
         name: name.into(),
@@ -307,7 +307,7 @@ fn a_partial_backup_does_not_hide_the_offsets_of_the_complete_one() {
     node.kill();
     let partial = path.with_file_name("1-00000009000000000000-partial");
     fs::write(partial, without_partitions).unwrap();
-    let printed = restored(&empty_node(bucket.path()), &["--dry-run"]);
+    let printed = restore_ok(&empty_node(bucket.path()), &["--dry-run"]);
     assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 10)));
 }
 
@@ -321,18 +321,18 @@ fn a_missing_last_object_of_a_log_is_a_loss() {
     pieces.retain(|path| path.to_string_lossy().contains(&table));
     pieces.iter().for_each(|it| fs::remove_file(it).unwrap());
     let node_dir = empty_node(bucket.path());
-    refused(
+    assert_restore_fails(
         &node_dir,
         &["--dry-run"],
         "table-0 lacks the object with the offsets 0 to 9",
     );
-    restored(&node_dir, &["--dry-run", "--accept-loss"]);
+    restore_ok(&node_dir, &["--dry-run", "--accept-loss"]);
 }
 
 #[test]
 fn a_missing_first_or_last_manifest_is_a_loss_unless_the_segment_was_not_needed() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled(bucket.path());
+    let (_home, node) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
     node.kill();
     let mut manifests = Vec::from_iter(files(bucket.path()));
@@ -341,37 +341,37 @@ fn a_missing_first_or_last_manifest_is_a_loss_unless_the_segment_was_not_needed(
     let home = empty_node(bucket.path());
     for ((path, bytes), offsets) in [(first, "offsets 0 to "), (last, " to 27, although")] {
         fs::remove_file(path).unwrap();
-        refused(&home, &["--dry-run"], "Loss: tiered-0 has a gap");
-        refused(&home, &[], offsets);
-        restored(&home, &["--dry-run", "--accept-loss"]);
+        assert_restore_fails(&home, &["--dry-run"], "Loss: tiered-0 has a gap");
+        assert_restore_fails(&home, &[], offsets);
+        restore_ok(&home, &["--dry-run", "--accept-loss"]);
         fs::write(path, bytes).unwrap();
     }
 
     // This upload was abandoned.
     let abandoned = format!("{:020}-{}.log", 28, Uuid([9; 16]));
     fs::write(last.0.with_file_name(abandoned), "records").unwrap();
-    assert!(!restored(&home, &["--dry-run"]).contains("tiered-0"));
+    assert!(!restore_ok(&home, &["--dry-run"]).contains("tiered-0"));
 
     // Retention was interrupted after the last backup.
     fs::remove_file(&first.0).unwrap();
     let expiring = empty_node(bucket.path()).with("log.retention.ms", "1");
-    assert!(!restored(&expiring, &["--dry-run"]).contains("tiered-0"));
+    assert!(!restore_ok(&expiring, &["--dry-run"]).contains("tiered-0"));
 
     // DeleteRecords has removed the whole segment after the last backup.
     for extension in ["log", "indexes"] {
         fs::remove_file(first.0.with_extension(extension)).unwrap();
     }
-    let printed = restored(&home, &["--dry-run"]);
+    let printed = restore_ok(&home, &["--dry-run"]);
     assert!(printed.contains("may have been deleted"), "{printed}");
 }
 
 #[test]
 fn a_read_only_copy_that_is_made_writable_is_noticed_and_deletes_nothing() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, original) = filled(bucket.path());
+    let (_home, original) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
     let home = empty_node(bucket.path());
-    restored(&home, &["--read-only"]);
+    restore_ok(&home, &["--read-only"]);
     let copy = home.start();
     let mut wire = Wire::connect(&copy.address);
     write(&mut wire, "table", 30..35);
@@ -398,13 +398,13 @@ fn a_read_only_copy_that_is_made_writable_is_noticed_and_deletes_nothing() {
         (BTreeSet::from_iter(offsets) == [Some(35), Some(40)].into()).then_some(())
     });
     let id = Uuid([7; 16]).to_string();
-    let printed = restored(&target, &["--dry-run", "--cluster-id", &id]);
+    let printed = restore_ok(&target, &["--dry-run", "--cluster-id", &id]);
     assert_eq!(
         row(&printed, "tiered"),
         Some(("remote segments".into(), 28, 2))
     );
     original.kill();
-    refused(&target, &["--cluster-id", &id], "is still writing");
+    assert_restore_fails(&target, &["--cluster-id", &id], "is still writing");
 }
 
 #[test]
@@ -419,10 +419,10 @@ fn a_restore_that_missed_the_broker_does_not_replace_the_backup() {
             &format!("127.0.0.1:{}", ports[0]),
         )
     });
-    restored(&node_dirs[0], &["--brokers", "2"]);
+    restore_ok(&node_dirs[0], &["--brokers", "2"]);
     node_dirs[1].format_with(&Uuid([7; 16]).to_string(), InitialControllers::None);
     let _nodes = start_all(&node_dirs);
     let target = empty_node(bucket.path());
     wait_for_generations(&target, 2);
-    refused(&target, &["--dry-run"], "several histories");
+    assert_restore_fails(&target, &["--dry-run"], "several histories");
 }

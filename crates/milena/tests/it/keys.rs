@@ -66,28 +66,28 @@ fn bytes(response: &FetchResponse) -> usize {
 }
 
 /// Returns the files with this suffix and their sizes, sorted by name.
-pub fn files(dir: &Path, ending: &str) -> Vec<(PathBuf, u64)> {
+pub fn files(dir: &Path, suffix: &str) -> Vec<(PathBuf, u64)> {
     let mut found: Vec<(PathBuf, u64)> = fs::read_dir(dir)
         .map(|entries| entries.filter_map(Result::ok).collect::<Vec<_>>())
         .unwrap_or_default()
         .iter()
-        .filter(|entry| entry.file_name().to_string_lossy().ends_with(ending))
+        .filter(|entry| entry.file_name().to_string_lossy().ends_with(suffix))
         .map(|entry| (entry.path(), entry.metadata().map_or(0, |data| data.len())))
         .collect();
     found.sort();
     found
 }
 
-/// The smallest `log.segment.bytes`; two batches of [`large`] fit into such a segment.
+/// The smallest `log.segment.bytes`; two batches of [`large_batch`] fit into such a segment.
 const SEGMENT_BYTES: &str = "1048576";
 
 /// A batch of one record of 400,000 bytes.
-fn large(timestamp: i64) -> bytes::Bytes {
+fn large_batch(timestamp: i64) -> bytes::Bytes {
     batch(&[&[b'v'; 400_000]], timestamp, Codec::NONE)
 }
 
 /// A batch of one record of 1000 bytes.
-fn kilobyte(timestamp: i64) -> bytes::Bytes {
+fn kilobyte_batch(timestamp: i64) -> bytes::Bytes {
     batch(&[&[b'v'; 1000]], timestamp, Codec::NONE)
 }
 
@@ -103,7 +103,7 @@ fn requests_and_responses_have_size_limits() {
     wire.create_topic("bounded", 3, &[]);
     for _ in 0..3 {
         assert_eq!(
-            wire.produce("bounded", kilobyte(now_ms()), -1).error_code,
+            wire.produce("bounded", kilobyte_batch(now_ms()), -1).error_code,
             0
         );
     }
@@ -162,7 +162,7 @@ fn topics_come_and_go_only_where_that_is_allowed() {
     let node_dir = NodeDir::new().with("auto.create.topics.enable", "true");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    node_dir.within(WAIT_TIMEOUT, "it is created", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "it is created", || {
         metadata(&mut wire, "wanted").topics[0].error_code == 0
     });
 }
@@ -181,7 +181,7 @@ fn clients_receive_the_advertised_address_and_rack() {
     let node = node_dir.start();
     assert_eq!(node.address, "kafka.example:19092");
     let mut wire = Wire::connect(&local);
-    node_dir.within(WAIT_TIMEOUT, "it registers", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "it registers", || {
         let response = metadata(&mut wire, "any");
         response.brokers.first().is_some_and(|broker| {
             let rack = broker.rack.as_ref().map(|rack| rack.to_string());
@@ -204,16 +204,16 @@ fn an_address_has_as_many_connections_as_it_may() {
     let key = "max.connections.per.ip.overrides";
     assert_eq!(first.alter_config(BROKER, "1", key, exception).0, 0);
     let mut more = None;
-    node_dir.within(WAIT_TIMEOUT, "the exception holds", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "the exception holds", || {
         let mut wire = Wire::connect(&node.address);
-        let taken =
+        let is_accepted =
             wire.outcome(Duration::from_millis(100)) == Outcome::TimedOut && wire.is_served();
-        more = taken.then_some(wire);
-        taken
+        more = is_accepted.then_some(wire);
+        is_accepted
     });
     assert_eq!(Wire::connect(&node.address).outcome(WAIT_TIMEOUT), Outcome::Closed);
     drop(more);
-    node_dir.within(WAIT_TIMEOUT, "a place is given back", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "a place is given back", || {
         let mut wire = Wire::connect(&node.address);
         wire.outcome(Duration::from_millis(100)) == Outcome::TimedOut
     });
@@ -235,8 +235,8 @@ fn connections_beyond_the_limit_wait_for_a_place() {
     let mut second = Wire::connect(&node.address);
     assert!(first.is_served() && second.is_served());
     let mut third = Wire::connect(&node.address);
-    let within = Duration::from_millis(300);
-    assert_eq!(third.outcome(within), Outcome::TimedOut);
+    let timeout = Duration::from_millis(300);
+    assert_eq!(third.outcome(timeout), Outcome::TimedOut);
     drop(first);
     assert!(third.is_served());
 }
@@ -249,8 +249,8 @@ fn the_only_listener_has_the_limit_too() {
     assert!(first.is_served());
     let mut second = Wire::connect(&node.address);
     second.send(&MetadataRequest::default(), 12);
-    let within = Duration::from_millis(300);
-    assert_eq!(second.outcome(within), Outcome::TimedOut);
+    let timeout = Duration::from_millis(300);
+    assert_eq!(second.outcome(timeout), Outcome::TimedOut);
     drop(first);
     assert!(matches!(second.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
 }
@@ -305,20 +305,20 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("brokers", 1, &[]);
-    let own = [
+    let overrides = [
         ("segment.bytes", "10485760"),
         ("index.interval.bytes", "100000000"),
         ("segment.index.bytes", "1048576"),
         ("preallocate", "false"),
     ];
-    wire.create_topic("own", 1, &own);
+    wire.create_topic("own", 1, &overrides);
     for topic in ["brokers", "own"] {
         for _ in 0..5 {
-            assert_eq!(wire.produce(topic, large(now_ms()), -1).error_code, 0);
+            assert_eq!(wire.produce(topic, large_batch(now_ms()), -1).error_code, 0);
         }
     }
-    let sizes = |topic: &str, ending: &str| {
-        let found = files(&node_dir.data().join(format!("{topic}-0")), ending);
+    let sizes = |topic: &str, suffix: &str| {
+        let found = files(&node_dir.data().join(format!("{topic}-0")), suffix);
         found.into_iter().map(|(_, size)| size).collect::<Vec<_>>()
     };
     let logs = sizes("brokers", ".log");
@@ -332,7 +332,7 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
     // A full index rolls its segment. 83 bytes hold six time index entries, and the last is reserved for the roll.
     for (topic, segments) in [("brokers", 4..=8), ("own", 1..=1)] {
         for _ in 0..24 {
-            assert_eq!(wire.produce(topic, kilobyte(now_ms()), -1).error_code, 0);
+            assert_eq!(wire.produce(topic, kilobyte_batch(now_ms()), -1).error_code, 0);
         }
         let more = sizes(topic, ".log").len();
         assert!(segments.contains(&more), "{topic}: {more} segments");
@@ -360,10 +360,10 @@ fn times_of_records_are_checked_or_replaced() {
     ];
     wire.create_topic("lenient", 1, &lenient);
     let invalid = ErrorCode::InvalidTimestamp.code();
-    for (away, code) in [(-HOUR_MS, invalid), (HOUR_MS, invalid), (0, 0)] {
-        let records = kilobyte(now_ms() + away);
+    for (skew_ms, code) in [(-HOUR_MS, invalid), (HOUR_MS, invalid), (0, 0)] {
+        let records = kilobyte_batch(now_ms() + skew_ms);
         let response = wire.produce("checked", records.clone(), -1);
-        assert_eq!(response.error_code, code, "{away}");
+        assert_eq!(response.error_code, code, "{skew_ms}");
         assert_eq!(wire.produce("lenient", records, -1).error_code, 0);
     }
     drop(node);
@@ -372,7 +372,7 @@ fn times_of_records_are_checked_or_replaced() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("stamped", 1, &[]);
     let before = now_ms();
-    let response = wire.produce("stamped", kilobyte(before - HOUR_MS), -1);
+    let response = wire.produce("stamped", kilobyte_batch(before - HOUR_MS), -1);
     assert_eq!(response.error_code, 0);
     assert!(response.log_append_time_ms >= before);
 }
@@ -380,7 +380,7 @@ fn times_of_records_are_checked_or_replaced() {
 #[test]
 fn segments_roll_by_the_records_times() {
     let start = now_ms() - 10 * HOUR_MS;
-    for (key, value, apart) in [
+    for (key, value, gap_ms) in [
         ("log.roll.hours", "1", 2 * HOUR_MS),
         ("log.roll.ms", "1000", 5_000),
     ] {
@@ -389,7 +389,7 @@ fn segments_roll_by_the_records_times() {
         let mut wire = Wire::connect(&node.address);
         wire.create_topic("rolls", 1, &[]);
         for index in 0..3 {
-            let records = kilobyte(start + index * apart);
+            let records = kilobyte_batch(start + index * gap_ms);
             assert_eq!(wire.produce("rolls", records, -1).error_code, 0);
         }
         let logs = files(&node_dir.data().join("rolls-0"), ".log");
@@ -399,9 +399,9 @@ fn segments_roll_by_the_records_times() {
 
 /// Removes a key from the properties.
 pub fn without(mut node_dir: NodeDir, key: &str) -> NodeDir {
-    let kept = node_dir.properties.iter().filter(|(name, _)| *name != key);
-    let kept: Vec<(String, String)> = kept.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
-    node_dir.properties = kept.into_iter().collect::<Properties>();
+    let retained = node_dir.properties.iter().filter(|(name, _)| *name != key);
+    let retained: Vec<(String, String)> = retained.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
+    node_dir.properties = retained.into_iter().collect::<Properties>();
     node_dir
 }
 
@@ -418,14 +418,14 @@ fn retention_looks_at_size_and_age() {
     wire.create_topic("kept", 1, &[("retention.bytes", "-1")]);
     for topic in ["sized", "kept"] {
         for _ in 0..6 {
-            assert_eq!(wire.produce(topic, large(now_ms()), -1).error_code, 0);
+            assert_eq!(wire.produce(topic, large_batch(now_ms()), -1).error_code, 0);
         }
     }
-    node_dir.within(WAIT_TIMEOUT, "the first segments go", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "the first segments go", || {
         wire.list_offset("sized", 0, -2).2 == 2
     });
     assert_eq!(wire.list_offset("kept", 0, -2).2, 0);
-    node_dir.within(WAIT_TIMEOUT, "their files go too", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "their files go too", || {
         files(&node_dir.data().join("sized-0"), ".deleted").is_empty()
     });
     drop(node);
@@ -439,13 +439,13 @@ fn retention_looks_at_size_and_age() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("aged", 1, &[]);
     for age in [9, 6, 0] {
-        let records = kilobyte(now_ms() - age * HOUR_MS);
+        let records = kilobyte_batch(now_ms() - age * HOUR_MS);
         assert_eq!(wire.produce("aged", records, -1).error_code, 0);
     }
     node.stop();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    node_dir.within(WAIT_TIMEOUT, "what is old goes", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "what is old goes", || {
         wire.list_offset("aged", 0, -2).2 == 2
     });
 }
@@ -463,7 +463,7 @@ fn files_of_deleted_segments_stay_for_a_while() {
         ];
         wire.create_topic(topic, 1, &configs);
         for _ in 0..3 {
-            assert_eq!(wire.produce(topic, kilobyte(now_ms()), -1).error_code, 0);
+            assert_eq!(wire.produce(topic, kilobyte_batch(now_ms()), -1).error_code, 0);
         }
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
@@ -485,10 +485,10 @@ fn files_of_deleted_segments_stay_for_a_while() {
         .with("log.retention.ms", "-1");
     let node = node_dir.start();
     let dir = |topic: &str| node_dir.data().join(format!("{topic}-0"));
-    node_dir.within(WAIT_TIMEOUT, "two segments of each are renamed", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "two segments of each are renamed", || {
         files(&dir("late"), ".log.deleted").len() == 2
     });
-    node_dir.within(WAIT_TIMEOUT, "the files are removed", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "the files are removed", || {
         let (log, deleted) = (files(&dir("soon"), ".log"), files(&dir("soon"), ".deleted"));
         log.len() == 1 && deleted.is_empty()
     });
@@ -497,7 +497,7 @@ fn files_of_deleted_segments_stay_for_a_while() {
 }
 
 /// Returns the log size for each codec at these compression levels.
-fn compressed(levels: [(&str, &str); 3]) -> Vec<u64> {
+fn compressed_sizes(levels: [(&str, &str); 3]) -> Vec<u64> {
     let mut node_dir = NodeDir::new();
     for (key, level) in levels {
         node_dir = node_dir.with(key, level);
@@ -524,12 +524,12 @@ fn compressed(levels: [(&str, &str); 3]) -> Vec<u64> {
 fn higher_levels_compress_better() {
     let gzip = "compression.gzip.level";
     let (lz4, zstd) = ("compression.lz4.level", "compression.zstd.level");
-    let low = compressed([
+    let low = compressed_sizes([
         ("compression.gzip.level", "1"),
         ("compression.lz4.level", "1"),
         ("compression.zstd.level", "1"),
     ]);
-    let high = compressed([(gzip, "9"), (lz4, "17"), (zstd, "19")]);
+    let high = compressed_sizes([(gzip, "9"), (lz4, "17"), (zstd, "19")]);
     println!("gzip, lz4, zstd: {low:?} and {high:?} bytes");
     for (low, high) in low.iter().zip(&high) {
         assert!(high < low, "{low} became {high}");
@@ -542,8 +542,8 @@ fn what_a_batch_becomes_is_bounded() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("bounded", 1, &[]);
-    let own = [("max.decompressed.message.bytes", "1000000")];
-    wire.create_topic("own", 1, &own);
+    let overrides = [("max.decompressed.message.bytes", "1000000")];
+    wire.create_topic("own", 1, &overrides);
     let codec = Codec {
         compression: Compression::Zstd,
         level: 3,
@@ -582,16 +582,16 @@ fn the_metadata_log_rolls_and_is_summed_up_by_size() {
         wire.create_topic(&format!("topic-{index}"), 1, &[]);
     }
     let dir = node_dir.data().join("__cluster_metadata-0");
-    node_dir.within(WAIT_TIMEOUT, "there are snapshots", || {
+    node_dir.wait_until(WAIT_TIMEOUT, "there are snapshots", || {
         // The first snapshot is the bootstrap snapshot.
         files(&dir, ".checkpoint").iter().any(|(path, _)| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             !name.starts_with("00000000000000000000-")
         })
     });
-    let ever = node_dir.log();
+    let log = node_dir.log();
     let segments = files(&dir, ".log").len() + files(&dir, ".log.deleted").len();
-    assert!(segments > 1, "{segments} segments\n{ever}");
+    assert!(segments > 1, "{segments} segments\n{log}");
     drop(node);
 }
 
@@ -632,11 +632,11 @@ fn an_idle_controller_writes_only_where_it_is_to_and_where_others_follow() {
             node_dir
         };
         let (leader, follower) = (node(1, "broker,controller"), node(2, "broker"));
-        let leads = leader.start();
-        let follows = is_followed.then(|| follower.start());
+        let leader_node = leader.start();
+        let follower_node = is_followed.then(|| follower.start());
         std::thread::sleep(Duration::from_millis(1500));
-        follows.into_iter().for_each(Node::stop);
-        leads.stop();
+        follower_node.into_iter().for_each(Node::stop);
+        leader_node.stop();
         metadata_records(&leader).matches("NO_OP_RECORD").count()
     };
     assert_eq!(no_ops("0", true), 0);

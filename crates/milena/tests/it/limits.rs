@@ -11,8 +11,8 @@ fn those_idle_for_longest_go_where_fewer_connections_are_allowed() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wires = [(); 5].map(|()| Wire::connect(&node.address));
-    for place in [3, 0, 4, 1, 2] {
-        wires[place].call(&ApiVersionsRequest::default(), 0);
+    for index in [3, 0, 4, 1, 2] {
+        wires[index].call(&ApiVersionsRequest::default(), 0);
     }
     let config = AlterableConfig {
         name: "max.connections".into(),
@@ -29,10 +29,10 @@ fn those_idle_for_longest_go_where_fewer_connections_are_allowed() {
         validate_only: false,
     };
     assert_eq!(wires[2].call(&request, 1).responses[0].error_code, 0);
-    for place in [3, 0] {
-        assert_eq!(wires[place].outcome(RESPONSE_TIMEOUT), Outcome::Closed);
+    for index in [3, 0] {
+        assert_eq!(wires[index].outcome(RESPONSE_TIMEOUT), Outcome::Closed);
     }
-    for place in [4, 1, 2] {
-        wires[place].call(&ApiVersionsRequest::default(), 0);
+    for index in [4, 1, 2] {
+        wires[index].call(&ApiVersionsRequest::default(), 0);
     }
 }

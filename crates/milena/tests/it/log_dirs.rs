@@ -36,11 +36,11 @@ const LOG_DIR_NOT_FOUND: i16 = 57;
 /// A node with two log directories; the metadata log is in the first.
 pub fn two_dirs() -> NodeDir {
     let node_dir = NodeDir::unformatted();
-    let (first, second) = (node_dir.data(), second(&node_dir));
+    let (first, second) = (node_dir.data(), second_dir(&node_dir));
     fs::create_dir(&second).expect("a second directory");
-    let both = format!("{},{}", first.display(), second.display());
+    let log_dirs = format!("{},{}", first.display(), second.display());
     let node_dir = node_dir
-        .with("log.dirs", &both)
+        .with("log.dirs", &log_dirs)
         .with("metadata.log.dir", &first.display().to_string())
         .with("log.segment.bytes", "1048576")
         .with("replica.fetch.backoff.ms", "50")
@@ -52,7 +52,7 @@ pub fn two_dirs() -> NodeDir {
     node_dir
 }
 
-pub fn second(node_dir: &NodeDir) -> PathBuf {
+pub fn second_dir(node_dir: &NodeDir) -> PathBuf {
     node_dir.path().join("second")
 }
 
@@ -72,7 +72,7 @@ pub fn alter(address: &str, topic: &str, partition: i32, dir: &Path) -> i16 {
 }
 
 /// Describes the topic's partition 0 in a directory, according to the broker.
-fn lies(address: &str, topic: &str, dir: &Path) -> Option<DescribeLogDirsPartition> {
+fn describe_replica(address: &str, topic: &str, dir: &Path) -> Option<DescribeLogDirsPartition> {
     let request = DescribeLogDirsRequest { topics: None };
     let mut response = Wire::connect(address).call(&request, 4);
     let path = dir.display().to_string();
@@ -84,8 +84,8 @@ fn lies(address: &str, topic: &str, dir: &Path) -> Option<DescribeLogDirsPartiti
     partitions.find(|partition| partition.partition_index == 0)
 }
 
-pub fn is_in_service(address: &str, topic: &str, dir: &Path) -> Option<()> {
-    let found = lies(address, topic, dir)?;
+pub fn current_replica_in(address: &str, topic: &str, dir: &Path) -> Option<()> {
+    let found = describe_replica(address, topic, dir)?;
     (!found.is_future_key).then_some(())
 }
 
@@ -120,7 +120,7 @@ fn a_replica_moves_while_it_is_written() {
     let node_dir = two_dirs();
     let mut node = node_dir.start();
     let addresses = Arc::new(Mutex::new(vec![Some(node.address.clone())]));
-    let client = Client::of(addresses.clone());
+    let client = Client::new(addresses.clone());
     Wire::connect(&node.address).create_topic(TOPIC, 1, &[]);
     let (acked, is_stopped) = (
         Arc::new(AtomicI64::new(0)),
@@ -137,13 +137,13 @@ fn a_replica_moves_while_it_is_written() {
     let writer = thread::spawn(|| writer.run());
     let mut prng = Prng::new(11);
     let mut kills = 0;
-    let dirs = [node_dir.data(), second(&node_dir)];
+    let dirs = [node_dir.data(), second_dir(&node_dir)];
     for at in 0..MOVES {
         let before = acked.load(Ordering::Acquire);
         until("records between two moves", || {
             (acked.load(Ordering::Acquire) > before + 200).then_some(())
         });
-        let is_first = is_in_service(&node.address, TOPIC, &dirs[0]).is_some();
+        let is_first = current_replica_in(&node.address, TOPIC, &dirs[0]).is_some();
         let target = &dirs[usize::from(is_first)];
         assert_eq!(alter(&node.address, TOPIC, 0, target), 0);
         if at % 3 > 0 {
@@ -155,12 +155,12 @@ fn a_replica_moves_while_it_is_written() {
             addresses.lock().unwrap()[0] = Some(node.address.clone());
         }
         until("the replica is in its new directory", || {
-            is_in_service(&node.address, TOPIC, target)
+            current_replica_in(&node.address, TOPIC, target)
         });
     }
     is_stopped.store(true, Ordering::Release);
     writer.join().expect("it wrote on");
-    let last = if is_in_service(&node.address, TOPIC, &dirs[0]).is_some() {
+    let last = if current_replica_in(&node.address, TOPIC, &dirs[0]).is_some() {
         0
     } else {
         1
@@ -172,8 +172,8 @@ fn a_replica_moves_while_it_is_written() {
         numbers(log(&dirs[last].join(&partition))) == all,
         "records differ"
     );
-    let left = names(&dirs[1 - last], &partition);
-    assert!(!left.contains(&partition), "{left:?}");
+    let remaining = names(&dirs[1 - last], &partition);
+    assert!(!remaining.contains(&partition), "{remaining:?}");
     println!(
         "{MOVES} moves with {kills} kills under {} records, none lost",
         all.len()
@@ -203,41 +203,41 @@ fn throttle(node: &Node, rate: Option<&str>) {
 fn a_move_can_be_watched_and_cancelled() {
     let node_dir = two_dirs();
     let mut node = node_dir.start();
-    let (first, second) = (node_dir.data(), second(&node_dir));
+    let (first, second) = (node_dir.data(), second_dir(&node_dir));
     Wire::connect(&node.address).create_topic(TOPIC, 1, &[]);
     fill(&node.address, TOPIC);
     throttle(&node, Some("1"));
-    let (from, to) = match is_in_service(&node.address, TOPIC, &first) {
+    let (from, to) = match current_replica_in(&node.address, TOPIC, &first) {
         Some(()) => (&first, &second),
         None => (&second, &first),
     };
-    let is_moving = |node: &Node| {
+    let assert_moving = |node: &Node| {
         until("a copy that is behind", || {
-            let copy = lies(&node.address, TOPIC, to)?;
+            let copy = describe_replica(&node.address, TOPIC, to)?;
             (copy.is_future_key && copy.partition_size > 0 && copy.offset_lag > 0).then_some(())
         });
-        assert!(is_in_service(&node.address, TOPIC, from).is_some());
+        assert!(current_replica_in(&node.address, TOPIC, from).is_some());
     };
     assert_eq!(alter(&node.address, TOPIC, 0, to), 0);
-    is_moving(&node);
+    assert_moving(&node);
     let name = format!("{TOPIC}-0");
     assert_eq!(names(to, &name), [format!("{name}-future")]);
     node.kill();
     node = node_dir.start();
-    is_moving(&node);
+    assert_moving(&node);
     node.stop();
     node = node_dir.start();
-    is_moving(&node);
+    assert_moving(&node);
     // Moving back to the current directory deletes the future replica.
     assert_eq!(alter(&node.address, TOPIC, 0, from), 0);
-    assert!(lies(&node.address, TOPIC, to).is_none());
+    assert!(describe_replica(&node.address, TOPIC, to).is_none());
     until("the files are gone", || {
         names(to, &name).is_empty().then_some(())
     });
     assert_eq!(alter(&node.address, TOPIC, 0, to), 0);
     throttle(&node, None);
     until("the move ends without the throttle", || {
-        is_in_service(&node.address, TOPIC, to)
+        current_replica_in(&node.address, TOPIC, to)
     });
     assert_eq!(Wire::connect(&node.address).log_end(TOPIC), RECORDS);
     // Deleting the topic deletes its future replica.
@@ -254,8 +254,8 @@ fn a_move_can_be_watched_and_cancelled() {
     let response = Wire::connect(&node.address).call(&request, 6);
     assert_eq!(response.responses[0].error_code, 0);
     until("no directory is left", || {
-        let left = [names(from, &name), names(to, &name)];
-        left.concat().is_empty().then_some(())
+        let remaining = [names(from, &name), names(to, &name)];
+        remaining.concat().is_empty().then_some(())
     });
     node.stop();
 }
@@ -268,7 +268,7 @@ fn as_many_move_side_by_side_as_there_are_threads() {
         .with("alter.log.dirs.replication.quota.window.num", "2")
         .with("alter.log.dirs.replication.quota.window.size.seconds", "1");
     let node = node_dir.start();
-    let (first, second) = (node_dir.data(), second(&node_dir));
+    let (first, second) = (node_dir.data(), second_dir(&node_dir));
     let address = &node.address;
     let topics = ["before", "after"];
     for topic in topics {
@@ -281,11 +281,11 @@ fn as_many_move_side_by_side_as_there_are_threads() {
         assert_eq!(alter(address, topic, 0, &second), 0);
     }
     until("both are moved", || {
-        let after = lies(address, topics[1], &second)?;
-        let before = lies(address, topics[0], &second)?;
-        let is_whole = !before.is_future_key || before.offset_lag == 0;
+        let after = describe_replica(address, topics[1], &second)?;
+        let before = describe_replica(address, topics[0], &second)?;
+        let is_complete = !before.is_future_key || before.offset_lag == 0;
         assert!(
-            after.partition_size == 0 || is_whole,
+            after.partition_size == 0 || is_complete,
             "{before:?}, {after:?}"
         );
         (!after.is_future_key).then_some(())
@@ -297,7 +297,7 @@ fn as_many_move_side_by_side_as_there_are_threads() {
 fn directories_are_chosen_and_refused() {
     let node_dir = two_dirs();
     let node = node_dir.start();
-    let (first, second) = (node_dir.data(), second(&node_dir));
+    let (first, second) = (node_dir.data(), second_dir(&node_dir));
     let address = &node.address;
     // A partition that does not exist yet is created in the requested directory.
     for (topic, dir) in [
@@ -308,13 +308,13 @@ fn directories_are_chosen_and_refused() {
     ] {
         assert_eq!(alter(address, topic, 0, dir), UNKNOWN_TOPIC_OR_PARTITION);
         Wire::connect(address).create_topic(topic, 1, &[]);
-        assert!(is_in_service(address, topic, dir).is_some(), "{topic}");
+        assert!(current_replica_in(address, topic, dir).is_some(), "{topic}");
         assert_eq!(alter(address, topic, 0, dir), 0);
     }
     let long = "t".repeat(249);
     assert_eq!(alter(address, &long, 0, &second), INVALID_TOPIC);
-    let nowhere = node_dir.path().join("nowhere");
-    assert_eq!(alter(address, "a", 0, &nowhere), LOG_DIR_NOT_FOUND);
+    let unknown_dir = node_dir.path().join("nowhere");
+    assert_eq!(alter(address, "a", 0, &unknown_dir), LOG_DIR_NOT_FOUND);
     // A cordoned directory receives no new replicas.
     let cordon = |value: &str| {
         let key = "cordoned.log.dirs";
@@ -332,7 +332,7 @@ fn directories_are_chosen_and_refused() {
     assert_eq!(alter(address, "a", 0, &first), INVALID_REPLICA_ASSIGNMENT);
     for topic in ["e", "f", "g"] {
         Wire::connect(address).create_topic(topic, 1, &[]);
-        assert!(is_in_service(address, topic, &second).is_some(), "{topic}");
+        assert!(current_replica_in(address, topic, &second).is_some(), "{topic}");
     }
     cordon("*");
     until("both are cordoned", || (is_cordoned() == 2).then_some(()));
@@ -347,26 +347,26 @@ fn a_broker_exits_if_it_cannot_reach_a_controller_in_time() {
     let voters = static_voters(&ports);
     let member = |id: usize, roles: &str| {
         let node_dir = node_dir(id, roles, &ports).with("controller.quorum.voters", &voters);
-        let second = second(&node_dir);
+        let second = second_dir(&node_dir);
         fs::create_dir(&second).expect("a second directory");
         let first = node_dir.data().display().to_string();
-        let both = format!("{first},{}", second.display());
+        let log_dirs = format!("{first},{}", second.display());
         let node_dir = node_dir
             .with("metadata.log.dir", &first)
-            .with("log.dirs", &both)
+            .with("log.dirs", &log_dirs)
             .with("log.segment.bytes", "1048576");
         node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
         node_dir
     };
-    let (controls, serves) = (member(1, "controller"), member(2, "broker"));
-    let serves = serves.with("log.dir.failure.timeout.ms", "500");
-    let (controller, broker) = (controls.spawn(), serves.spawn());
+    let (controller_dir, broker_dir) = (member(1, "controller"), member(2, "broker"));
+    let broker_dir = broker_dir.with("log.dir.failure.timeout.ms", "500");
+    let (controller, broker) = (controller_dir.spawn(), broker_dir.spawn());
     let controller = controller.wait_ready();
     let mut broker = broker.wait_ready();
-    let lost = second(&serves);
+    let lost = second_dir(&broker_dir);
     alter(&broker.address, TOPIC, 0, &lost);
     Wire::connect(&broker.address).create_topic(TOPIC, 1, &[]);
-    assert!(is_in_service(&broker.address, TOPIC, &lost).is_some());
+    assert!(current_replica_in(&broker.address, TOPIC, &lost).is_some());
     controller.kill();
     fs::remove_dir_all(&lost).expect("it is removed");
     let record = vec![b'x'; 600_000];
@@ -375,10 +375,10 @@ fn a_broker_exits_if_it_cannot_reach_a_controller_in_time() {
         let wire = Wire::try_connect(&broker.address);
         drop(wire.and_then(|mut wire| wire.try_call(&request, 9)));
         let key = "log.dir.failure.timeout.ms";
-        serves.log().contains(key).then_some(())
+        broker_dir.log().contains(key).then_some(())
     });
-    assert!(!broker.ended_well());
+    assert!(!broker.exited_cleanly());
     let late = member(3, "broker").with("server.max.startup.time.ms", "300");
-    let output = late.refusal();
+    let output = late.start_expecting_failure();
     assert!(output.contains("server.max.startup.time.ms"), "{output}");
 }

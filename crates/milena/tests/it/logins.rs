@@ -110,8 +110,8 @@ fn nothing_is_served_before_a_login() {
 
     let mut wire = connect(&node);
     assert_eq!(handshake(&mut wire, PLAIN, 1), Some(ErrorCode::None));
-    let taken = wire.call(&message("\0alice\0alice-pw"), 2);
-    assert_eq!((taken.error_code, taken.session_lifetime_ms), (0, 0));
+    let accepted = wire.call(&message("\0alice\0alice-pw"), 2);
+    assert_eq!((accepted.error_code, accepted.session_lifetime_ms), (0, 0));
     assert_eq!(wire.call(&MetadataRequest::default(), 1).brokers.len(), 1);
 }
 
@@ -181,8 +181,8 @@ fn only_owner_and_group_may_read_the_metadata_log() {
         let name = file.file_name().to_string_lossy().into_owned();
         name.ends_with(".log") || name.ends_with(".checkpoint")
     });
-    let of_others = |file: std::fs::DirEntry| file.metadata().expect("a file").mode() & 0o007;
-    let modes: Vec<u32> = files.map(of_others).collect();
+    let other_permissions = |file: std::fs::DirEntry| file.metadata().expect("a file").mode() & 0o007;
+    let modes: Vec<u32> = files.map(other_permissions).collect();
     assert!(
         !modes.is_empty() && modes.iter().all(|mode| *mode == 0),
         "{modes:?}"

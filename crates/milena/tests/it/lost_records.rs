@@ -16,14 +16,14 @@ fn create(node: &Node, topic: &str) {
     assert_eq!(status, 0, "{stderr}");
 }
 
-fn end(node: &Node, topic: &str) -> String {
+fn end_offset(node: &Node, topic: &str) -> String {
     let (_, printed, _) = tool(node, "kafka-get-offsets", &["--topic", topic]);
     let end = printed.trim_end().rsplit(':').next();
     end.expect("an offset").to_owned()
 }
 
 /// Sends lines as input, and returns the exit status and the output.
-fn typed(node: &Node, topic: &str, lines: &str) -> (i32, String) {
+fn console_produce(node: &Node, topic: &str, lines: &str) -> (i32, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-console-producer", "--topic", topic])
         .args(["--bootstrap-server", &node.address])
@@ -31,9 +31,9 @@ fn typed(node: &Node, topic: &str, lines: &str) -> (i32, String) {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the tool runs");
-    let mut keyboard = child.stdin.take().expect("it is piped");
-    keyboard.write_all(lines.as_bytes()).expect("it reads");
-    drop(keyboard);
+    let mut stdin = child.stdin.take().expect("it is piped");
+    stdin.write_all(lines.as_bytes()).expect("it reads");
+    drop(stdin);
     let output = child.wait_with_output().expect("it ends");
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     (output.status.code().expect("a status"), stderr)
@@ -47,19 +47,19 @@ fn every_record_of_a_batch_that_is_too_large_arrives() {
         create(&node, topic);
     }
     let lines: String = (0..40).map(|n| format!("{n:0200}\n")).collect();
-    assert_eq!(typed(&node, "typed", &lines), (0, String::new()));
-    let measured = ["--num-records", "200", "--record-size", "200"];
-    let measured = [
+    assert_eq!(console_produce(&node, "typed", &lines), (0, String::new()));
+    let perf_args = ["--num-records", "200", "--record-size", "200"];
+    let perf_args = [
         &["--topic", "measured", "--throughput", "-1"],
-        &measured[..],
+        &perf_args[..],
     ]
     .concat();
-    let (status, _, stderr) = tool(&node, "kafka-producer-perf-test", &measured);
+    let (status, _, stderr) = tool(&node, "kafka-producer-perf-test", &perf_args);
     assert_eq!(status, 0, "{stderr}");
-    let verified = ["--topic", "verified", "--max-messages", "200"];
-    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &verified);
+    let verifiable_args = ["--topic", "verified", "--max-messages", "200"];
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &verifiable_args);
     assert_eq!(status, 0, "{printed}{stderr}");
-    let end_offsets = ["typed", "measured", "verified"].map(|topic| end(&node, topic));
+    let end_offsets = ["typed", "measured", "verified"].map(|topic| end_offset(&node, topic));
     assert_eq!(end_offsets, ["40", "200", "200"]);
 }
 
@@ -68,7 +68,7 @@ fn one_reason_is_printed_once_with_a_count() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     create(&node, "t");
-    let console = typed(&node, "t", &format!("{:01000}\n", 0).repeat(300));
+    let console = console_produce(&node, "t", &format!("{:01000}\n", 0).repeat(300));
     let args = "--topic t --throughput -1 --num-records 300 --record-size 1000";
     let args: Vec<&str> = args.split(' ').collect();
     let (status, _, errors) = tool(&node, "kafka-producer-perf-test", &args);
@@ -91,18 +91,18 @@ fn a_lost_record_makes_a_tool_exit_with_1() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     create(&node, "t");
-    let (status, stderr) = typed(&node, "t", &format!("before\n{:01000}\nafter\n", 0));
+    let (status, stderr) = console_produce(&node, "t", &format!("before\n{:01000}\nafter\n", 0));
     assert_eq!(status, 1, "{stderr}");
     assert!(stderr.contains("value: 1000 bytes with error"), "{stderr}");
     assert!(stderr.ends_with("\n1 record was not written\n"), "{stderr}");
-    assert_eq!(end(&node, "t"), "2", "only the large one is lost");
+    assert_eq!(end_offset(&node, "t"), "2", "only the large one is lost");
     let large = ["--num-records", "3", "--record-size", "1000"];
     let large = [&["--topic", "t", "--throughput", "-1"], &large[..]].concat();
     let (status, _, stderr) = tool(&node, "kafka-producer-perf-test", &large);
     assert_eq!(status, 1, "{stderr}");
     assert!(stderr.ends_with("\n3 records were not written\n"), "{stderr}");
-    let nowhere = ["--topic", "not/a/name", "--max-messages", "2"];
-    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &nowhere);
+    let invalid_topic = ["--topic", "not/a/name", "--max-messages", "2"];
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &invalid_topic);
     assert_eq!(status, 1, "{printed}{stderr}");
     assert!(printed.contains("\"sent\":2,\"acked\":0"), "{printed}");
 }

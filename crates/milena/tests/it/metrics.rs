@@ -52,7 +52,7 @@ fn a_node_shows_what_it_did() {
     let node = node_dir.start();
     let address = address(&node_dir);
     assert_eq!(get(&address, "/live", LOCAL).0, 200);
-    node_dir.within(TIMEOUT, "ready", || get(&address, "/ready", LOCAL).0 == 200);
+    node_dir.wait_until(TIMEOUT, "ready", || get(&address, "/ready", LOCAL).0 == 200);
     produce(&node, "100");
     let (status, page) = get(&address, "/metrics", LOCAL);
     assert_eq!(status, 200);
@@ -68,23 +68,23 @@ fn a_node_shows_what_it_did() {
         assert!(page.contains(line), "{line} is missing in\n{page}");
     }
     assert!(!page.contains("kafka_log_log_") && !page.contains("process_"));
-    let one = "/metrics?name[]=kafka_server_kafkaserver_brokerstate&name%5B%5D=nothing";
-    let (_, page) = get(&address, one, LOCAL);
+    let filtered_path = "/metrics?name[]=kafka_server_kafkaserver_brokerstate&name%5B%5D=nothing";
+    let (_, page) = get(&address, filtered_path, LOCAL);
     let series: Vec<&str> = page.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(series, ["kafka_server_kafkaserver_brokerstate 3"]);
     node.stop();
 }
 
 #[test]
-fn strangers_see_nothing() {
+fn metrics_require_the_password() {
     let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
     let node_dir = node_dir.with("metrics.password", "sesame");
     let _node = node_dir.start();
     let address = address(&node_dir);
     assert_eq!(get(&address, "/metrics", LOCAL).0, 401);
-    let shown = |token: &str| format!("{LOCAL}\r\nAuthorization: Bearer {token}");
-    assert_eq!(get(&address, "/metrics", &shown("open")).0, 401);
-    assert_eq!(get(&address, "/metrics", &shown("sesame")).0, 200);
+    let bearer = |token: &str| format!("{LOCAL}\r\nAuthorization: Bearer {token}");
+    assert_eq!(get(&address, "/metrics", &bearer("open")).0, 401);
+    assert_eq!(get(&address, "/metrics", &bearer("sesame")).0, 200);
     assert_eq!(get(&address, "/live", LOCAL).0, 200, "without a login");
     let by_service_name = "Host: kafka:9404\r\nAuthorization: Bearer sesame";
     assert_eq!(get(&address, "/metrics", by_service_name).0, 200);
@@ -133,8 +133,8 @@ fn hidden_names_need_the_password() {
 
 #[test]
 fn a_node_starts_without_its_metrics() {
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = taken.local_addr().expect("it is bound").port();
+    let occupied = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = occupied.local_addr().expect("it is bound").port();
     let node_dir = NodeDir::new().with("metrics.listener", &format!("127.0.0.1:{port}"));
     let _node = node_dir.start();
     node_dir.wait_for_log("there are no metrics: metrics.listener=127.0.0.1:");

@@ -44,7 +44,7 @@ fn rules_and_dashboard_use_exported_metrics() {
     let read = "--topic orders --group g --from-beginning --max-messages 1";
     let read: Vec<&str> = read.split(' ').collect();
     assert_eq!(tool(&node, "kafka-console-consumer", &read).0, 0);
-    node_dir.within(TIMEOUT, "all metrics are exported", || {
+    node_dir.wait_until(TIMEOUT, "all metrics are exported", || {
         let (_, page) = get(&address(&node_dir), "/metrics", LOCAL);
         let exported = metric_names(&page);
         let before = used.len();

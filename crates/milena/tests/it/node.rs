@@ -36,7 +36,7 @@ log.retention.ms=-1
 ";
 
 /// Returns a pipe whose read end is closed.
-pub fn unread() -> PipeWriter {
+pub fn closed_pipe() -> PipeWriter {
     let (_, writer) = std::io::pipe().expect("a pipe");
     writer
 }
@@ -51,7 +51,7 @@ pub struct NodeDir {
     /// The environment variables of its nodes.
     pub variables: Vec<(&'static str, String)>,
     /// The number of times that it was formatted.
-    formatted: AtomicU64,
+    format_count: AtomicU64,
 }
 
 impl NodeDir {
@@ -73,7 +73,7 @@ impl NodeDir {
             properties,
             namespace: None,
             variables: Vec::new(),
-            formatted: AtomicU64::new(0),
+            format_count: AtomicU64::new(0),
         }
     }
 
@@ -92,12 +92,12 @@ impl NodeDir {
     }
 
     /// Returns the first file, by name, with this suffix in a topic's partition 0.
-    pub fn partition_file(&self, topic: &str, ending: &str) -> PathBuf {
+    pub fn partition_file(&self, topic: &str, suffix: &str) -> PathBuf {
         let dir = self.data().join(format!("{topic}-0"));
         let mut files: Vec<PathBuf> = fs::read_dir(&dir)
             .unwrap_or_else(|error| panic!("{}: {error}", dir.display()))
             .map(|entry| entry.expect("an entry").path())
-            .filter(|path| path.to_string_lossy().ends_with(ending))
+            .filter(|path| path.to_string_lossy().ends_with(suffix))
             .collect();
         files.sort();
         files.into_iter().next().expect("a file of this kind")
@@ -115,7 +115,7 @@ impl NodeDir {
         request.ignore_formatted = true;
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         // Every directory gets a unique id, even within one node.
-        let nth = self.formatted.fetch_add(1, Ordering::Relaxed);
+        let nth = self.format_count.fetch_add(1, Ordering::Relaxed);
         let mut prng = Prng::new(config.node_id().0 as u64 + 1000 * nth);
         format(&disk, &request, &mut prng, Timestamp(1_700_000_000_000)).expect("it is formatted");
     }
@@ -177,7 +177,7 @@ impl NodeDir {
     /// Like `start`, with the log's pipe closed.
     pub fn start_with_closed_stderr(&self) -> Node {
         let mut command = self.command();
-        command.stderr(unread());
+        command.stderr(closed_pipe());
         self.launch(command).wait_ready()
     }
 
@@ -208,7 +208,7 @@ impl NodeDir {
     }
 
     /// Starts a node that must fail to start, and returns its output.
-    pub fn refusal(&self) -> String {
+    pub fn start_expecting_failure(&self) -> String {
         let before = self.log().len();
         let child = self.command().spawn().expect("the node is started");
         let mut node = Node {
@@ -225,12 +225,12 @@ impl NodeDir {
     }
 
     /// Polls a condition. On timeout, it fails with the node's whole log.
-    pub fn within(&self, time: Duration, what: &str, mut holds: impl FnMut() -> bool) {
-        let deadline = Instant::now() + time;
-        while !holds() {
+    pub fn wait_until(&self, timeout: Duration, description: &str, mut condition: impl FnMut() -> bool) {
+        let deadline = Instant::now() + timeout;
+        while !condition() {
             assert!(
                 Instant::now() < deadline,
-                "{what}: not in time\n{}",
+                "{description}: not in time\n{}",
                 self.log()
             );
             thread::sleep(Duration::from_millis(20));
@@ -313,7 +313,7 @@ impl Node {
     }
 
     /// Waits for an exit that was triggered elsewhere, and returns whether it was clean.
-    pub fn ended_well(&mut self) -> bool {
+    pub fn exited_cleanly(&mut self) -> bool {
         self.wait().success()
     }
 

@@ -202,8 +202,8 @@ fn an_old_copy_from_a_broker_restored_at_another_address_loses_no_records() {
     let mut dirs = dirs.map(|entry| entry.file_name().to_string_lossy().into_owned());
     let stray = dirs.find(|name| name.starts_with("late-0") && name.ends_with("-stray"));
     let stray = brokers[1].data().join(stray.expect("the log was kept"));
-    let kept = fs::read(stray.join("00000000000000000000.log")).unwrap();
-    assert_eq!(kept, late);
+    let retained = fs::read(stray.join("00000000000000000000.log")).unwrap();
+    assert_eq!(retained, late);
     let (_, printed) = milena(&["doctor", "--bootstrap-server", &nodes[0].address]);
     assert!(printed.contains("No topic claims 1 directory"), "{printed}");
 }
@@ -228,10 +228,10 @@ fn a_broker_that_kept_running_stops_instead_of_following_older_metadata() {
     assert!(!succeeded && printed.contains("broker 2 at"), "{printed}");
     succeed(&controller, &["--confirm", &cluster_id(), "--skip-probe"]);
     let recovered = controller.start();
-    assert!(!node.ended_well());
+    assert!(!node.exited_cleanly());
     broker.wait_for_log("recovered while this broker was running");
     for _ in 0..2 {
-        let printed = broker.refusal();
+        let printed = broker.start_expecting_failure();
         assert!(printed.contains("Brokers that kept running"), "{printed}");
     }
     assert!(broker.data().join("late-0").exists());
@@ -269,19 +269,19 @@ fn a_majority_of_former_voters_stops_leading_when_a_recovered_broker_contacts_it
 
     // The former voters cannot reach the recovered controller, so they elect a leader.
     let former = start_all(&node_dirs[1..3]);
-    let leads = |address: &String| describe(address).error_code == 0;
+    let is_leader = |address: &String| describe(address).error_code == 0;
     until("a former voter leads", || {
-        all[..2].iter().any(leads).then_some(())
+        all[..2].iter().any(is_leader).then_some(())
     });
     let broker = node_dirs[3].spawn();
     for node_dir in &node_dirs[1..3] {
         node_dir.wait_for_log("the quorum was recovered with recover-quorum");
     }
-    assert!(!all[..2].iter().any(leads));
+    assert!(!all[..2].iter().any(is_leader));
     let _controller = node_dirs[0].start();
     let broker = broker.wait_ready();
     assert_eq!(write(&broker, "t"), 1);
-    assert!(!all[..2].iter().any(leads));
+    assert!(!all[..2].iter().any(is_leader));
     former.into_iter().for_each(Node::stop);
 }
 
@@ -352,9 +352,9 @@ fn the_only_controller_reports_a_missing_metadata_log() {
         .set("controller.quorum.bootstrap.servers", address);
     node_dir.start().stop();
     fs::remove_dir_all(node_dir.data().join(LOG)).unwrap();
-    let with_static_quorum = node_dir.refusal();
+    let with_static_quorum = node_dir.start_expecting_failure();
     use_controller(&mut node_dir, ports[0]);
-    for printed in [with_static_quorum, node_dir.refusal(), recover(&node_dir, &[]).1] {
+    for printed in [with_static_quorum, node_dir.start_expecting_failure(), recover(&node_dir, &[]).1] {
         assert!(printed.contains("is missing or empty"), "{printed}");
     }
 }

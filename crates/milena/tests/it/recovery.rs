@@ -25,7 +25,7 @@ fn fill(wire: &mut Wire) {
     }
 }
 
-fn assert_whole(wire: &mut Wire) {
+fn assert_intact(wire: &mut Wire) {
     assert_eq!(wire.log_end("kept"), 40);
     for index in [0, 7, 19] {
         let found = wire.list_offset("kept", 0, NOW + index * 1000);
@@ -61,7 +61,7 @@ fn a_torn_segment_is_cut_back_to_what_was_acknowledged() {
         let mut wire = Wire::connect(&node.address);
         assert_eq!(wire.log_end("kept"), 40);
         assert_eq!(fs::metadata(&segment).unwrap().len(), before);
-        assert_whole(&mut wire);
+        assert_intact(&mut wire);
         node.stop();
     }
     println!("recovery: {} torn tails", tails.len());
@@ -71,7 +71,7 @@ fn a_torn_segment_is_cut_back_to_what_was_acknowledged() {
 fn lost_indexes_are_made_again() {
     let mut cases = 0;
     for clean in [true, false] {
-        for ending in [".index", ".timeindex"] {
+        for suffix in [".index", ".timeindex"] {
             let node_dir = NodeDir::new();
             let node = node_dir.start();
             fill(&mut Wire::connect(&node.address));
@@ -80,14 +80,14 @@ fn lost_indexes_are_made_again() {
             } else {
                 node.kill();
             }
-            let index = node_dir.partition_file("kept", ending);
+            let index = node_dir.partition_file("kept", suffix);
             fs::remove_file(&index).unwrap();
             let node = node_dir.start();
-            assert_whole(&mut Wire::connect(&node.address));
+            assert_intact(&mut Wire::connect(&node.address));
             node.stop();
             assert!(
                 fs::metadata(&index).unwrap().len() > 0,
-                "{ending} is there again"
+                "{suffix} is there again"
             );
             cases += 1;
         }
@@ -102,13 +102,13 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
     let node_dir = NodeDir::new();
     let topics = ["first", "second", "third"];
     let mut end_offsets = [0; 3];
-    let mut lives = 0;
+    let mut starts = 0;
     for (clean, waits) in [(true, false), (false, false), (true, true), (false, true)] {
         for index in 0..topics.len() {
             let logged = node_dir.log().len();
             let node = node_dir.start();
             let mut wire = Wire::connect(&node.address);
-            if lives == 0 {
+            if starts == 0 {
                 for topic in topics {
                     wire.create_topic(topic, 1, &[]);
                 }
@@ -118,20 +118,20 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
             end_offsets[index] += 1;
             if waits {
                 let is_open = || node_dir.log()[logged..].contains("all logs are open");
-                node_dir.within(TIMEOUT, "the rest is opened", is_open);
+                node_dir.wait_until(TIMEOUT, "the rest is opened", is_open);
             }
             if clean {
                 node.stop();
             } else {
                 node.kill();
             }
-            lives += 1;
+            starts += 1;
         }
     }
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(topics.map(|topic| wire.log_end(topic)), end_offsets);
-    println!("recovery: {lives} lives of a node with logs that were not asked for");
+    println!("recovery: {starts} lives of a node with logs that were not asked for");
     node.stop();
 }
 
@@ -146,7 +146,7 @@ fn the_log_of_another_topic_is_no_topics_log() {
     fs::write(&identity, "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAKg").unwrap();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    node_dir.within(TIMEOUT, "the partition has a log of its own", || {
+    node_dir.wait_until(TIMEOUT, "the partition has a log of its own", || {
         wire.list_offset("kept", 0, -1) == (0, -1, 0)
     });
     let mut dirs = fs::read_dir(node_dir.data()).unwrap();

@@ -51,7 +51,7 @@ fn delete(wire: &mut Wire) {
     assert_eq!(wire.call(&request, 6).responses[0].error_code, 0);
 }
 
-fn extent(wire: &mut Wire) -> (i64, i64) {
+fn offset_range(wire: &mut Wire) -> (i64, i64) {
     let earliest = wire.list_offset(TOPIC, 0, EARLIEST);
     (earliest.2, wire.log_end(TOPIC))
 }
@@ -65,22 +65,22 @@ fn a_kill_soon_after_a_topic_is_recreated_loses_no_records() {
     wire.create_topic(TOPIC, 1, &[]);
     write(&mut wire, 10);
     trim(&mut wire, 6);
-    let starts = node_dir.data().join(START_CHECKPOINT);
-    node_dir.within(TIMEOUT, "the start is noted", || {
-        fs::read_to_string(&starts).is_ok_and(|text| text.contains("again 0 6"))
+    let checkpoint = node_dir.data().join(START_CHECKPOINT);
+    node_dir.wait_until(TIMEOUT, "the start is noted", || {
+        fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains("again 0 6"))
     });
     node.kill();
 
     let node_dir = node_dir.with("log.flush.start.offset.checkpoint.interval.ms", "3600000");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    assert_eq!(extent(&mut wire), (6, 10));
+    assert_eq!(offset_range(&mut wire), (6, 10));
     delete(&mut wire);
     wire.create_topic(TOPIC, 1, &[]);
     write(&mut wire, 3);
     node.kill();
     let node = node_dir.start();
-    assert_eq!(extent(&mut Wire::connect(&node.address)), (0, 3));
+    assert_eq!(offset_range(&mut Wire::connect(&node.address)), (0, 3));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_replica_that_missed_it_all_begins_the_new_log_at_0() {
     let leader = until("the other leads", || {
         client.leader(TOPIC, 0).filter(|(leader, _)| *leader == 2)
     });
-    assert_eq!(extent(&mut Wire::connect(&leader.1)), (0, 8));
+    assert_eq!(offset_range(&mut Wire::connect(&leader.1)), (0, 8));
     let log = cluster.node_dirs[1].log();
     assert!(log.contains("were set aside"), "{log}");
 }

@@ -9,23 +9,23 @@ use milena_base::Uuid;
 use crate::node::NodeDir;
 use crate::wire::Wire;
 
-fn assert_contains(output: &str, words: &[&str]) {
-    for word in words {
+fn assert_contains(output: &str, fragments: &[&str]) {
+    for word in fragments {
         assert!(output.contains(word), "{word:?} is not in: {output}");
     }
 }
 
 #[test]
 fn a_port_in_use_is_named() {
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = taken.local_addr().expect("an address").port();
+    let occupied = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = occupied.local_addr().expect("an address").port();
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0");
     let node_dir = NodeDir::new().with("listeners", &listeners);
     assert_contains(
-        &node_dir.refusal(),
+        &node_dir.start_expecting_failure(),
         &["PLAINTEXT", &format!("127.0.0.1:{port}")],
     );
-    drop(taken);
+    drop(occupied);
     // The failed start left nothing that blocks the next one.
     let listeners = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
     node_dir.with("listeners", listeners).start().stop();
@@ -36,7 +36,7 @@ fn a_port_in_use_is_named() {
 fn foreign_directories_are_named_in_the_error() {
     let unformatted = NodeDir::unformatted();
     let data = unformatted.data().display().to_string();
-    assert_contains(&unformatted.refusal(), &[&data, "format"]);
+    assert_contains(&unformatted.start_expecting_failure(), &[&data, "format"]);
     assert_eq!(
         fs::read_dir(unformatted.data()).unwrap().count(),
         1,
@@ -45,7 +45,7 @@ fn foreign_directories_are_named_in_the_error() {
 
     let other_node = NodeDir::new().with("node.id", "2");
     assert_contains(
-        &other_node.refusal(),
+        &other_node.start_expecting_failure(),
         &["meta.properties", "node 1", "node.id is 2"],
     );
 
@@ -61,7 +61,7 @@ fn foreign_directories_are_named_in_the_error() {
         .properties
         .set("log.dirs", format!("{first},{}", second.display()));
     let ids = [Uuid([7; 16]).to_string(), Uuid([8; 16]).to_string()];
-    let output = split.refusal();
+    let output = split.start_expecting_failure();
     assert_contains(&output, &["meta.properties", &ids[0], &ids[1]]);
 
     let broken = NodeDir::new();
@@ -70,13 +70,13 @@ fn foreign_directories_are_named_in_the_error() {
         b"version=1\nnode.id=one\n",
     )
     .unwrap();
-    assert_contains(&broken.refusal(), &["meta.properties"]);
+    assert_contains(&broken.start_expecting_failure(), &["meta.properties"]);
 
     let file = NodeDir::new();
     let no_dir = file.path().join("file");
     fs::write(&no_dir, b"").unwrap();
     let file = file.with("log.dirs", &no_dir.display().to_string());
-    assert_contains(&file.refusal(), &[&no_dir.display().to_string()]);
+    assert_contains(&file.start_expecting_failure(), &[&no_dir.display().to_string()]);
     println!("refusals: 5 directories");
 }
 
@@ -85,7 +85,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     assert_contains(
-        &node_dir.refusal(),
+        &node_dir.start_expecting_failure(),
         &[&node_dir.data().display().to_string(), ".lock"],
     );
     assert!(
@@ -123,7 +123,7 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
         ("client.quota.callback.class", "com.example.Quotas"),
     ];
     for (key, value) in cases {
-        let output = NodeDir::new().with(key, value).refusal();
+        let output = NodeDir::new().with(key, value).start_expecting_failure();
         assert_contains(&output, &[key]);
     }
     // An unknown key causes only a warning.
@@ -136,14 +136,14 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
 /// An unset script variable yields an empty argument, which differs from no argument.
 #[test]
 fn an_empty_name_of_a_properties_file_starts_no_new_cluster() {
-    let here = tempfile::tempdir().expect("a temporary directory");
+    let work_dir = tempfile::tempdir().expect("a temporary directory");
     let started = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-server-start", ""])
-        .current_dir(&here)
+        .current_dir(&work_dir)
         .output()
         .expect("it runs");
     assert_eq!(started.status.code(), Some(1));
     let output = String::from_utf8_lossy(&started.stderr);
     assert_contains(&output, &["the name of the properties file is empty"]);
-    assert_eq!(fs::read_dir(&here).expect("it is there").count(), 0);
+    assert_eq!(fs::read_dir(&work_dir).expect("it is there").count(), 0);
 }

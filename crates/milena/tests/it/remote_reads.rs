@@ -75,9 +75,9 @@ fn write_offloaded(wire: &mut Wire) -> Vec<String> {
     written
 }
 
-fn wait_for_local_start(wire: &mut Wire, least: i64) {
+fn wait_for_local_start(wire: &mut Wire, min_offset: i64) {
     until("local segments are deleted", || {
-        (wire.list_offset(TOPIC, 0, -4).2 >= least).then_some(())
+        (wire.list_offset(TOPIC, 0, -4).2 >= min_offset).then_some(())
     });
 }
 
@@ -137,10 +137,10 @@ fn a_consumer_reads_from_the_start_after_local_deletion_and_restarts() {
     assert_eq!(consume(&mut wire, 0), written);
     let mut request = fetch_request(&mut wire, TOPIC, 1, 0);
     request.max_bytes = 1;
-    let one = until("a batch", || {
+    let first_batch = until("a batch", || {
         Some(values(&wire.call(&request, 17).responses[0].partitions[0])).filter(|v| !v.is_empty())
     });
-    assert_eq!(one, [value(1)]);
+    assert_eq!(first_batch, [value(1)]);
     node.kill();
     let node = node_dir.start();
     assert_eq!(consume(&mut Wire::connect(&node.address), 0), written);
@@ -250,7 +250,7 @@ fn aborted_records_are_hidden_wherever_their_marker_is() {
         let is_committed = transaction % 2 == 0;
         for number in 0..8 {
             let value = value(100 * transaction + number);
-            producer.sent(TOPIC, &value);
+            producer.send_ok(TOPIC, &value);
             committed.extend(is_committed.then_some(value));
         }
         assert_eq!(producer.end(is_committed), 0);
@@ -276,7 +276,7 @@ fn list_offsets_searches_remote_storage() {
     assert_eq!(wire.list_offset(TOPIC, 0, first + 2_000), (0, -1, -1));
     until("the uploads end", || {
         let [local, tiered, pending] =
-            [-4, -5, -6].map(|which| wire.list_offset(TOPIC, 0, which).2);
+            [-4, -5, -6].map(|timestamp| wire.list_offset(TOPIC, 0, timestamp).2);
         (local == pending && tiered + 1 == pending).then_some(())
     });
 }
@@ -347,10 +347,10 @@ fn a_dead_letter_copies_a_remote_record() {
     ];
     let (status, _, errors) = tool(&node, "kafka-console-share-consumer", &args);
     assert_eq!(status, 0, "{errors}");
-    let letter = until("a dead letter", || {
+    let dead_letter = until("a dead letter", || {
         read(&mut wire, "dlq.tiered", 0).first().cloned()
     });
-    assert_eq!(letter, value(0));
+    assert_eq!(dead_letter, value(0));
 }
 
 #[test]
@@ -458,10 +458,10 @@ fn a_move_between_directories_keeps_the_remote_part() {
     let node_dir = tiered(log_dirs::two_dirs());
     let (node, mut wire) = start(&node_dir);
     let written = write_offloaded(&mut wire);
-    for dir in [log_dirs::second(&node_dir), node_dir.data()] {
+    for dir in [log_dirs::second_dir(&node_dir), node_dir.data()] {
         assert_eq!(log_dirs::alter(&node.address, TOPIC, 0, &dir), 0);
         until("the move", || {
-            log_dirs::is_in_service(&node.address, TOPIC, &dir)
+            log_dirs::current_replica_in(&node.address, TOPIC, &dir)
         });
         assert_eq!(consume(&mut wire, 0), written);
     }

@@ -64,16 +64,16 @@ fn a_client_finds_what_it_created_with_its_next_request() {
 fn disabled_security_features_return_errors() {
     let node = NodeDir::new().start();
     let mut wire = Wire::connect(&node.address);
-    let off = ErrorCode::SecurityDisabled.code();
+    let disabled = ErrorCode::SecurityDisabled.code();
     let response = wire.call(&DescribeAclsRequest::default(), 3);
-    assert_eq!((response.error_code, response.resources.len()), (off, 0));
+    assert_eq!((response.error_code, response.resources.len()), (disabled, 0));
     let creations = vec![AclCreation::default(); 2];
     let response = wire.call(&CreateAclsRequest { creations }, 3);
     let codes: Vec<i16> = response.results.iter().map(|r| r.error_code).collect();
-    assert_eq!(codes, [off, off]);
+    assert_eq!(codes, [disabled, disabled]);
     let filters = vec![DeleteAclsFilter::default()];
     let response = wire.call(&DeleteAclsRequest { filters }, 3);
-    assert_eq!(response.filter_results[0].error_code, off);
+    assert_eq!(response.filter_results[0].error_code, disabled);
 
     let state = ErrorCode::IllegalSaslState.code();
     let response = wire.call(&SaslHandshakeRequest::default(), 1);

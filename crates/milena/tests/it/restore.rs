@@ -58,13 +58,13 @@ pub fn restore(node_dir: &NodeDir, args: &[&str]) -> (bool, String) {
     milena(&[&["restore", "-c", &properties_file(node_dir)], args].concat())
 }
 
-pub fn restored(node_dir: &NodeDir, args: &[&str]) -> String {
+pub fn restore_ok(node_dir: &NodeDir, args: &[&str]) -> String {
     let (succeeded, printed) = restore(node_dir, args);
     assert!(succeeded, "{printed}");
     printed
 }
 
-pub fn refused(node_dir: &NodeDir, args: &[&str], reason: &str) {
+pub fn assert_restore_fails(node_dir: &NodeDir, args: &[&str], reason: &str) {
     let (succeeded, printed) = restore(node_dir, args);
     assert!(!succeeded && printed.contains(reason), "{printed}");
 }
@@ -217,7 +217,7 @@ pub fn run(node: &Node, name: &str, args: &str) -> String {
 }
 
 /// A node with 30 records in a tiered, a compacted and a plain topic. Some of the tiered ones are only local.
-pub fn filled(bucket: &Path) -> (NodeDir, Node) {
+pub fn filled_node(bucket: &Path) -> (NodeDir, Node) {
     let node_dir = with_backups(NodeDir::new(), bucket);
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -280,7 +280,7 @@ fn check_restored_settings_and_share_group(node: &Node) {
 #[test]
 fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled(bucket.path());
+    let (_home, node) = filled_node(bucket.path());
     let mut wire = Wire::connect(&node.address);
     let commits = [
         ("early", "tiered", 7),
@@ -297,7 +297,7 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     node.kill();
 
     let node_dir = empty_node(bucket.path());
-    let printed = restored(&node_dir, &["--dry-run"]);
+    let printed = restore_ok(&node_dir, &["--dry-run"]);
     assert_eq!(
         row(&printed, "tiered"),
         Some(("remote segments".into(), 28, 2)),
@@ -306,8 +306,8 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     assert_eq!(row(&printed, "table"), Some(("backup".into(), 30, 0)));
     assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 30)));
     assert!(files(&node_dir.data()).is_empty());
-    restored(&node_dir, &[]);
-    refused(&node_dir, &[], "needs empty, unformatted directories");
+    restore_ok(&node_dir, &[]);
+    assert_restore_fails(&node_dir, &[], "needs empty, unformatted directories");
 
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -328,7 +328,7 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     wait_for_backup(bucket.path());
     node.kill();
     let node_dir = empty_node(bucket.path());
-    restored(&node_dir, &[]);
+    restore_ok(&node_dir, &[]);
     let node = node_dir.start();
     for (topic, end) in [("tiered", 38), ("table", 40)] {
         assert_eq!(
@@ -341,7 +341,7 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
 #[test]
 fn a_separate_controller_and_a_broker_with_two_directories_are_restored() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled(bucket.path());
+    let (_home, node) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
     node.kill();
     let heartbeat = files(bucket.path())
@@ -358,9 +358,9 @@ fn a_separate_controller_and_a_broker_with_two_directories_are_restored() {
     });
     let dirs = ["first", "second"].map(|name| broker.path().join(name).display().to_string());
     let node_dirs = [controller, broker.with("log.dirs", &dirs.join(","))];
-    refused(&node_dirs[0], &[], "with separate controllers");
+    assert_restore_fails(&node_dirs[0], &[], "with separate controllers");
     for node_dir in &node_dirs {
-        let printed = restored(node_dir, &["--brokers", "2"]);
+        let printed = restore_ok(node_dir, &["--brokers", "2"]);
         assert!(
             printed.contains("after its heartbeats stopped"),
             "{printed}"
@@ -397,12 +397,12 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("tiered", 1, &TIERED);
     let mut first = Producer::start(&node, "first", TV2, 60_000);
-    first.sent("tiered", "committed");
+    first.send_ok("tiered", "committed");
     assert_eq!(first.end(true), 0);
-    (0..10).for_each(|number| first.sent("tiered", &value(number)));
+    (0..10).for_each(|number| first.send_ok("tiered", &value(number)));
     // This transaction holds the last stable offset below the first one's marker.
     let mut second = Producer::start(&node, "second", TV2, 60_000);
-    second.sent("tiered", "open");
+    second.send_ok("tiered", "open");
     assert_eq!(first.end(true), 0);
     until("uploads", || {
         (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 5).then_some(())
@@ -411,7 +411,7 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     node.kill();
 
     let node_dir = empty_node(bucket.path());
-    restored(&node_dir, &[]);
+    restore_ok(&node_dir, &[]);
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let (committed, all) = read(&mut wire, "tiered");
@@ -425,17 +425,17 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
 fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     let bucket = tempfile::tempdir().unwrap();
     let node_dir = empty_node(bucket.path());
-    refused(&node_dir, &[], "has no backup");
-    let (_original, node) = filled(bucket.path());
+    assert_restore_fails(&node_dir, &[], "has no backup");
+    let (_original, node) = filled_node(bucket.path());
     let table = Wire::connect(&node.address).topic_id("table");
     wait_for_backup(bucket.path());
-    refused(&node_dir, &[], "is still writing to this bucket");
-    refused(
+    assert_restore_fails(&node_dir, &[], "is still writing to this bucket");
+    assert_restore_fails(
         &node_dir,
         &["--from", "file:///elsewhere"],
         "the broker reads its records there",
     );
-    refused(
+    assert_restore_fails(
         &node_dir,
         &["--cluster-id", "other"],
         "choose one of these clusters",
@@ -454,15 +454,15 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     let (piece, bytes) = last(&format!("/logs/{table}/"));
     fs::write(&piece, &bytes[..bytes.len() - 1]).unwrap();
     let interrupted = empty_node(bucket.path());
-    refused(&interrupted, &["--read-only"], "is corrupt");
-    refused(&interrupted, &["--dry-run"], "is corrupt");
-    let rest = restored(&interrupted, &["--read-only", "--accept-loss"]);
+    assert_restore_fails(&interrupted, &["--read-only"], "is corrupt");
+    assert_restore_fails(&interrupted, &["--dry-run"], "is corrupt");
+    let rest = restore_ok(&interrupted, &["--read-only", "--accept-loss"]);
     let (_, offsets, lost) = row(&rest, "table").unwrap();
     assert!(offsets >= 20 && lost > 0 && offsets + lost == 30, "{rest}");
     fs::write(piece, bytes).unwrap();
 
     let before = files(bucket.path());
-    assert!(restored(&node_dir, &["--read-only"]).contains("Skipped a metadata backup"));
+    assert!(restore_ok(&node_dir, &["--read-only"]).contains("Skipped a metadata backup"));
     let copy = node_dir.start();
     let mut wire = Wire::connect(&copy.address);
     write(&mut wire, "tiered", 28..60);
@@ -479,7 +479,7 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
 #[test]
 fn outdated_backups_and_those_of_deleted_topics_are_removed() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled(bucket.path());
+    let (_home, node) = filled_node(bucket.path());
     let mut wire = Wire::connect(&node.address);
     let topic_id = wire.topic_id("table").to_string();
     let count = |part: &str| {
@@ -570,7 +570,7 @@ fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
                 &format!("127.0.0.1:{}", ports[0]),
             )
     });
-    let printed = restored(&node_dirs[0], &[]);
+    let printed = restore_ok(&node_dirs[0], &[]);
     let cluster_id: Uuid = printed.split_whitespace().nth(2).unwrap().parse().unwrap();
     for node_dir in &node_dirs[1..] {
         node_dir.format_with(&cluster_id.to_string(), InitialControllers::None);
@@ -580,7 +580,7 @@ fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
         .iter()
         .map(|node| Some(node.address.clone()))
         .collect();
-    let client = Client::of(std::sync::Arc::new(std::sync::Mutex::new(addresses)));
+    let client = Client::new(std::sync::Arc::new(std::sync::Mutex::new(addresses)));
     for (topic, replicas) in [("tiered", vec![2, 3]), ("table", vec![3, 1, 2])] {
         until("the original replicas are in sync", || {
             client.all_in_sync(topic)?;

@@ -423,11 +423,11 @@ fn the_tools_convert_logical_types_on_request() {
     assert!(is_ok, "{errors}");
     let flags =
         format!("--topic orders --partition 0 --offset 0 --max-messages 2 --schema-registry {url}");
-    let consume = |more: &str| {
+    let consume = |extra_flags: &str| {
         run(
             &node,
             "kafka-console-consumer",
-            &format!("{flags} --timeout-ms 30000{more}"),
+            &format!("{flags} --timeout-ms 30000{extra_flags}"),
         )
     };
     assert_eq!(consume(""), "\"\\u0007Ï\"\n\"\\u0001ô\"\n");
@@ -482,8 +482,8 @@ impl Drop for KillOnDrop {
 
 #[test]
 fn a_separate_registry_is_the_writer_until_it_ends() {
-    let [inside, alone] = free_ports();
-    let node_dir = with_registry(NodeDir::new(), inside);
+    let [embedded, standalone] = free_ports();
+    let node_dir = with_registry(NodeDir::new(), embedded);
     let node = node_dir.start();
     let (status, _, errors) = tool(
         &node,
@@ -493,14 +493,14 @@ fn a_separate_registry_is_the_writer_until_it_ends() {
     assert!(status == 2 && errors.contains("topik"), "{errors}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     command.args(["schema-registry", "--bootstrap-server", &node.address]);
-    command.args(["--listener", &format!("127.0.0.1:{alone}")]);
+    command.args(["--listener", &format!("127.0.0.1:{standalone}")]);
     let separate = KillOnDrop(command.stdout(Stdio::null()).spawn().expect("it starts"));
-    until("it listens", || http(alone, "GET /", "", ""));
-    assert_eq!(register(alone, "first", "", "a")["id"], 1);
-    assert_eq!(register(inside, "second", "", "b")["id"], 2);
+    until("it listens", || http(standalone, "GET /", "", ""));
+    assert_eq!(register(standalone, "first", "", "a")["id"], 1);
+    assert_eq!(register(embedded, "second", "", "b")["id"], 2);
     let takeover = "is now the schema registry's writer";
     assert!(!node_dir.log().contains(takeover), "{}", node_dir.log());
     drop(separate);
-    assert_eq!(register(inside, "third", "", "c")["id"], 3);
+    assert_eq!(register(embedded, "third", "", "c")["id"], 3);
     node_dir.wait_for_log(takeover);
 }

@@ -15,19 +15,19 @@ use crate::tools::tool;
 pub fn secured() -> NodeDir {
     let mut node_dir = NodeDir::unformatted();
     let folder = node_dir.path().join("secure").display().to_string();
-    let made = Command::new(env!("CARGO_BIN_EXE_milena"))
+    let output = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["secure", "--nodes", "localhost", "--directory", &folder])
         .output()
         .expect("it runs");
-    assert!(made.status.success(), "{made:?}");
+    assert!(output.status.success(), "{output:?}");
     let file = node_dir.path().join("secure/node-1/server.properties");
     let file = fs::read(file).expect("it was written");
     let data = node_dir.data().display().to_string();
     node_dir.properties = Properties::parse(&file).expect("it is a properties file");
-    let anywhere = "CLIENTS://localhost:0,CONTROLLER://localhost:0,BROKERS://localhost:0";
+    let listeners = "CLIENTS://localhost:0,CONTROLLER://localhost:0,BROKERS://localhost:0";
     let node_dir = node_dir
-        .with("listeners", anywhere)
-        .with("advertised.listeners", anywhere)
+        .with("listeners", listeners)
+        .with("advertised.listeners", listeners)
         .with("log.dirs", &data);
     node_dir.format(&Uuid([7; 16]).to_string());
     node_dir
@@ -45,9 +45,9 @@ fn produce(node: &Node, file: &str) -> (bool, String) {
     let mut stdin = producer.stdin.take().expect("it is piped");
     stdin.write_all(b"one\ntwo\n").expect("it reads");
     drop(stdin);
-    let ended = producer.wait_with_output().expect("it ends");
-    let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
-    (ended.status.success(), stderr)
+    let output = producer.wait_with_output().expect("it ends");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    (output.status.success(), stderr)
 }
 
 #[test]
@@ -56,35 +56,35 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
     let node = node_dir.start();
     let file = node_dir.path().join("secure/admin.properties");
     let admin = file.display().to_string();
-    let by = |file: &str, name: &str, args: &[&str]| {
+    let run_as = |file: &str, name: &str, args: &[&str]| {
         tool(&node, name, &[&["--command-config", file], args].concat())
     };
-    let (status, _, stderr) = by(&admin, "kafka-topics", &["--create", "--topic", "t"]);
+    let (status, _, stderr) = run_as(&admin, "kafka-topics", &["--create", "--topic", "t"]);
     assert_eq!(status, 0, "{stderr}");
-    let (sent, stderr) = produce(&node, &admin);
-    assert!(sent, "{stderr}");
+    let (succeeded, stderr) = produce(&node, &admin);
+    assert!(succeeded, "{stderr}");
     let read = ["--topic", "t", "--from-beginning", "--max-messages", "2"];
-    let (status, records, stderr) = by(&admin, "kafka-console-consumer", &read);
+    let (status, records, stderr) = run_as(&admin, "kafka-console-consumer", &read);
     assert_eq!((status, &records[..]), (0, "one\ntwo\n"), "{stderr}");
 
     let (status, _, stderr) = tool(&node, "kafka-topics", &["--list"]);
     assert_eq!(status, 1, "anonymous clients are rejected");
     assert!(stderr.contains("uses TLS"), "{stderr}");
     let text = fs::read_to_string(&file).expect("it is there");
-    let refuses = |text: &str, expected: &str| {
+    let assert_rejected = |text: &str, expected: &str| {
         let file = node_dir.path().join("refused.properties");
         fs::write(&file, text).expect("written");
         let file = file.display().to_string();
-        let (status, _, stderr) = by(&file, "kafka-topics", &["--list"]);
+        let (status, _, stderr) = run_as(&file, "kafka-topics", &["--list"]);
         assert!(status == 1 && stderr.contains(expected), "{stderr}");
     };
     let (before, _) = text.split_once("password=\"").expect("it has a password");
     let (_, after) = text.split_once("\";").expect("it ends");
-    let wrong = format!("{before}password=\"x\";{after}");
-    refuses(&wrong, "Invalid username or password");
+    let wrong_password = format!("{before}password=\"x\";{after}");
+    assert_rejected(&wrong_password, "Invalid username or password");
     let lines = text.lines().filter(|line| !line.starts_with("ssl."));
     let without_ca = lines.collect::<Vec<_>>().join("\n");
-    refuses(&without_ca, "signed by a CA that is not trusted");
+    assert_rejected(&without_ca, "signed by a CA that is not trusted");
 
     let alter = [
         "--alter",
@@ -94,7 +94,7 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
         "alice",
     ];
     let password = ["--add-config", "SCRAM-SHA-512=[password=secret]"];
-    let (status, _, stderr) = by(&admin, "kafka-configs", &[&alter[..], &password].concat());
+    let (status, _, stderr) = run_as(&admin, "kafka-configs", &[&alter[..], &password].concat());
     assert_eq!(status, 0, "{stderr}");
     let alice = node_dir.path().join("alice.properties");
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -102,11 +102,11 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
     let text = format!("{text}\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config={jaas}\n");
     fs::write(&alice, text).expect("written");
     let alice = alice.display().to_string();
-    node_dir.within(TIMEOUT, "a new user is let in", || {
-        by(&alice, "kafka-topics", &["--list"]).0 == 0
+    node_dir.wait_until(TIMEOUT, "a new user is let in", || {
+        run_as(&alice, "kafka-topics", &["--list"]).0 == 0
     });
-    let (sent, stderr) = produce(&node, &alice);
-    assert!(!sent && stderr.contains("Not authorized"), "{stderr}");
+    let (succeeded, stderr) = produce(&node, &alice);
+    assert!(!succeeded && stderr.contains("Not authorized"), "{stderr}");
 
     check_certificates(&node_dir.path().join("server.properties"));
     node.stop();
@@ -119,14 +119,14 @@ fn check_certificates(server: &Path) {
         .arg(server)
         .output()
         .expect("it runs");
-    let shown = String::from_utf8_lossy(&certs.stdout);
+    let output = String::from_utf8_lossy(&certs.stdout);
     assert!(certs.status.success(), "{certs:?}");
-    assert!(shown.contains("1 BROKERS trusts"), "{shown}");
+    assert!(output.contains("1 BROKERS trusts"), "{output}");
     for listener in ["1 BROKERS:", "1 CLIENTS:", "1 CONTROLLER:"] {
-        let line = shown.lines().find(|line| line.starts_with(listener));
+        let line = output.lines().find(|line| line.starts_with(listener));
         assert!(
             line.is_some_and(|line| line.contains("CN=kafka-node")),
-            "{shown}"
+            "{output}"
         );
     }
 }

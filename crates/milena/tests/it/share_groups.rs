@@ -20,7 +20,7 @@ fn node_dir() -> NodeDir {
         .with("share.coordinator.state.topic.num.partitions", "2")
 }
 
-fn done(node: &Node, name: &str, args: &[&str]) -> String {
+fn run(node: &Node, name: &str, args: &[&str]) -> String {
     let (status, out, stderr) = tool(node, name, args);
     assert_eq!(status, 0, "{name} {args:?}: {out}{stderr}");
     out
@@ -28,13 +28,13 @@ fn done(node: &Node, name: &str, args: &[&str]) -> String {
 
 /// Sets keys of the group.
 fn configure(node: &Node, pairs: &str) {
-    let of = ["--entity-type", "groups", "--entity-name", GROUP];
-    let args = [&["--alter", "--add-config", pairs], &of[..]].concat();
-    done(node, "kafka-configs", &args);
+    let group_args = ["--entity-type", "groups", "--entity-name", GROUP];
+    let args = [&["--alter", "--add-config", pairs], &group_args[..]].concat();
+    run(node, "kafka-configs", &args);
 }
 
 /// Sends a member's heartbeat, retrying until the coordinator is available.
-fn beat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatResponse {
+fn heartbeat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatResponse {
     let request = ShareGroupHeartbeatRequest {
         group_id: GROUP.into(),
         member_id: member.to_owned().into(),
@@ -66,7 +66,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
         .with("group.share.heartbeat.interval.ms", "100")
         .with("group.share.assignment.interval.ms", "0");
     let node = node_dir.start();
-    done(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
+    run(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
     // This creates the coordinator's topic.
     configure(&node, "share.auto.offset.reset=earliest");
     tool(
@@ -75,17 +75,17 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
         &["--describe", "--group", GROUP],
     );
     let mut wire = Wire::connect(&node.address);
-    let first = beat(&mut wire, "a", 0);
+    let first = heartbeat(&mut wire, "a", 0);
     assert_eq!(first.error_code, 0, "{:?}", first.error_message);
     assert_eq!(first.heartbeat_interval_ms, 100);
-    let full = beat(&mut wire, "b", 0);
+    let full = heartbeat(&mut wire, "b", 0);
     assert_eq!(full.error_code, ErrorCode::GroupMaxSizeReached.code());
     configure(
         &node,
         "share.heartbeat.interval.ms=300,share.session.timeout.ms=600",
     );
     let deadline = Instant::now() + TIMEOUT;
-    while beat(&mut wire, "a", 0).heartbeat_interval_ms != 300 {
+    while heartbeat(&mut wire, "a", 0).heartbeat_interval_ms != 300 {
         assert!(
             Instant::now() < deadline,
             "the group's interval is not told"
@@ -93,7 +93,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
         thread::sleep(Duration::from_millis(20));
     }
     // It stops sending heartbeats, so another member can join once its session expires.
-    while beat(&mut wire, "b", 0).error_code != 0 {
+    while heartbeat(&mut wire, "b", 0).error_code != 0 {
         assert!(Instant::now() < deadline, "the session does not end");
         thread::sleep(Duration::from_millis(20));
     }
@@ -102,25 +102,25 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
 #[test]
 fn a_queue_by_our_own_tools() {
     let node = node_dir().with("group.share.delivery.count.limit", "2").start();
-    done(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
+    run(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
     let jobs = ["--topic", "jobs", "--max-messages", "20"];
-    done(&node, "kafka-verifiable-producer", &jobs);
-    let mut reading = vec!["--topic", "jobs", "--group-id", GROUP];
-    reading.extend(["--offset-reset-strategy", "earliest"]);
-    reading.extend(["--acknowledgement-mode", "sync"]);
+    run(&node, "kafka-verifiable-producer", &jobs);
+    let mut consumer_args = vec!["--topic", "jobs", "--group-id", GROUP];
+    consumer_args.extend(["--offset-reset-strategy", "earliest"]);
+    consumer_args.extend(["--acknowledgement-mode", "sync"]);
     // Every second record is released twice and then never delivered again.
-    reading.extend(["--ack-pattern", "accept,release", "--max-messages", "30"]);
-    let read = done(&node, "kafka-verifiable-share-consumer", &reading);
+    consumer_args.extend(["--ack-pattern", "accept,release", "--max-messages", "30"]);
+    let read = run(&node, "kafka-verifiable-share-consumer", &consumer_args);
     assert!(read.contains("shutdown_complete"), "{read}");
-    let of = ["--group", GROUP];
-    let describe = [&["--describe"], &of[..]].concat();
-    let described = done(&node, "kafka-share-groups", &describe);
+    let group_args = ["--group", GROUP];
+    let describe = [&["--describe"], &group_args[..]].concat();
+    let described = run(&node, "kafka-share-groups", &describe);
     let lag = described
         .lines()
         .last()
         .and_then(|line| line.split_whitespace().last());
     assert_eq!(lag, Some("0"), "{described}");
-    let backlog = done(
+    let backlog = run(
         &node,
         "kafka-share-groups",
         &[&describe[..], &["--backlog"]].concat(),
@@ -128,22 +128,22 @@ fn a_queue_by_our_own_tools() {
     let row = backlog.lines().last().unwrap_or_default();
     let columns: Vec<&str> = row.split_whitespace().collect();
     assert_eq!(columns.len(), 11, "{backlog}");
-    let piles = [columns[3], columns[5], columns[7], columns[9]];
-    assert_eq!(piles, ["0", "0", "0", "10"], "{backlog}");
-    let again = [
+    let counts = [columns[3], columns[5], columns[7], columns[9]];
+    assert_eq!(counts, ["0", "0", "0", "10"], "{backlog}");
+    let reset_args = [
         &[
             "--reset-offsets",
             "--all-topics",
             "--to-earliest",
             "--execute",
         ],
-        &of[..],
+        &group_args[..],
     ];
-    done(&node, "kafka-share-groups", &again.concat());
-    let five = [&["--topic", "jobs", "--max-messages", "5"], &of[..]].concat();
-    let read = done(&node, "kafka-console-share-consumer", &five);
+    run(&node, "kafka-share-groups", &reset_args.concat());
+    let five_records = [&["--topic", "jobs", "--max-messages", "5"], &group_args[..]].concat();
+    let read = run(&node, "kafka-console-share-consumer", &five_records);
     assert_eq!(read.lines().count(), 5, "{read}");
-    let delete = [&["--delete"], &of[..]].concat();
-    done(&node, "kafka-share-groups", &delete);
-    assert_eq!(done(&node, "kafka-share-groups", &["--list"]), "");
+    let delete = [&["--delete"], &group_args[..]].concat();
+    run(&node, "kafka-share-groups", &delete);
+    assert_eq!(run(&node, "kafka-share-groups", &["--list"]), "");
 }

@@ -32,8 +32,8 @@ fn java_only_settings_get_one_warning_each_in_a_json_log() {
         .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")))
         .collect();
     for text in ["JMX_PORT=9999 opens no port", REPORTER] {
-        let about = |line: &&Value| line["message"].as_str().unwrap_or_default().contains(text);
-        let found: Vec<&Value> = lines.iter().filter(about).collect();
+        let mentions = |line: &&Value| line["message"].as_str().unwrap_or_default().contains(text);
+        let found: Vec<&Value> = lines.iter().filter(mentions).collect();
         assert!(
             matches!(found[..], [line] if line["level"] == "WARN"),
             "{text}: {log}"
@@ -52,7 +52,7 @@ fn collector(responses: &'static [&'static str]) -> (String, Receiver<Request>) 
     thread::spawn(move || {
         for (at, stream) in listener.incoming().enumerate() {
             let response = responses[at.min(responses.len() - 1)];
-            if stream.is_ok_and(|stream| take(stream, response, &sender).is_err()) {
+            if stream.is_ok_and(|stream| handle_request(stream, response, &sender).is_err()) {
                 return;
             }
         }
@@ -60,7 +60,7 @@ fn collector(responses: &'static [&'static str]) -> (String, Receiver<Request>) 
     (address, receiver)
 }
 
-fn take(stream: TcpStream, response: &str, sender: &Sender<Request>) -> Result<(), ()> {
+fn handle_request(stream: TcpStream, response: &str, sender: &Sender<Request>) -> Result<(), ()> {
     let mut reader = BufReader::new(stream);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
@@ -81,7 +81,7 @@ fn take(stream: TcpStream, response: &str, sender: &Sender<Request>) -> Result<(
     sender.send((head, body)).map_err(drop)
 }
 
-fn has(body: &[u8], text: &str) -> bool {
+fn contains(body: &[u8], text: &str) -> bool {
     body.windows(text.len()).any(|part| part == text.as_bytes())
 }
 
@@ -127,11 +127,11 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
         let record = BaseRecord::<str, str>::to("orders").payload("paid");
         assert!(producer.send(record).is_ok());
         let _ = consumer.poll(Duration::from_millis(10));
-        let left = deadline.saturating_duration_since(Instant::now());
-        let (head, body) = requests.recv_timeout(left).expect("a request");
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let (head, body) = requests.recv_timeout(remaining).expect("a request");
         assert!(head.starts_with("post /v1/metrics http/1.1\r\n"), "{head}");
         assert!(head.contains("api-key: not for all\r\n"), "{head}");
-        if expected.iter().all(|text| has(&body, text)) {
+        if expected.iter().all(|text| contains(&body, text)) {
             break;
         }
     }
@@ -142,11 +142,11 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
 fn a_collector_that_is_away_or_sends_elsewhere_is_one_line_in_the_log() {
     let other = TcpListener::bind("127.0.0.1:0").expect("a port");
     other.set_nonblocking(true).expect("it does not wait");
-    let elsewhere = format!(
+    let redirect = format!(
         "307 Elsewhere\r\nLocation: http://{}/",
         other.local_addr().expect("an address")
     );
-    let responses: &'static [&'static str] = vec![&*elsewhere.leak(), "400 No"].leak();
+    let responses: &'static [&'static str] = vec![&*redirect.leak(), "400 No"].leak();
     let (address, requests) = collector(responses);
     let endpoint = format!("http://{address}/in");
     let node_dir = NodeDir::new()
@@ -190,11 +190,11 @@ fn kafka_jmx_prints_the_numbers_under_their_old_names() {
             text(output.stderr),
         )
     };
-    let (status, shown, stderr) = run("open sesame", &["--object-name", BEAN]);
+    let (status, output, stderr) = run("open sesame", &["--object-name", BEAN]);
     assert_eq!(stderr, format!("Trying to connect to JMX url: {url}\n"));
-    let lines: Vec<&str> = shown.lines().collect();
+    let lines: Vec<&str> = output.lines().collect();
     let [titles, values] = lines[..] else {
-        panic!("a line of titles and one of values: {shown}");
+        panic!("a line of titles and one of values: {output}");
     };
     assert_eq!(
         (status, titles),
@@ -208,10 +208,10 @@ fn kafka_jmx_prints_the_numbers_under_their_old_names() {
         "--report-format",
         "tsv",
     ];
-    let (_, shown, _) = run("open sesame", &topics);
+    let (_, output, _) = run("open sesame", &topics);
     assert!(
-        shown.contains(&format!("{BEAN},topic=orders:Count\t100\n")),
-        "{shown}"
+        output.contains(&format!("{BEAN},topic=orders:Count\t100\n")),
+        "{output}"
     );
     let (status, _, stderr) = run("wrong", &[]);
     assert_eq!(status, Some(1));

@@ -9,17 +9,17 @@ use std::process::{Command, Stdio};
 use rustix::fs::{Mode, OFlags, open};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::node::{NodeDir, unread};
+use crate::node::{NodeDir, closed_pipe};
 use crate::tools::tool;
 
 /// Both ends of a terminal.
 fn terminal() -> (File, OwnedFd) {
-    let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
-    grantpt(&ours).expect("it is ours");
-    unlockpt(&ours).expect("it is ours");
-    let name = ptsname(&ours, Vec::new()).expect("it has a name");
-    let theirs = open(name, OFlags::RDWR | OFlags::NOCTTY, Mode::empty()).expect("it is there");
-    (ours.into(), theirs)
+    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
+    grantpt(&master).expect("it is ours");
+    unlockpt(&master).expect("it is ours");
+    let name = ptsname(&master, Vec::new()).expect("it has a name");
+    let slave = open(name, OFlags::RDWR | OFlags::NOCTTY, Mode::empty()).expect("it is there");
+    (master.into(), slave)
 }
 
 /// Reads until the text appears or the terminal closes.
@@ -39,17 +39,17 @@ fn read_until(terminal: &mut File, until: &str) -> String {
 fn terminal_output(args: &[&str], until: &str) -> String {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("it is bound").to_string();
-    let (mut ours, theirs) = terminal();
+    let (mut master, slave) = terminal();
     let mut child = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(args)
         .args(["--bootstrap-server", &address])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
-        .stderr(theirs)
+        .stderr(slave)
         .spawn()
         .expect("the tool is started");
     // The tool times out after a minute, which closes the terminal.
-    let text = read_until(&mut ours, until);
+    let text = read_until(&mut master, until);
     child.kill().expect("it is our child");
     child.wait().expect("it is our child");
     text
@@ -65,23 +65,23 @@ fn a_wait_of_more_than_a_second_is_announced() {
 #[test]
 fn the_metadata_shell_completes_words_and_lists_in_columns() {
     let node_dir = NodeDir::new();
-    let (mut ours, theirs) = terminal();
-    let again = || theirs.try_clone().expect("another handle");
+    let (mut master, slave) = terminal();
+    let clone_slave = || slave.try_clone().expect("another handle");
     let mut child = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-metadata-shell", "--snapshot"])
         .arg(node_dir.partition_file("__cluster_metadata", ".checkpoint"))
-        .stdin(again())
-        .stdout(again())
-        .stderr(again())
+        .stdin(clone_slave())
+        .stdout(clone_slave())
+        .stderr(clone_slave())
         .spawn()
         .expect("the tool is started");
-    drop(theirs);
-    read_until(&mut ours, ">> ");
-    ours.write_all(b"ls im\t\r").expect("it is typed");
+    drop(slave);
+    read_until(&mut master, ">> ");
+    master.write_all(b"ls im\t\r").expect("it is typed");
     let row = "acls          cluster  delegationToken  producerIds  scram";
-    let text = read_until(&mut ours, row);
+    let text = read_until(&mut master, row);
     assert!(text.contains(row), "{text:?}");
-    ours.write_all(b"\x1b[A\x15exit\r").expect("it is typed");
+    master.write_all(b"\x1b[A\x15exit\r").expect("it is typed");
     assert!(child.wait().expect("it is our child").success());
 }
 
@@ -92,8 +92,8 @@ const PANICKED: i32 = 101;
 fn output_need_not_be_read_to_the_end() {
     let node_dir = NodeDir::new();
     let node = node_dir.start_with_closed_stderr();
-    let sent = ["--topic", "t", "--max-messages", "10"];
-    let (status, _, stderr) = tool(&node, "kafka-verifiable-producer", &sent);
+    let producer_args = ["--topic", "t", "--max-messages", "10"];
+    let (status, _, stderr) = tool(&node, "kafka-verifiable-producer", &producer_args);
     assert_eq!(
         status, 0,
         "a node keeps serving if its log output is not read: {stderr}"
@@ -129,13 +129,13 @@ fn output_need_not_be_read_to_the_end() {
     for line in lines {
         let command = || {
             let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-            command.args(line).stdin(Stdio::null()).stdout(unread());
+            command.args(line).stdin(Stdio::null()).stdout(closed_pipe());
             command
         };
         let output = command().output().expect("the tool runs");
         let output = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!output.contains("panicked"), "{line:?}: {output}");
-        let silent = command().stderr(unread()).status().expect("the tool runs");
+        let silent = command().stderr(closed_pipe()).status().expect("the tool runs");
         assert_ne!(silent.code(), Some(PANICKED), "{line:?}");
     }
 }
@@ -175,13 +175,13 @@ done"#;
         .stdout(Stdio::piped())
         .spawn()
         .expect("bash is there, the scripts need it");
-    let mut typed = child.stdin.take().expect("it is piped");
+    let mut stdin = child.stdin.take().expect("it is piped");
     for (line, _) in COMPLETIONS {
-        writeln!(typed, "{line}").expect("bash reads");
+        writeln!(stdin, "{line}").expect("bash reads");
     }
-    drop(typed);
+    drop(stdin);
     let output = child.wait_with_output().expect("it is our child");
     let completed = String::from_utf8(output.stdout).expect("text");
-    let expected: Vec<&str> = COMPLETIONS.iter().map(|(_, words)| *words).collect();
+    let expected: Vec<&str> = COMPLETIONS.iter().map(|(_, completions)| *completions).collect();
     assert_eq!(completed.lines().collect::<Vec<_>>(), expected);
 }

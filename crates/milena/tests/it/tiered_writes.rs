@@ -86,9 +86,9 @@ impl Bucket {
     }
 
     fn wait_for(&self, node_dir: &NodeDir, starts: std::ops::Range<i64>) {
-        let what = format!("remote segments {starts:?}");
+        let description = format!("remote segments {starts:?}");
         let expected = Some(Vec::from_iter(starts));
-        node_dir.within(TIMEOUT, &what, || self.segments() == expected);
+        node_dir.wait_until(TIMEOUT, &description, || self.segments() == expected);
     }
 }
 
@@ -117,8 +117,8 @@ fn offset(address: &str, kind: i64) -> i64 {
 }
 
 fn wait_for_offset(node_dir: &NodeDir, address: &str, kind: i64, expected: i64) {
-    let what = format!("offset {kind} is {expected}");
-    node_dir.within(TIMEOUT, &what, || offset(address, kind) == expected);
+    let description = format!("offset {kind} is {expected}");
+    node_dir.wait_until(TIMEOUT, &description, || offset(address, kind) == expected);
 }
 
 fn alter(address: &str, kind: i8, key: &str, value: &str) {
@@ -178,7 +178,7 @@ fn sizes(address: &str) -> DescribeLogDirsPartition {
 
 fn wait_for_metric(node_dir: &NodeDir, name: &str, value: u64) {
     let line = format!("\nkafka_server_brokertopicmetrics_{name} {value}\n");
-    node_dir.within(TIMEOUT, &line, || metrics_page(node_dir).contains(&line));
+    node_dir.wait_until(TIMEOUT, &line, || metrics_page(node_dir).contains(&line));
 }
 
 /// The metrics of the node that was started last.
@@ -190,7 +190,7 @@ fn metrics_page(node_dir: &NodeDir) -> String {
 }
 
 /// A node whose topic has five records, all of which are only in remote storage.
-fn uploaded(customize: impl FnOnce(NodeDir) -> NodeDir) -> (Bucket, NodeDir, Node) {
+fn node_with_uploads(customize: impl FnOnce(NodeDir) -> NodeDir) -> (Bucket, NodeDir, Node) {
     let bucket = Bucket::new();
     let node_dir = bucket.configure(NodeDir::new());
     let node_dir = node_dir.with("remote.storage.upload.max.age.ms", "200");
@@ -205,7 +205,7 @@ fn uploaded(customize: impl FnOnce(NodeDir) -> NodeDir) -> (Bucket, NodeDir, Nod
 
 #[test]
 fn uploads_resume_after_a_restart_with_or_without_a_snapshot() {
-    let (bucket, node_dir, mut node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, mut node) = node_with_uploads(|node_dir| node_dir);
     wait_for_metric(&node_dir, "remotecopyrequests_total", 5);
     let snapshot = node_dir.data().join(SNAPSHOT);
     for round in 0..3 {
@@ -233,7 +233,7 @@ fn uploads_resume_after_a_restart_with_or_without_a_snapshot() {
 
 #[test]
 fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
-    let (_bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (_bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     node.stop();
     for index in 0..3 {
         let segment = format!("__remote_log_metadata-{index}/{:020}", 0);
@@ -293,7 +293,7 @@ fn local_retention_of_the_broker_or_the_topic_deletes_only_local_copies() {
         bucket.wait_for(&node_dir, 0..2);
         assert_eq!(offset(&node.address, EARLIEST_LOCAL), 0);
         alter(&node.address, kind, key, "1");
-        node_dir.within(TIMEOUT, key, || offset(&node.address, EARLIEST_LOCAL) >= 2);
+        node_dir.wait_until(TIMEOUT, key, || offset(&node.address, EARLIEST_LOCAL) >= 2);
         assert_eq!(offset(&node.address, EARLIEST), 0);
     }
 }
@@ -357,7 +357,7 @@ fn the_metadata_topic_is_configured_under_the_managers_prefix() {
 
 #[test]
 fn dump_log_prints_the_metadata_records_as_kafka_does() {
-    let (_bucket, node_dir, node) = uploaded(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
+    let (_bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
     let id = Wire::connect(&node.address).topic_id(TOPIC);
     let output = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-dump-log", "--remote-log-metadata-decoder", "--files"])
@@ -389,7 +389,7 @@ fn dump_log_prints_the_metadata_records_as_kafka_does() {
 
 #[test]
 fn retention_and_delete_records_remove_objects() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     let segment_bytes = sizes(&node.address).remote_size / 5;
     delete_records(&node.address, 1);
     bucket.wait_for(&node_dir, 1..5);
@@ -406,7 +406,7 @@ fn retention_and_delete_records_remove_objects() {
 
 #[test]
 fn an_outage_keeps_local_segments_and_is_reported() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     bucket.fail();
     produce(&node.address, 2);
     node_dir.wait_for_log("Tiered storage cannot upload segments");
@@ -426,7 +426,7 @@ fn an_outage_keeps_local_segments_and_is_reported() {
 
 #[test]
 fn a_topic_that_is_deleted_during_an_outage_is_cleaned_up_after_a_restart() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     bucket.fail();
     delete_topic(&node.address, TOPIC);
     node_dir.wait_for_log("Tiered storage cannot delete remote segments");
@@ -443,7 +443,7 @@ fn a_topic_that_is_deleted_during_an_outage_is_cleaned_up_after_a_restart() {
 
 #[test]
 fn disabling_deletes_the_objects_also_across_a_restart() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     alter(
         &node.address,
         BROKER_CONFIG,
@@ -467,7 +467,7 @@ fn disabling_deletes_the_objects_also_across_a_restart() {
 #[test]
 fn nothing_is_deleted_while_deletion_is_disabled() {
     let (bucket, node_dir, node) =
-        uploaded(|node_dir| node_dir.with("remote.storage.deletion.enable", "false"));
+        node_with_uploads(|node_dir| node_dir.with("remote.storage.deletion.enable", "false"));
     alter(&node.address, TOPIC_CONFIG, "retention.ms", "1");
     delete_records(&node.address, 2);
     wait_for_metric(&node_dir, "remotedeletelagsegments", 2);
@@ -488,7 +488,7 @@ fn nothing_is_deleted_while_deletion_is_disabled() {
 
 #[test]
 fn a_read_only_cluster_neither_uploads_nor_deletes() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     node.stop();
     let node_dir = node_dir.with("remote.storage.read.only", "true");
     let node = node_dir.start();
@@ -508,7 +508,7 @@ fn a_read_only_cluster_neither_uploads_nor_deletes() {
 
 #[test]
 fn segments_of_an_unknown_topic_are_kept() {
-    let (bucket, other, node) = uploaded(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
+    let (bucket, other, node) = node_with_uploads(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
     node.stop();
     let node_dir = bucket.configure(NodeDir::new()).with(METADATA_PARTITIONS, "1");
     let node = node_dir.start();
@@ -533,7 +533,7 @@ fn segments_of_an_unknown_topic_are_kept() {
 
 #[test]
 fn a_deleted_metadata_topic_is_recreated_and_no_object_is_deleted() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     node.stop();
     let node = node_dir.start();
     delete_topic(&node.address, METADATA);
@@ -545,7 +545,7 @@ fn a_deleted_metadata_topic_is_recreated_and_no_object_is_deleted() {
 
 #[test]
 fn a_lost_epoch_checkpoint_is_rebuilt_from_the_remote_metadata() {
-    let (bucket, node_dir, mut node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, mut node) = node_with_uploads(|node_dir| node_dir);
     let checkpoint = node_dir.data().join("tiered-0/leader-epoch-checkpoint");
     for round in 0..3 {
         node.stop();
@@ -571,7 +571,7 @@ fn a_lost_epoch_checkpoint_is_rebuilt_from_the_remote_metadata() {
 fn disabling_does_not_delete_what_another_broker_uploads_later() {
     /// The position of the segment id in a record of this topic.
     const SEGMENT_ID: usize = 31;
-    let (_bucket, node_dir, node) = uploaded(|node_dir| {
+    let (_bucket, node_dir, node) = node_with_uploads(|node_dir| {
         node_dir.with(METADATA_PARTITIONS, "1")
             .with("remote.storage.deletion.enable", "false")
     });
@@ -593,10 +593,10 @@ fn disabling_does_not_delete_what_another_broker_uploads_later() {
 fn the_copy_quota_delays_uploads_until_it_is_raised() {
     let key = "remote.log.manager.copy.max.bytes.per.second";
     let (bucket, node_dir, node) =
-        uploaded(|node_dir| node_dir.with("remote.log.manager.copy.quota.window.num", "600"));
+        node_with_uploads(|node_dir| node_dir.with("remote.log.manager.copy.quota.window.num", "600"));
     alter(&node.address, BROKER_CONFIG, key, "1");
     let is_throttled = || !metrics_page(&node_dir).contains("remote_copy_throttle_time_max 0\n");
-    node_dir.within(TIMEOUT, "a throttle time", is_throttled);
+    node_dir.wait_until(TIMEOUT, "a throttle time", is_throttled);
     produce(&node.address, 2);
     wait_for_metric(&node_dir, "remotecopylagsegments", 2);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..5)));
@@ -646,7 +646,7 @@ fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
     let (metadata, _) = client.topic(METADATA).unwrap();
     assert!(metadata.iter().all(|p| p.replica_nodes.len() == 3));
     let follower_has_offloaded = || sizes(&cluster.node(2).address).partition_size == 0;
-    cluster.node_dirs[1].within(
+    cluster.node_dirs[1].wait_until(
         TIMEOUT,
         "the follower's local retention",
         follower_has_offloaded,

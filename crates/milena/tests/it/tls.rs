@@ -14,7 +14,7 @@ use milena_tls::{Certificate, ClientTls};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::fetching::{Topic, bytes, only};
+use crate::fetching::{Topic, bytes, only_partition};
 use crate::node::{NodeDir, TIMEOUT};
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions, batch, produce};
 
@@ -30,12 +30,12 @@ struct Authority {
 
 impl Authority {
     fn new() -> Authority {
-        let mut own = CertificateParams::default();
-        own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        own.distinguished_name.push(DnType::CommonName, "Authority");
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, "Authority");
         let key = KeyPair::generate().expect("a key");
-        let pem = own.self_signed(&key).expect("signed").pem();
-        let issuer = Issuer::new(own, key);
+        let pem = params.self_signed(&key).expect("signed").pem();
+        let issuer = Issuer::new(params, key);
         Authority { issuer, pem }
     }
 
@@ -49,17 +49,17 @@ impl Authority {
     }
 
     fn sign_until(&self, to: &Path, name: &str, end: SystemTime) -> String {
-        let mut own =
+        let mut params =
             CertificateParams::new(vec!["localhost".into(), "127.0.0.1".into()]).expect("hosts");
-        own.not_after = end.into();
-        own.distinguished_name = Default::default();
-        own.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = end.into();
+        params.distinguished_name = Default::default();
+        params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().expect("a key");
-        let signed = own.signed_by(&key, &self.issuer).expect("signed");
+        let signed = params.signed_by(&key, &self.issuer).expect("signed");
         // Replace the file atomically.
-        let beside = to.with_extension("new");
-        fs::write(&beside, key.serialize_pem() + &signed.pem()).expect("written");
-        fs::rename(&beside, to).expect("renamed");
+        let temp_path = to.with_extension("new");
+        fs::write(&temp_path, key.serialize_pem() + &signed.pem()).expect("written");
+        fs::rename(&temp_path, to).expect("renamed");
         to.display().to_string()
     }
 
@@ -78,15 +78,15 @@ fn node_dir(authority: &Authority) -> (NodeDir, String) {
     let node_dir = NodeDir::new();
     let ca = node_dir.path().join("ca.pem");
     fs::write(&ca, &authority.pem).expect("written");
-    let own = authority.sign(&node_dir.path().join("own.pem"), "node1");
+    let keystore = authority.sign(&node_dir.path().join("own.pem"), "node1");
     let node_dir = node_dir
         .with("listeners", "SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
         .with("listener.security.protocol.map", "SSL:SSL,CONTROLLER:SSL")
         .with("inter.broker.listener.name", "SSL")
         .with("ssl.client.auth", "required")
         .with("ssl.truststore.location", &ca.display().to_string())
-        .with("ssl.keystore.location", &own);
-    (node_dir, own)
+        .with("ssl.keystore.location", &keystore);
+    (node_dir, keystore)
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
     let (node_dir, _) = node_dir(&authority);
     let node = node_dir.start();
     let alice = authority.sign(&node_dir.path().join("alice.pem"), "alice");
-    let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&alice)));
+    let mut wire = Wire::connect_tls(&node.address, &authority.client(Some(&alice)));
     let topic = Topic::new(&mut wire, "t", 1);
     // Alternate batches that are too large to encrypt in one step with small ones.
     let mut sent = Vec::new();
@@ -106,7 +106,7 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
         sent.push(large);
     }
     let response = wire.call(&topic.fetch(&[(0, 0)]), 16);
-    let fetched = bytes(only(&response));
+    let fetched = bytes(only_partition(&response));
     for value in sent {
         assert!(fetched.windows(value.len()).any(|part| part == value));
     }
@@ -121,7 +121,7 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
     drop(node);
 
     let node = node_dir.start();
-    let mut anonymous = Wire::connect_by(&node.address, &authority.client(None));
+    let mut anonymous = Wire::connect_tls(&node.address, &authority.client(None));
     assert!(anonymous.try_call(&api_versions(), 3).is_none());
     node_dir.wait_for_log("it sent no certificate");
     node.stop();
@@ -130,9 +130,9 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
 #[test]
 fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
     let authority = Authority::new();
-    let (node_dir, own) = node_dir(&authority);
+    let (node_dir, keystore) = node_dir(&authority);
     let node = node_dir.start();
-    let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
+    let mut wire = Wire::connect_tls(&node.address, &authority.client(Some(&keystore)));
     // The sizes lie around those of the read buffers, of a TLS record, and of a piece that is encrypted at once.
     let sizes = [1, 500, 16_300, 900_000, 7, 17_400, 131_000, 131_072, 40];
     let topic = Topic::new(&mut wire, "t", sizes.len() as i32);
@@ -171,21 +171,21 @@ fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
 fn configs_restrict_tls_protocols_ciphers_and_hosts() {
     const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     let authority = Authority::new();
-    let (node_dir, own) = node_dir(&authority);
+    let (node_dir, keystore) = node_dir(&authority);
     let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../security/tls/tests/stores");
     let node_dir = node_dir.with("ssl.enabled.protocols", "TLSv1.2").with(
         "ssl.cipher.suites",
         &format!("{AES_128},TLS_AES_128_GCM_SHA256"),
     );
     let node = node_dir.start();
-    let is_served = |more: (&str, &str)| {
+    let is_served = |extra: (&str, &str)| {
         let keys = |key: &str| match key {
             "ssl.truststore.certificates" => Some(authority.pem.clone()),
-            "ssl.keystore.location" => Some(own.clone()),
-            _ => (key == more.0).then(|| more.1.to_owned()),
+            "ssl.keystore.location" => Some(keystore.clone()),
+            _ => (key == extra.0).then(|| extra.1.to_owned()),
         };
         let client = ClientTls::new(&keys, &|path| fs::read(path)).expect("good keys");
-        let mut wire = Wire::connect_by(&node.address, &client);
+        let mut wire = Wire::connect_tls(&node.address, &client);
         wire.try_call(&api_versions(), 3).is_some()
     };
     assert!(is_served(("ssl.cipher.suites", AES_128)));
@@ -195,7 +195,7 @@ fn configs_restrict_tls_protocols_ciphers_and_hosts() {
     node.stop();
     let node_dir = node_dir.with("ssl.endpoint.identification.algorithm", "ldap");
     assert!(
-        node_dir.refusal()
+        node_dir.start_expecting_failure()
             .contains("ssl.endpoint.identification.algorithm=ldap")
     );
     let store = stores.join("trust.p12").display().to_string();
@@ -203,7 +203,7 @@ fn configs_restrict_tls_protocols_ciphers_and_hosts() {
         .with("ssl.truststore.location", &store)
         .with("ssl.endpoint.identification.algorithm", "https")
         .with("ssl.truststore.password", "wrong");
-    let refused = node_dir.refusal();
+    let refused = node_dir.start_expecting_failure();
     assert!(
         refused.contains("ssl.truststore.password is incorrect"),
         "{refused}"
@@ -214,7 +214,7 @@ fn configs_restrict_tls_protocols_ciphers_and_hosts() {
 fn tls_on_a_plain_listener_is_named_in_the_log() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
-    let mut wire = Wire::connect_by(&node.address, &Authority::new().client(None));
+    let mut wire = Wire::connect_tls(&node.address, &Authority::new().client(None));
     assert!(wire.try_call(&api_versions(), 3).is_none());
     node_dir.wait_for_log("it speaks TLS, and this listener does not");
 }
@@ -222,11 +222,11 @@ fn tls_on_a_plain_listener_is_named_in_the_log() {
 #[test]
 fn a_certificate_changes_by_its_key_and_by_its_file() {
     let authority = Authority::new();
-    let (node_dir, own) = node_dir(&authority);
+    let (node_dir, keystore) = node_dir(&authority);
     let node = node_dir.start();
-    let client = authority.client(Some(&own));
-    let shown = || {
-        let mut wire = Wire::connect_by(&node.address, &client);
+    let client = authority.client(Some(&keystore));
+    let served_certificate = || {
+        let mut wire = Wire::connect_tls(&node.address, &client);
         assert!(wire.is_served());
         let certificate = wire.certificate().expect("it has shown one");
         (
@@ -236,47 +236,47 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
             certificate,
         )
     };
-    let first = shown();
+    let first = served_certificate();
     assert_eq!(first.0, "CN=node1");
-    let mut wire = Wire::connect_by(&node.address, &client);
+    let mut wire = Wire::connect_tls(&node.address, &client);
     let file = |name| node_dir.path().join(name);
     let other_name = authority.sign(&file("other.pem"), "node2");
-    let stranger = Authority::new().sign(&file("stranger.pem"), "node1");
+    let untrusted = Authority::new().sign(&file("stranger.pem"), "node1");
     let yesterday = SystemTime::now() - Duration::from_secs(86_400);
     let expired = authority.sign_until(&file("expired.pem"), "node1", yesterday);
-    for (store, word) in [
-        (&*stranger, "other nodes would refuse"),
+    for (store, expected) in [
+        (&*untrusted, "other nodes would refuse"),
         (&*expired, "expired on"),
         ("/no/such/file", "/no/such/file"),
         (&*other_name, "ssl.allow.dn.changes"),
     ] {
         let (code, reason) = wire.alter_config(BROKER, "1", KEYSTORE, Some(store));
         assert_eq!(code, ErrorCode::InvalidRequest.code());
-        assert!(reason.expect("a reason").contains(word));
+        assert!(reason.expect("a reason").contains(expected));
     }
-    assert_eq!(shown(), first, "the earlier one stays");
+    assert_eq!(served_certificate(), first, "the earlier one stays");
 
     let second = authority.sign(&file("second.pem"), "node1");
     let (code, reason) = wire.alter_config(BROKER, "1", KEYSTORE, Some(&second));
     assert_eq!(code, 0, "{reason:?}");
-    node_dir.within(TIMEOUT, "a certificate by its key", || shown() != first);
-    let by_key = shown();
+    node_dir.wait_until(TIMEOUT, "a certificate by its key", || served_certificate() != first);
+    let by_key = served_certificate();
 
     authority.sign(&file("second.pem"), "node1");
-    node_dir.within(TIMEOUT, "a certificate by its file", || shown() != by_key);
-    let by_file = shown();
+    node_dir.wait_until(TIMEOUT, "a certificate by its file", || served_certificate() != by_key);
+    let by_file = served_certificate();
     node_dir.wait_for_log("new certificate of CN=node1, valid until");
 
     fs::write(file("second.pem"), "nothing").expect("written");
     node_dir.wait_for_log("the previous store stays in use");
-    assert_eq!(shown(), by_file);
+    assert_eq!(served_certificate(), by_file);
     assert!(wire.is_served(), "an open connection lives on");
     node.stop();
 }
 
 /// Returns the certificate that a new connection receives, or `None` if the node rejects the client.
 fn presented(address: &str, client: &ClientTls) -> Option<Vec<u8>> {
-    let mut wire = Wire::connect_by(address, client);
+    let mut wire = Wire::connect_tls(address, client);
     wire.try_call(&api_versions(), 3)?;
     wire.certificate().map(|der| der.to_vec())
 }
@@ -284,25 +284,25 @@ fn presented(address: &str, client: &ClientTls) -> Option<Vec<u8>> {
 #[test]
 fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     let (authority, second, third) = (Authority::new(), Authority::new(), Authority::new());
-    let (node_dir, own) = node_dir(&authority);
+    let (node_dir, keystore) = node_dir(&authority);
     let node = node_dir.start();
     let file = |name| node_dir.path().join(name);
     let alice = authority.client(Some(&second.sign(&file("alice.pem"), "alice")));
     let bob = authority.client(Some(&third.sign(&file("bob.pem"), "bob")));
     assert_eq!(presented(&node.address, &alice), None);
-    fs::write(&own, "garbage").expect("the file is written");
+    fs::write(&keystore, "garbage").expect("the file is written");
     fs::write(file("ca.pem"), authority.pem.clone() + &second.pem).expect("the file is written");
-    node_dir.within(TIMEOUT, "the new trust store applies", || {
+    node_dir.wait_until(TIMEOUT, "the new trust store applies", || {
         presented(&node.address, &alice).is_some()
     });
 
-    let mut wire = Wire::connect_by(&node.address, &alice);
+    let mut wire = Wire::connect_tls(&node.address, &alice);
     fs::write(file("new.pem"), authority.pem.clone() + &third.pem).expect("the file is written");
     let location = file("new.pem").display().to_string();
     let key = "listener.name.ssl.ssl.truststore.location";
     let (code, reason) = wire.alter_config(BROKER, "1", key, Some(&location));
     assert_eq!(code, 0, "{reason:?}");
-    node_dir.within(TIMEOUT, "the configured trust store applies", || {
+    node_dir.wait_until(TIMEOUT, "the configured trust store applies", || {
         presented(&node.address, &bob).is_some()
     });
     assert_eq!(presented(&node.address, &alice), None);
@@ -311,15 +311,15 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
 #[test]
 fn the_certificate_and_its_ca_can_change_together() {
     let (first, second) = (Authority::new(), Authority::new());
-    let (node_dir, own) = node_dir(&first);
+    let (node_dir, keystore) = node_dir(&first);
     let node_dir = node_dir.with("ssl.allow.ca.changes", "true");
     let node = node_dir.start();
     let file = |name| node_dir.path().join(name);
     let former = second.client(Some(&first.sign(&file("former.pem"), "former")));
     let current = second.client(Some(&second.sign(&file("current.pem"), "current")));
-    second.sign(Path::new(&own), "node1");
+    second.sign(Path::new(&keystore), "node1");
     fs::write(file("ca.pem"), &second.pem).expect("the file is written");
-    node_dir.within(TIMEOUT, "both stores apply", || {
+    node_dir.wait_until(TIMEOUT, "both stores apply", || {
         presented(&node.address, &current).is_some()
     });
     assert_eq!(presented(&node.address, &former), None);
@@ -327,9 +327,9 @@ fn the_certificate_and_its_ca_can_change_together() {
 
 /// Writes `tls.key` and `tls.crt`, as cert-manager does.
 fn write_separate_files(authority: &Authority, dir: &Path) {
-    let both = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));
-    let both = both.expect("the file is read");
-    let (key, chain) = both.split_at(both.find("-----BEGIN CERT").expect("a certificate"));
+    let pem = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));
+    let pem = pem.expect("the file is read");
+    let (key, chain) = pem.split_at(pem.find("-----BEGIN CERT").expect("a certificate"));
     fs::write(dir.join("tls.key"), key).expect("the file is written");
     fs::write(dir.join("tls.crt"), chain).expect("the file is written");
 }
@@ -364,7 +364,7 @@ fn separate_key_and_certificate_files_are_reloaded() {
     let client = authority.client(None);
     let first = presented(&node.address, &client).expect("the node accepts the client");
     renew();
-    node_dir.within(TIMEOUT, "the renewed certificate applies", || {
+    node_dir.wait_until(TIMEOUT, "the renewed certificate applies", || {
         presented(&node.address, &client).is_some_and(|certificate| certificate != first)
     });
 }
@@ -446,11 +446,11 @@ fn anonymous_users_are_no_longer_served_when_certificates_become_required() {
             crate::console::request(port, line, "", "").starts_with("HTTP/1.0 200 ")
         })
     };
-    node_dir.within(TIMEOUT, "both serve", || served() == [true; 2]);
+    node_dir.wait_until(TIMEOUT, "both serve", || served() == [true; 2]);
     let key = "listener.name.ssl.ssl.client.auth";
     let result = Wire::connect(&node.address).alter_config(BROKER, "1", key, Some("required"));
     assert_eq!(result.0, 0, "{result:?}");
-    node_dir.within(TIMEOUT, "both refuse", || served() == [false; 2]);
+    node_dir.wait_until(TIMEOUT, "both refuse", || served() == [false; 2]);
 }
 
 #[test]
@@ -488,7 +488,7 @@ fn the_console_follows_separate_key_certificate_and_ca_files() {
     let _node = node_dir.start();
     assert!(logs_in_to_console(port, &first), "{}", node_dir.log());
     renew(&second);
-    node_dir.within(TIMEOUT, "the console uses the new files", || {
+    node_dir.wait_until(TIMEOUT, "the console uses the new files", || {
         logs_in_to_console(port, &second)
     });
 }
@@ -496,18 +496,18 @@ fn the_console_follows_separate_key_certificate_and_ca_files() {
 #[test]
 fn the_first_client_after_a_start_meets_the_stores_that_were_set_last() {
     let authority = Authority::new();
-    let (node_dir, own) = node_dir(&authority);
+    let (node_dir, keystore) = node_dir(&authority);
     let node = node_dir.start();
-    let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
+    let mut wire = Wire::connect_tls(&node.address, &authority.client(Some(&keystore)));
     let second = authority.sign(&node_dir.path().join("second.pem"), "node1");
     assert_eq!(wire.alter_config(BROKER, "1", KEYSTORE, Some(&second)).0, 0);
     node.stop();
     authority.sign(Path::new(&second), "renamed");
     let node = node_dir.start();
-    let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
+    let mut wire = Wire::connect_tls(&node.address, &authority.client(Some(&keystore)));
     assert!(wire.is_served());
-    let shown = Certificate::read(&wire.certificate().expect("it has shown one"));
-    assert_eq!(shown.expect("a certificate").subject, "CN=renamed");
+    let certificate = Certificate::read(&wire.certificate().expect("it has shown one"));
+    assert_eq!(certificate.expect("a certificate").subject, "CN=renamed");
 }
 
 #[test]
@@ -515,12 +515,12 @@ fn session_tickets_do_not_outlive_the_clients_certificate() {
     let authority = Authority::new();
     let (node_dir, _) = node_dir(&authority);
     let node = node_dir.start();
-    let soon = SystemTime::now() + Duration::from_secs(2);
-    let alice = authority.sign_until(&node_dir.path().join("alice.pem"), "alice", soon);
+    let expires_at = SystemTime::now() + Duration::from_secs(2);
+    let alice = authority.sign_until(&node_dir.path().join("alice.pem"), "alice", expires_at);
     // The shared configuration stores session tickets, so each connection resumes the previous session.
     let client = authority.client(Some(&alice));
-    node_dir.within(TIMEOUT, "the client is refused", || {
-        let mut wire = Wire::connect_by(&node.address, &client);
+    node_dir.wait_until(TIMEOUT, "the client is refused", || {
+        let mut wire = Wire::connect_tls(&node.address, &client);
         wire.try_call(&api_versions(), 3).is_none()
     });
     node_dir.wait_for_log("expired");
@@ -529,7 +529,7 @@ fn session_tickets_do_not_outlive_the_clients_certificate() {
 #[test]
 fn principal_mapping_rules_do_not_apply_with_sasl() {
     let authority = Authority::new();
-    let (node_dir, own) = node_dir(&authority);
+    let (node_dir, keystore) = node_dir(&authority);
     let node_dir = node_dir
         .with(
             "listeners",
@@ -546,5 +546,5 @@ fn principal_mapping_rules_do_not_apply_with_sasl() {
             "RULE:^OU=(.*)$/$1/",
         );
     let node = node_dir.start();
-    assert!(Wire::connect_by(&node.address, &authority.client(Some(&own))).is_served());
+    assert!(Wire::connect_tls(&node.address, &authority.client(Some(&keystore))).is_served());
 }

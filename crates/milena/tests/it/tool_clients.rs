@@ -67,10 +67,10 @@ fn partitions_move_between_members_that_the_coordinator_assigns() {
         };
         members.iter().map(counts).sum::<u32>()
     };
-    node_dir.within(TIMEOUT, "all is read", || read(&[&first, &second]) >= 200);
+    node_dir.wait_until(TIMEOUT, "all is read", || read(&[&first, &second]) >= 200);
     assert!(second.stop(TIMEOUT).success(), "{}", second.output());
     let assigned = || first.output().matches("partitions_assigned").count();
-    node_dir.within(TIMEOUT, "one has all again", || assigned() >= 2);
+    node_dir.wait_until(TIMEOUT, "one has all again", || assigned() >= 2);
     assert!(first.stop(TIMEOUT).success(), "{}", first.output());
     assert_eq!(read(&[&first, &second]), 200, "nothing is read twice");
     let all = format!("{}{}", first.output(), second.output());
@@ -112,7 +112,7 @@ fn producers_measure_in_transactions_of_either_protocol() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     create(&node, "ledger", "1");
-    let sending = |more: &[&str]| {
+    let produce = |extra_args: &[&str]| {
         let args = [
             "--topic",
             "ledger",
@@ -121,12 +121,12 @@ fn producers_measure_in_transactions_of_either_protocol() {
             "--throughput",
             "500",
         ];
-        let args = [&args[..], &["--record-size", "10"], more].concat();
+        let args = [&args[..], &["--record-size", "10"], extra_args].concat();
         let (status, printed, stderr) = tool(&node, "kafka-producer-perf-test", &args);
         assert_eq!(status, 0, "{stderr}");
         assert!(printed.contains("100 records sent"), "{printed}");
     };
-    sending(&[
+    produce(&[
         "--transactional-id",
         "second",
         "--transaction-duration-ms",
@@ -135,8 +135,8 @@ fn producers_measure_in_transactions_of_either_protocol() {
     let first = ["downgrade", "--feature", "transaction.version=1"];
     let (status, _, stderr) = tool(&node, "kafka-features", &first);
     assert_eq!(status, 0, "{stderr}");
-    sending(&["--transaction-duration-ms", "20"]);
-    sending(&["--command-property", "transactional.id=first"]);
+    produce(&["--transaction-duration-ms", "20"]);
+    produce(&["--command-property", "transactional.id=first"]);
     assert_eq!(committed(&node, "ledger", "300").1.lines().count(), 300);
     let (_, table, _) = tool(&node, "kafka-transactions", &["list"]);
     assert_eq!(table.matches("CompleteCommit").count(), 3, "{table}");
@@ -172,11 +172,11 @@ fn metadata_is_a_tree_of_files() {
     let log = node_dir
         .data()
         .join("__cluster_metadata-0/00000000000000000000.log");
-    let shell = |words: &[&str]| {
+    let shell = |args: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_milena"))
             .args(["kafka-metadata-shell", "--snapshot"])
             .arg(&log)
-            .args(words)
+            .args(args)
             .output()
             .expect("the tool runs");
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");

@@ -85,9 +85,9 @@ fn configs_are_altered_and_described() {
     let node = node_dir.start();
     tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
     for (line, status, stdout) in CONFIGS {
-        let (ended, printed, stderr) = configs(&node, line);
+        let (exit_code, printed, stderr) = configs(&node, line);
         assert_eq!(
-            (ended, printed.as_str()),
+            (exit_code, printed.as_str()),
             (*status, *stdout),
             "{line}: {stderr}"
         );
@@ -152,11 +152,11 @@ fn log_levels_are_set_while_the_node_runs() {
 #[test]
 fn an_advertised_address_that_cannot_be_reached_is_named() {
     let [port, controller, unused_port] = milena_testkit::free_ports();
-    let nowhere = format!("127.0.0.1:{unused_port}");
+    let unreachable = format!("127.0.0.1:{unused_port}");
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
     let node_dir = NodeDir::new()
         .with("listeners", &listeners)
-        .with("advertised.listeners", &format!("PLAINTEXT://{nowhere}"));
+        .with("advertised.listeners", &format!("PLAINTEXT://{unreachable}"));
     let mut node = node_dir.start();
     // The startup message shows the advertised address.
     node.address = format!("127.0.0.1:{port}");
@@ -166,7 +166,7 @@ fn an_advertised_address_that_cannot_be_reached_is_named() {
         &["--list", "--timeout", "1500"],
     );
     let expected = format!(
-        "broker 1 advertises the address {nowhere}, which cannot be reached from here (Connection refused (os error 111)): either the node is down, or its advertised.listeners must be set to a reachable address"
+        "broker 1 advertises the address {unreachable}, which cannot be reached from here (Connection refused (os error 111)): either the node is down, or its advertised.listeners must be set to a reachable address"
     );
     assert_eq!(status, 0, "as Kafka's tool");
     assert!(
@@ -204,11 +204,11 @@ fn the_cluster_tool_shows_versions_and_unregisters_controllers() {
 fn server_stop(node_dir: &NodeDir, pid: u32, args: &[&str]) -> Output {
     let bin = node_dir.path().join("bin");
     fs::create_dir_all(&bin).expect("a folder");
-    let seen = format!(
+    let command_line = format!(
         "milena kafka-server-start {}/server.properties",
         node_dir.path().display()
     );
-    let text = format!("#!/bin/sh\ncase $1 in ax) echo {pid} {seen} ;; *) echo {seen} ;; esac\n");
+    let text = format!("#!/bin/sh\ncase $1 in ax) echo {pid} {command_line} ;; *) echo {command_line} ;; esac\n");
     let ps = bin.join("ps");
     fs::write(&ps, text).expect("it is written");
     fs::set_permissions(&ps, Permissions::from_mode(0o755)).expect("it is ours");
@@ -241,8 +241,8 @@ fn the_stop_script_stops_only_the_selected_node() {
         (&["--node-id="], 1),
         (&[&other.display().to_string()], 1),
     ] {
-        let ended = server_stop(&node_dir, pid, args).status.code();
-        assert_eq!(ended, Some(status), "{args:?}");
+        let exit_code = server_stop(&node_dir, pid, args).status.code();
+        assert_eq!(exit_code, Some(status), "{args:?}");
     }
     tool(
         &node,
@@ -254,13 +254,13 @@ fn the_stop_script_stops_only_the_selected_node() {
     let file = node_dir.path().join("data/../server.properties");
     let stopped = server_stop(&node_dir, pid, &[&file.display().to_string()]);
     assert!(stopped.status.success(), "{stopped:?}");
-    assert!(node.ended_well(), "{}", node_dir.log());
+    assert!(node.exited_cleanly(), "{}", node_dir.log());
     assert!(node_dir.log().contains("stopping: SIGTERM"), "{}", node_dir.log());
 }
 
 /// Produces 3000 records twice with `kafka-producer-perf-test`.
 fn measure_producers(node: &Node) {
-    let sending = [
+    let producer_args = [
         "--topic",
         "perf",
         "--num-records",
@@ -270,11 +270,11 @@ fn measure_producers(node: &Node) {
         "--throughput",
         "-1",
     ];
-    for more in [
+    for extra_args in [
         vec!["--print-metrics"],
         vec!["--command-property", "acks=1", "compression.type=lz4"],
     ] {
-        let args: Vec<&str> = sending.iter().copied().chain(more).collect();
+        let args: Vec<&str> = producer_args.iter().copied().chain(extra_args).collect();
         let (status, printed, stderr) = tool(node, "kafka-producer-perf-test", &args);
         assert_eq!(status, 0, "{stderr}");
         let line = |begin: &str| printed.lines().rfind(|line| line.starts_with(begin));
@@ -312,7 +312,7 @@ fn performance_is_measured() {
         "{printed}"
     );
     assert!(printed.contains("\"sent\":5,\"acked\":5"), "{printed}");
-    let reading = [
+    let consumer_args = [
         "--topic",
         "perf",
         "--num-records",
@@ -322,7 +322,7 @@ fn performance_is_measured() {
         "--hide-header",
         "--print-metrics",
     ];
-    let (status, printed, stderr) = tool(&node, "kafka-consumer-perf-test", &reading);
+    let (status, printed, stderr) = tool(&node, "kafka-consumer-perf-test", &consumer_args);
     assert_eq!(status, 0, "{stderr}");
     assert_eq!(printed.split(", ").nth(4), Some("6005"), "{printed}");
     let read = "consumer-fetch-manager-metrics:records-consumed-total:";
@@ -331,11 +331,11 @@ fn performance_is_measured() {
         read.is_some_and(|line| line.ends_with(" : 6005.000")),
         "{printed}"
     );
-    let few = ["--topic", "perf", "--num-records", "1", "--hide-header"];
-    let (status, printed, stderr) = tool(&node, "kafka-consumer-perf-test", &few);
+    let one_record = ["--topic", "perf", "--num-records", "1", "--hide-header"];
+    let (status, printed, stderr) = tool(&node, "kafka-consumer-perf-test", &one_record);
     let polled = printed.split(", ").nth(4);
     assert_eq!((status, polled), (0, Some("500")), "a whole poll: {stderr}");
-    let both = [
+    let latency_args = [
         "--topic",
         "perf",
         "--num-records",
@@ -345,7 +345,7 @@ fn performance_is_measured() {
         "--record-size",
         "20",
     ];
-    let (status, printed, stderr) = tool(&node, "kafka-e2e-latency", &both);
+    let (status, printed, stderr) = tool(&node, "kafka-e2e-latency", &latency_args);
     assert_eq!(status, 0, "{stderr}");
     assert!(printed.contains("Percentiles: 50th = "), "{printed}");
     println!("tools: 6005 records sent and read, 10 ways measured");
@@ -355,11 +355,11 @@ fn performance_is_measured() {
 fn verifiable_clients_print_each_event() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
-    let sending = ["--topic", "told", "--max-messages", "500"];
-    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &sending);
+    let producer_args = ["--topic", "told", "--max-messages", "500"];
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &producer_args);
     assert_eq!(status, 0, "{stderr}");
     assert_eq!(printed.matches("producer_send_success").count(), 500);
-    let reading = [
+    let consumer_args = [
         "--topic",
         "told",
         "--group-id",
@@ -367,7 +367,7 @@ fn verifiable_clients_print_each_event() {
         "--max-messages",
         "500",
     ];
-    let (status, printed, stderr) = tool(&node, "kafka-verifiable-consumer", &reading);
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-consumer", &consumer_args);
     assert_eq!(status, 0, "{stderr}");
     let lines = [
         "startup_complete",

@@ -31,19 +31,19 @@ pub const TV2: (i16, i16) = (12, 5);
 pub const TV1: (i16, i16) = (9, 3);
 
 /// Retries until `attempt` returns a value.
-pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+pub fn eventually<T>(description: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        if let Some(done) = attempt() {
-            return done;
+        if let Some(value) = attempt() {
+            return value;
         }
-        assert!(Instant::now() < deadline, "{what}: not in time");
+        assert!(Instant::now() < deadline, "{description}: not in time");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
 /// Whether clients retry this error.
-pub fn is_temporary(code: i16) -> bool {
+pub fn is_retriable(code: i16) -> bool {
     [
         ErrorCode::CoordinatorNotAvailable,
         ErrorCode::CoordinatorLoadInProgress,
@@ -92,11 +92,11 @@ impl Producer {
         }
         drop(wire);
         let wires = [(); 2].map(|()| Wire::connect(&node.address));
-        Producer::of(wires, name, "copiers", versions, timeout_ms)
+        Producer::from_wires(wires, name, "copiers", versions, timeout_ms)
     }
 
     /// `wires` connect to the leader of its partitions and of the group's offsets, and to its transaction coordinator.
-    pub fn of(
+    pub fn from_wires(
         wires: [Wire; 2],
         name: &'static str,
         group: &str,
@@ -117,7 +117,7 @@ impl Producer {
         }
     }
 
-    pub fn is_new(&self) -> bool {
+    pub fn is_tv2(&self) -> bool {
         self.versions == TV2
     }
 
@@ -136,7 +136,7 @@ impl Producer {
             let response = self.coordinator.call(&request, 3);
             let topics = response.results_by_topic_v3_and_below;
             let code = topics[0].results_by_partition[0].partition_error_code;
-            (!is_temporary(code)).then_some(code)
+            (!is_retriable(code)).then_some(code)
         })
     }
 
@@ -170,8 +170,8 @@ impl Producer {
         })
     }
 
-    pub fn sent(&mut self, topic: &str, value: &str) {
-        if !self.is_new() {
+    pub fn send_ok(&mut self, topic: &str, value: &str) {
+        if !self.is_tv2() {
             assert_eq!(self.add(topic), 0);
         }
         let response = self.send(topic, value);
@@ -189,7 +189,7 @@ impl Producer {
         let version = self.versions.1;
         let response = eventually("an end", || {
             let response = self.coordinator.call(&request, version);
-            (!is_temporary(response.error_code)).then_some(response)
+            (!is_retriable(response.error_code)).then_some(response)
         });
         if version >= 5 && response.error_code == 0 {
             assert_eq!(response.producer_epoch, self.epoch + 1);
@@ -200,7 +200,7 @@ impl Producer {
     }
 
     pub fn commit_offset(&mut self, topic: &str, offset: i64) -> i16 {
-        if !self.is_new() {
+        if !self.is_tv2() {
             let request = AddOffsetsToTxnRequest {
                 transactional_id: self.name.into(),
                 producer_id: self.id,
@@ -226,7 +226,7 @@ impl Producer {
             }],
             ..Default::default()
         };
-        let version = if self.is_new() { 5 } else { 3 };
+        let version = if self.is_tv2() { 5 } else { 3 };
         let response = self.wire.call(&request, version);
         response.topics[0].partitions[0].error_code
     }
@@ -238,7 +238,7 @@ pub fn init(wire: &mut Wire, name: &str, timeout_ms: i32) -> (i64, i16) {
     eventually("a producer id", || {
         let response = wire.call(&request, 5);
         assert!(
-            response.error_code == 0 || is_temporary(response.error_code),
+            response.error_code == 0 || is_retriable(response.error_code),
             "{response:?}"
         );
         (response.error_code == 0).then_some((response.producer_id, response.producer_epoch))
@@ -312,14 +312,14 @@ pub fn values(data: &PartitionData) -> Vec<String> {
         let batch = batch.expect("a batch");
         let (id, base) = (batch.header().producer_id(), batch.header().base_offset());
         if batch.header().is_control() {
-            aborted.retain(|(of, first)| *of != id || Offset(*first) > base);
+            aborted.retain(|(producer_id, first)| *producer_id != id || Offset(*first) > base);
             continue;
         }
-        let left_out = batch.header().is_transactional()
+        let is_aborted = batch.header().is_transactional()
             && aborted
                 .iter()
-                .any(|(of, first)| *of == id && Offset(*first) <= base);
-        if left_out {
+                .any(|(producer_id, first)| *producer_id == id && Offset(*first) <= base);
+        if is_aborted {
             continue;
         }
         for record in batch.records(Default::default()) {
@@ -395,7 +395,7 @@ pub fn state(wire: &mut Wire, name: &str) -> String {
     };
     let response = eventually("a description", || {
         let response = wire.call(&request, 0).transaction_states.remove(0);
-        (!is_temporary(response.error_code)).then_some(response)
+        (!is_retriable(response.error_code)).then_some(response)
     });
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::None) => response.transaction_state.to_string(),
@@ -403,6 +403,6 @@ pub fn state(wire: &mut Wire, name: &str) -> String {
     }
 }
 
-pub fn wait_for_state(wire: &mut Wire, name: &str, with: &str) {
-    eventually(with, || (state(wire, name) == with).then_some(()));
+pub fn wait_for_state(wire: &mut Wire, name: &str, expected: &str) {
+    eventually(expected, || (state(wire, name) == expected).then_some(()));
 }

@@ -19,7 +19,7 @@ use crate::transactional::*;
 use crate::wire::Wire;
 
 /// A node that rejoins quickly after a kill.
-fn soon_back() -> NodeDir {
+fn fast_rejoining_node() -> NodeDir {
     let node_dir = NodeDir::new().with("broker.session.timeout.ms", "1000");
     node_dir.with("broker.heartbeat.interval.ms", "200")
 }
@@ -27,14 +27,14 @@ fn soon_back() -> NodeDir {
 #[test]
 fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
     for versions in [TV1, TV2] {
-        let node_dir = soon_back();
+        let node_dir = fast_rejoining_node();
         let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         wire.create_topic("in", 1, &[]);
         wire.create_topic("out", 1, &[]);
         let mut producer = Producer::start(&node, "copier", versions, 60_000);
-        producer.sent("out", "a");
-        producer.sent("in", "a");
+        producer.send_ok("out", "a");
+        producer.send_ok("in", "a");
         assert_eq!(committed(&mut wire, "out"), [""; 0]);
         assert_eq!(read(&mut wire, "out", 0), ["a"]);
         assert_eq!((last_stable(&mut wire, "out"), wire.log_end("out")), (0, 1));
@@ -54,11 +54,11 @@ fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
         assert_eq!(offset_of(&mut wire, "in", true), (0, 1));
         assert_eq!(last_stable(&mut wire, "out"), 2);
         // The next transaction is aborted.
-        producer.sent("out", "b");
+        producer.send_ok("out", "b");
         assert_eq!(producer.commit_offset("in", 2), 0);
         assert_eq!(producer.end(false), 0);
         wait_for_state(&mut wire, "copier", "CompleteAbort");
-        producer.sent("out", "c");
+        producer.send_ok("out", "c");
         assert_eq!(producer.end(true), 0);
         wait_for_state(&mut wire, "copier", "CompleteCommit");
         assert_eq!(committed(&mut wire, "out"), ["a", "c"]);
@@ -81,7 +81,7 @@ fn a_fenced_producer_can_do_nothing() {
     wire.create_topic("t", 1, &[]);
     for (name, versions) in [("old", TV1), ("new", TV2)] {
         let mut first = Producer::start(&node, name, versions, 60_000);
-        first.sent("t", "lost");
+        first.send_ok("t", "lost");
         let mut second = Producer::start(&node, name, versions, 60_000);
         assert!(second.epoch > first.epoch);
         // The first producer's open transaction has ended.
@@ -91,14 +91,14 @@ fn a_fenced_producer_can_do_nothing() {
         assert_eq!(first.send("t", "zombie").error_code, epoch);
         assert_eq!(first.end(true), fenced);
         assert_eq!(first.add("t"), fenced);
-        second.sent("t", name);
+        second.send_ok("t", name);
         assert_eq!(second.end(true), 0);
         wait_for_state(&mut wire, name, "CompleteCommit");
     }
     assert_eq!(committed(&mut wire, "t"), ["old", "new"]);
     // A delayed EndTxn of the previous transaction does not affect the next.
     let mut producer = Producer::start(&node, "late", TV2, 60_000);
-    producer.sent("t", "one");
+    producer.send_ok("t", "one");
     let late = EndTxnRequest {
         transactional_id: "late".into(),
         producer_id: producer.id,
@@ -106,7 +106,7 @@ fn a_fenced_producer_can_do_nothing() {
         committed: false,
     };
     assert_eq!(producer.end(true), 0);
-    producer.sent("t", "two");
+    producer.send_ok("t", "two");
     let response = wire.call(&late, 5);
     assert_eq!(response.error_code, ErrorCode::ProducerFenced.code());
     assert_eq!(state(&mut wire, "late"), "Ongoing");
@@ -162,9 +162,9 @@ fn a_batch_outside_of_its_transaction_is_refused() {
 
 #[test]
 fn a_decided_transaction_is_completed_after_a_crash() {
-    let node_dir = soon_back().with("transaction.state.log.num.partitions", "1");
+    let node_dir = fast_rejoining_node().with("transaction.state.log.num.partitions", "1");
     let node_dir = node_dir.with("transaction.state.log.load.buffer.size", "200");
-    let mut seen = 0;
+    let mut crashes = 0;
     for (committed_before, name) in [(true, "kept"), (false, "dropped")] {
         let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
@@ -173,7 +173,7 @@ fn a_decided_transaction_is_completed_after_a_crash() {
         }
         wire.log_end("t");
         let mut producer = Producer::start(&node, name, TV2, 60_000);
-        producer.sent("t", name);
+        producer.send_ok("t", name);
         assert_eq!(producer.end(committed_before), 0);
         let state = if committed_before {
             "CompleteCommit"
@@ -191,13 +191,13 @@ fn a_decided_transaction_is_completed_after_a_crash() {
         let mut wire = Wire::connect(&node.address);
         wire.log_end("t");
         wait_for_state(&mut wire, name, state);
-        seen += 1;
+        crashes += 1;
         let all = committed(&mut wire, "t");
         assert_eq!(all, ["kept"], "{epoch} {sequence}");
-        assert_eq!(last_stable(&mut wire, "t"), 2 * seen);
+        assert_eq!(last_stable(&mut wire, "t"), 2 * crashes);
         node.stop();
     }
-    println!("transactions: {seen} crashes between decision and markers");
+    println!("transactions: {crashes} crashes between decision and markers");
 }
 
 /// Removes the last batch from a segment.
@@ -234,7 +234,7 @@ fn an_open_transaction_ends_after_its_timeout() {
         too_long.error_code,
         ErrorCode::InvalidTransactionTimeout.code()
     );
-    producer.sent("t", "late");
+    producer.send_ok("t", "late");
     wait_for_state(&mut wire, "slow", "CompleteAbort");
     assert_eq!(last_stable(&mut wire, "t"), 2);
     assert_eq!(committed(&mut wire, "t"), [""; 0]);
@@ -272,20 +272,20 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    let mut hangs = Producer::start(&node, "hangs", TV1, 60_000);
-    assert_eq!(hangs.send("t", "nobody ends this").error_code, 0);
+    let mut hanging = Producer::start(&node, "hangs", TV1, 60_000);
+    assert_eq!(hanging.send("t", "nobody ends this").error_code, 0);
     let mut open = Producer::start(&node, "open", TV2, 60_000);
-    open.sent("t", "somebody ends this");
+    open.send_ok("t", "somebody ends this");
     let run = |line: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let (status, out, err) = tool(&node, "kafka-transactions", &words);
+        let args: Vec<&str> = line.split(' ').collect();
+        let (status, out, err) = tool(&node, "kafka-transactions", &args);
         let cells = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         let rows: Vec<String> = out.lines().skip(1).map(cells).collect();
         (status, rows, err)
     };
     let (status, rows, _) = run("list");
     let listed = [
-        format!("hangs 1 {} Empty", hangs.id),
+        format!("hangs 1 {} Empty", hanging.id),
         format!("open 1 {} Ongoing", open.id),
     ];
     assert_eq!(status, 0);
@@ -298,9 +298,9 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
     // As in Kafka, a transaction that never started is treated as very old.
     assert_eq!(run("list --duration-filter 3600000").1, [listed[0].clone()]);
     let (_, rows, _) = run("describe --transactional-id open");
-    let begins = format!("1 open {} {} Ongoing 60000 ", open.id, open.epoch);
+    let prefix = format!("1 open {} {} Ongoing 60000 ", open.id, open.epoch);
     assert!(
-        rows[0].starts_with(&begins) && rows[0].ends_with(" t-0"),
+        rows[0].starts_with(&prefix) && rows[0].ends_with(" t-0"),
         "{rows:?}"
     );
     let (status, _, err) = run("describe --transactional-id nobody");
@@ -314,7 +314,7 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
         let (_, rows, _) = run(search);
         (!rows.is_empty()).then_some(rows)
     });
-    let row = format!("t 0 {} 0 -1 0 ", hangs.id);
+    let row = format!("t 0 {} 0 -1 0 ", hanging.id);
     assert!(rows.len() == 1 && rows[0].starts_with(&row), "{rows:?}");
     let (_, rows, _) = run("describe-producers --topic t --partition 0");
     assert_eq!(rows.len(), 2);
@@ -338,7 +338,7 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
 }
 
 /// Returns the producer ids in the state of partition 0.
-fn known(wire: &mut Wire, topic: &str) -> Vec<i64> {
+fn active_producers(wire: &mut Wire, topic: &str) -> Vec<i64> {
     let request = DescribeProducersRequest {
         topics: vec![TopicRequest {
             name: Str::copy(topic),
@@ -363,20 +363,20 @@ fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let mut silent = Producer::start(&node, "silent", TV2, 60_000);
-    silent.sent("t", "ended");
+    silent.send_ok("t", "ended");
     assert_eq!(silent.end(true), 0);
     let mut open = Producer::start(&node, "open", TV2, 60_000);
-    open.sent("t", "open");
+    open.send_ok("t", "open");
     eventually("one is forgotten", || {
-        (known(&mut wire, "t") == [open.id]).then_some(())
+        (active_producers(&mut wire, "t") == [open.id]).then_some(())
     });
     // The expired producer continues like a new one, and the other completes its open transaction.
-    silent.sent("t", "again");
+    silent.send_ok("t", "again");
     assert_eq!((silent.end(true), open.end(true)), (0, 0));
     wait_for_state(&mut wire, "silent", "CompleteCommit");
     wait_for_state(&mut wire, "open", "CompleteCommit");
     eventually("all are forgotten", || {
-        known(&mut wire, "t").is_empty().then_some(())
+        active_producers(&mut wire, "t").is_empty().then_some(())
     });
     assert_eq!(committed(&mut wire, "t"), ["ended", "open", "again"]);
     println!("transactions: 2 silent producers forgotten");

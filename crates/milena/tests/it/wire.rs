@@ -40,7 +40,7 @@ pub struct Wire {
     tls: Option<ClientConnection>,
     correlation_id: i32,
     /// How long `try_call` waits.
-    time_limit: Duration,
+    timeout: Duration,
 }
 
 impl Wire {
@@ -63,12 +63,12 @@ impl Wire {
             stream,
             tls: None,
             correlation_id: 0,
-            time_limit: RESPONSE_TIMEOUT,
+            timeout: RESPONSE_TIMEOUT,
         })
     }
 
     /// Connects over TLS.
-    pub fn connect_by(address: &str, tls: &ClientTls) -> Wire {
+    pub fn connect_tls(address: &str, tls: &ClientTls) -> Wire {
         let mut wire = Wire::connect(address);
         let name = ClientTls::server_name("localhost").expect("a name");
         wire.tls = Some(ClientConnection::new(tls.config(), name).expect("a client"));
@@ -77,8 +77,8 @@ impl Wire {
 
     /// The certificate that the node presented.
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
-        let shown = self.tls.as_ref()?.peer_certificates()?;
-        Some(shown.first()?.clone().into_owned())
+        let chain = self.tls.as_ref()?.peer_certificates()?;
+        Some(chain.first()?.clone().into_owned())
     }
 
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -100,8 +100,8 @@ impl Wire {
     }
 
     /// Sets the timeout of `try_call`, for nodes that may be paused.
-    pub fn within(mut self, time_limit: Duration) -> Wire {
-        self.time_limit = time_limit;
+    pub fn with_timeout(mut self, timeout: Duration) -> Wire {
+        self.timeout = timeout;
         self
     }
 
@@ -112,7 +112,7 @@ impl Wire {
         let bytes = call::encode(request, version, self.correlation_id, client);
         let bytes = bytes.expect("a request that can be sent");
         self.write_all(&bytes).ok()?;
-        match self.outcome(self.time_limit) {
+        match self.outcome(self.timeout) {
             Outcome::Response(frame) => call::decode::<R>(frame, version).ok(),
             Outcome::Closed | Outcome::TimedOut => None,
         }
@@ -140,7 +140,7 @@ impl Wire {
     }
 
     /// Rewinds the expected correlation id by `count` requests.
-    pub fn take_back(&mut self, count: i32) {
+    pub fn rewind_correlation_id(&mut self, count: i32) {
         self.correlation_id -= count;
     }
 
@@ -154,20 +154,20 @@ impl Wire {
         let _ = self.stream.shutdown(std::net::Shutdown::Write);
     }
 
-    pub fn outcome(&mut self, within: Duration) -> Outcome {
+    pub fn outcome(&mut self, timeout: Duration) -> Outcome {
         self.stream
-            .set_read_timeout(Some(within))
+            .set_read_timeout(Some(timeout))
             .expect("an option");
         let mut prefix = [0; 4];
         if let Err(error) = self.read_exact(&mut prefix) {
-            return ended(&error);
+            return outcome_of_error(&error);
         }
         let length = usize::try_from(i32::from_be_bytes(prefix)).expect("a length");
         assert!(length < 64 << 20, "an answer of {length} bytes");
         let mut frame = vec![0; length];
         match self.read_exact(&mut frame) {
             Ok(()) => Outcome::Response(frame.into()),
-            Err(error) => ended(&error),
+            Err(error) => outcome_of_error(&error),
         }
     }
 
@@ -196,9 +196,9 @@ impl Wire {
 
     pub fn wait_for_leaders(&mut self, name: &str, partitions: i32) {
         for _ in 0..200 {
-            let (mut response, all) = (self.list_offset(name, 0, -1), partitions - 1);
-            if response.0 == 0 && all > 0 {
-                response = self.list_offset(name, all, -1);
+            let (mut response, last_partition) = (self.list_offset(name, 0, -1), partitions - 1);
+            if response.0 == 0 && last_partition > 0 {
+                response = self.list_offset(name, last_partition, -1);
             }
             if response.0 == 0 {
                 return;
@@ -249,10 +249,10 @@ impl Wire {
             validate_only: false,
         };
         let response = self.call(&request, 1);
-        let one = &response.responses[0];
+        let result = &response.responses[0];
         (
-            one.error_code,
-            one.error_message.as_ref().map(|text| text.to_string()),
+            result.error_code,
+            result.error_message.as_ref().map(|text| text.to_string()),
         )
     }
 
@@ -293,7 +293,7 @@ impl Wire {
     }
 }
 
-fn ended(error: &io::Error) -> Outcome {
+fn outcome_of_error(error: &io::Error) -> Outcome {
     match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Outcome::TimedOut,
         _ => Outcome::Closed,

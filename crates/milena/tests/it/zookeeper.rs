@@ -35,24 +35,24 @@ type Tree = Arc<Mutex<ZooKeeper>>;
 impl Server {
     /// Port 0 selects a free port.
     fn start(tree: &Tree, port: u16) -> Server {
-        Server::at("127.0.0.1", tree, port)
+        Server::start_on("127.0.0.1", tree, port)
     }
 
-    fn at(host: &str, tree: &Tree, port: u16) -> Server {
+    fn start_on(host: &str, tree: &Tree, port: u16) -> Server {
         let listener = until("the port is free", || TcpListener::bind((host, port)).ok());
         let host = host.to_owned();
         let port = listener.local_addr().expect("it is bound").port();
         let (tree, is_stopped) = (tree.clone(), Arc::new(AtomicBool::new(false)));
-        let ended = is_stopped.clone();
+        let stop_flag = is_stopped.clone();
         let serve = move || {
             let mut connections = Vec::new();
             for stream in listener.incoming() {
-                if ended.load(Ordering::Relaxed) {
+                if stop_flag.load(Ordering::Relaxed) {
                     break;
                 }
-                let (tree, ended) = (tree.clone(), ended.clone());
+                let (tree, stop_flag) = (tree.clone(), stop_flag.clone());
                 let stream = stream.expect("a connection");
-                connections.push(thread::spawn(move || converse(stream, &tree, &ended)));
+                connections.push(thread::spawn(move || serve_connection(stream, &tree, &stop_flag)));
             }
             connections
                 .into_iter()
@@ -76,10 +76,10 @@ impl Drop for Server {
     }
 }
 
-fn converse(mut stream: TcpStream, tree: &Tree, ended: &AtomicBool) {
+fn serve_connection(mut stream: TcpStream, tree: &Tree, stop_flag: &AtomicBool) {
     stream.set_read_timeout(Some(POLL_INTERVAL)).expect("a time-out");
     let (mut connection, mut bytes) = (Connection::default(), [0; 4096]);
-    while !ended.load(Ordering::Relaxed) {
+    while !stop_flag.load(Ordering::Relaxed) {
         let read = match stream.read(&mut bytes) {
             Ok(0) => return,
             Ok(count) => &bytes[..count],
@@ -121,16 +121,16 @@ fn metadata(address: &str) -> MetadataResponse {
     Wire::connect(address).call(&request, 12)
 }
 
-fn knows(address: &str, topic: &str) -> bool {
+fn has_leader(address: &str, topic: &str) -> bool {
     let topics = metadata(address).topics;
     topics
         .iter()
         .any(|t| t.name.as_deref() == Some(topic) && t.partitions[0].leader_id >= 0)
 }
 
-fn listed(tree: &Tree, path: &str) -> Option<String> {
+fn znode(tree: &Tree, path: &str) -> Option<String> {
     let tree = tree.lock().expect("no panic while held");
-    tree.listed().remove(path)
+    tree.dump().remove(path)
 }
 
 /// The first node creates a cluster and the others discover it. Afterwards, none of them needs ZooKeeper.
@@ -148,15 +148,15 @@ fn a_zookeeper_is_a_phone_book() {
     assert_eq!(create(&first.address, "shown"), 0);
     // Old tools read the topic from ZooKeeper.
     until("the topic is shown", || {
-        listed(&tree, "/kafka/brokers/topics/shown/partitions/0/state")
+        znode(&tree, "/kafka/brokers/topics/shown/partitions/0/state")
     });
-    assert!(listed(&tree, "/kafka/brokers/ids/1003").is_some());
+    assert!(znode(&tree, "/kafka/brokers/ids/1003").is_some());
     // Their writes are ignored, and the log reports that.
-    let strange = "/kafka/brokers/topics/strange";
+    let foreign_path = "/kafka/brokers/topics/strange";
     let mut other = tree.lock().expect("no panic while held");
     let session = other.begin_session();
     let request = Request::Create {
-        path: strange.into(),
+        path: foreign_path.into(),
         data: None,
         mode: Mode::Persistent,
     };
@@ -164,7 +164,7 @@ fn a_zookeeper_is_a_phone_book() {
     drop(other);
     let is_logged = |node_dir: &NodeDir| node_dir.log().contains("not read: strange.");
     until("the stranger is removed and named", || {
-        let is_removed = listed(&tree, strange).is_none();
+        let is_removed = znode(&tree, foreign_path).is_none();
         (is_removed && node_dirs.iter().any(is_logged)).then_some(())
     });
     drop(zookeeper);
@@ -174,12 +174,12 @@ fn a_zookeeper_is_a_phone_book() {
     // A node serves only after it has loaded the metadata, so its first response must be correct.
     assert_eq!(metadata(&third.address).topics.len(), 2);
     until("it knows both leaders", || {
-        let both = ["shown", "unseen"].map(|topic| knows(&third.address, topic));
-        (both == [true, true]).then_some(())
+        let leaders = ["shown", "unseen"].map(|topic| has_leader(&third.address, topic));
+        (leaders == [true, true]).then_some(())
     });
     let _zookeeper = Server::start(&tree, port);
     until("what was missed is shown", || {
-        listed(&tree, "/kafka/brokers/topics/unseen")
+        znode(&tree, "/kafka/brokers/topics/unseen")
     });
     let late = node_dir(port);
     assert_eq!(metadata(&late.start().address).topics.len(), 2);
@@ -215,7 +215,7 @@ fn a_new_node_does_not_get_the_id_of_a_stopped_broker() {
     let first = node_dirs[0].start();
     node_dirs[1].start().stop();
     first.stop();
-    tree.lock().expect("no panic while held").forget();
+    tree.lock().expect("no panic while held").wipe();
     let _first = node_dirs[0].start();
     let _new = node_dirs[2].start();
     let meta = std::fs::read_to_string(node_dirs[2].data().join("meta.properties"));
@@ -233,7 +233,7 @@ fn a_new_node_does_not_found_a_cluster_in_a_zookeeper_that_has_just_come_back_em
     // The pause makes the new node the first to connect.
     old.pause();
     drop(zookeeper);
-    tree.lock().expect("no panic while held").forget();
+    tree.lock().expect("no panic while held").wipe();
     let starting_zookeeper = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
     let new = new_dir.spawn();
     drop(starting_zookeeper.accept().expect("the new node connects"));
@@ -254,8 +254,8 @@ fn a_controller_keeps_its_stored_port() {
     let zookeeper = Server::start(&tree, 0);
     let [broker, stored] = milena_testkit::free_ports();
     let node_dir = node_dir(zookeeper.port).with("listeners", &format!("PLAINTEXT://127.0.0.1:{broker}"));
-    let own = format!("identity=264ArAIOSASfhPoEOzGEVA\ncontroller.port={stored}\n");
-    std::fs::write(node_dir.data().join("zookeeper.properties"), own).expect("it is written");
+    let identity = format!("identity=264ArAIOSASfhPoEOzGEVA\ncontroller.port={stored}\n");
+    std::fs::write(node_dir.data().join("zookeeper.properties"), identity).expect("it is written");
     let _node = node_dir.start();
     assert!(Wire::connect(&format!("127.0.0.1:{stored}")).is_served());
 }
@@ -303,7 +303,7 @@ fn nodes_form_a_cluster_over_ipv6() {
         return println!("zookeeper: this machine has no IPv6");
     }
     let tree = Tree::default();
-    let zookeeper = Server::at("::1", &tree, 0);
+    let zookeeper = Server::start_on("::1", &tree, 0);
     let node_dirs = [(); 3].map(|()| {
         node_dir(0)
             .with("zookeeper.connect", &format!("[::1]:{}", zookeeper.port))
@@ -317,7 +317,7 @@ fn nodes_form_a_cluster_over_ipv6() {
     assert_eq!(create(&nodes[1].address, "t"), 0);
     until("each knows the topic", || {
         let mut nodes = nodes.iter();
-        nodes.all(|node| knows(&node.address, "t")).then_some(())
+        nodes.all(|node| has_leader(&node.address, "t")).then_some(())
     });
 }
 
@@ -353,10 +353,10 @@ fn two_clusters_never_share_a_tree() {
     let zookeeper = Server::start(&tree, 0);
     let (first, second) = (node_dir(zookeeper.port), node_dir(zookeeper.port));
     first.start().stop();
-    tree.lock().expect("no panic while held").forget();
+    tree.lock().expect("no panic while held").wipe();
     let other = second.start();
-    let refused = first.refusal();
-    let id = listed(&tree, "/kafka/cluster/id").expect("it is there");
+    let refused = first.start_expecting_failure();
+    let id = znode(&tree, "/kafka/cluster/id").expect("it is there");
     let id = id.split('"').nth(3).expect("an id");
     assert!(refused.contains(id), "{id}: {refused}");
     assert!(refused.contains("zookeeper.connect"), "{refused}");
@@ -369,7 +369,7 @@ fn two_clusters_never_share_a_tree() {
         assert!(std::time::Instant::now() < deadline, "{}", first.log());
         thread::sleep(POLL_INTERVAL);
     }
-    assert!(!running.ended_well());
+    assert!(!running.exited_cleanly());
     assert!(metadata(&other.address).cluster_id.is_some());
     println!("zookeeper: 2 refusals");
 }
@@ -384,7 +384,7 @@ fn an_old_broker_with_a_wrong_path_changes_nothing() {
     let text = "version=0\nbroker.id=1\ncluster.id=264ArAIOSASfhPoEOzGEVA\n";
     std::fs::create_dir_all(node_dir.data()).expect("it is made");
     std::fs::write(&meta, text).expect("it is written");
-    let refused = node_dir.refusal();
+    let refused = node_dir.start_expecting_failure();
     for word in [
         "264ArAIOSASfhPoEOzGEVA",
         "zookeeper.connect",
@@ -392,7 +392,7 @@ fn an_old_broker_with_a_wrong_path_changes_nothing() {
     ] {
         assert!(refused.contains(word), "{refused}");
     }
-    assert!(listed(&tree, "/kafka").is_none());
+    assert!(znode(&tree, "/kafka").is_none());
     assert_eq!(std::fs::read_to_string(&meta).expect("it is there"), text);
     println!("zookeeper: 1 wrong path");
 }
@@ -408,15 +408,15 @@ fn port_of(node_dir: &NodeDir) -> u16 {
 /// address.
 #[test]
 fn containers_may_all_advertise_the_same_address() {
-    let Some(spaces) = Namespaces::make() else {
+    let Some(namespaces) = Namespaces::create() else {
         println!("zookeeper: no namespaces may be made here");
         return;
     };
-    let (tree, own) = (Tree::default(), spaces.address(254));
-    let zookeeper = Server::at(&own, &tree, 0);
+    let (tree, host_address) = (Tree::default(), namespaces.address(254));
+    let zookeeper = Server::start_on(&host_address, &tree, 0);
     let container = |id| {
         let node_dir = node_dir(0)
-            .with("zookeeper.connect", &format!("{own}:{}", zookeeper.port))
+            .with("zookeeper.connect", &format!("{host_address}:{}", zookeeper.port))
             .with("listeners", "PLAINTEXT://:9092,CONTAINERS://:0")
             .with(
                 "advertised.listeners",
@@ -427,25 +427,25 @@ fn containers_may_all_advertise_the_same_address() {
                 "PLAINTEXT:PLAINTEXT,CONTAINERS:PLAINTEXT",
             )
             .with("inter.broker.listener.name", "CONTAINERS");
-        spaces.within(node_dir, id)
+        namespaces.assign(node_dir, id)
     };
     let node_dirs = [1, 2, 3].map(container);
     let nodes = node_dirs.each_ref().map(NodeDir::spawn);
     let _nodes = nodes.map(|node| node.wait_ready());
-    let brokers = || metadata(&format!("{}:9092", spaces.address(2))).brokers;
+    let brokers = || metadata(&format!("{}:9092", namespaces.address(2))).brokers;
     until("all three are there", || {
         (brokers().len() == 3).then_some(())
     });
     // From outside, the address refers to the node that receives the request.
     let hosts = brokers().into_iter().map(|broker| broker.host.to_string());
     let hosts: BTreeSet<String> = hosts.collect();
-    let expected = ["127.0.0.1".to_owned(), spaces.address(1), spaces.address(3)];
+    let expected = ["127.0.0.1".to_owned(), namespaces.address(1), namespaces.address(3)];
     assert_eq!(hosts, BTreeSet::from(expected));
     // All partitions are reachable from inside each container.
-    let run = |node_dir: &NodeDir, line: &str, typed: &str| {
-        let space = node_dir.namespace.as_ref().expect("it has one");
+    let run = |node_dir: &NodeDir, line: &str, input: &str| {
+        let namespace = node_dir.namespace.as_ref().expect("it has one");
         let mut child = Command::new("ip")
-            .args(["netns", "exec", space, env!("CARGO_BIN_EXE_milena")])
+            .args(["netns", "exec", namespace, env!("CARGO_BIN_EXE_milena")])
             .args(line.split(' '))
             .args(["--bootstrap-server", "localhost:9092"])
             .stdin(Stdio::piped())
@@ -453,7 +453,7 @@ fn containers_may_all_advertise_the_same_address() {
             .spawn()
             .expect("a tool is started");
         let mut stdin = child.stdin.take().expect("it is piped");
-        stdin.write_all(typed.as_bytes()).expect("it listens");
+        stdin.write_all(input.as_bytes()).expect("it listens");
         drop(stdin);
         let output = child.wait_with_output().expect("it ends");
         assert!(output.status.success(), "{line}");

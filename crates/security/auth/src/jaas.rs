@@ -95,7 +95,7 @@ impl Entry {
     }
 
     /// The value of a required option.
-    pub(crate) fn needed(&self, name: &str) -> Result<Secret, JaasError> {
+    pub(crate) fn required(&self, name: &str) -> Result<Secret, JaasError> {
         let value = self.option(name).cloned();
         value.ok_or_else(|| JaasError::MissingOption {
             module: self.short_module().to_owned(),
@@ -121,7 +121,7 @@ impl Entry {
 }
 
 /// Rejects the modules of a line that `KAFKA_OPTS` does not allow. Syntax errors are left to [`parse_line`].
-pub fn refuse_disallowed(
+pub fn reject_disallowed(
     line: &str,
     system: &milena_config::SystemProperties,
 ) -> Result<(), JaasError> {
@@ -138,15 +138,15 @@ pub fn refuse_disallowed(
 
 /// Parses a sequence of one or more modules: `Module required option="value" …;`.
 pub fn parse_line(text: &str) -> Result<Vec<Entry>, JaasError> {
-    let mut tokens = Tokens::of(text)?;
+    let mut tokens = Tokens::tokenize(text)?;
     let mut entries = Vec::new();
     while !tokens.rest.is_empty() {
-        let within = |expected| JaasError::Syntax {
+        let syntax_error = |expected| JaasError::Syntax {
             part: "login module",
             number: entries.len() + 1,
             expected,
         };
-        let entry = tokens.entry().map_err(within)?;
+        let entry = tokens.entry().map_err(syntax_error)?;
         entries.push(entry);
     }
     if entries.is_empty() {
@@ -164,21 +164,21 @@ pub struct JaasFile {
 
 impl JaasFile {
     pub fn parse(text: &str) -> Result<JaasFile, JaasError> {
-        let mut tokens = Tokens::of(text)?;
+        let mut tokens = Tokens::tokenize(text)?;
         let mut sections = BTreeMap::new();
         while !tokens.rest.is_empty() {
-            let within = |expected| JaasError::Syntax {
+            let syntax_error = |expected| JaasError::Syntax {
                 part: "section",
                 number: sections.len() + 1,
                 expected,
             };
-            let name = tokens.word(Expected::SectionName).map_err(within)?;
-            let start = tokens.symbol('{').map_err(within)?.end;
+            let name = tokens.word(Expected::SectionName).map_err(syntax_error)?;
+            let start = tokens.symbol('{').map_err(syntax_error)?.end;
             while !tokens.is_at('}') {
-                tokens.entry().map_err(within)?;
+                tokens.entry().map_err(syntax_error)?;
             }
-            let end = tokens.symbol('}').map_err(within)?.start;
-            tokens.symbol(';').map_err(within)?;
+            let end = tokens.symbol('}').map_err(syntax_error)?.start;
+            tokens.symbol(';').map_err(syntax_error)?;
             sections.insert(name, text[start..end].to_owned());
         }
         Ok(JaasFile { sections })
@@ -208,8 +208,8 @@ impl JaasFile {
             );
         }
         for name in names {
-            let own = self.section(&format!("{name}.KafkaServer"));
-            let Some(line) = own.or_else(|| self.section("KafkaServer")) else {
+            let listener_section = self.section(&format!("{name}.KafkaServer"));
+            let Some(line) = listener_section.or_else(|| self.section("KafkaServer")) else {
                 continue;
             };
             for mechanism in MECHANISMS {
@@ -233,7 +233,7 @@ struct Tokens {
 }
 
 impl Tokens {
-    fn of(text: &str) -> Result<Tokens, JaasError> {
+    fn tokenize(text: &str) -> Result<Tokens, JaasError> {
         let mut rest = Vec::new();
         let mut at = 0;
         while let Some(first) = text[at..].chars().next() {
@@ -395,12 +395,12 @@ mod tests {
     fn a_listeners_own_line_overrides_the_file() {
         let file = "KafkaServer { A required; }; internal.KafkaServer { B required; };";
         let file = JaasFile::parse(file).unwrap();
-        let own = "listener.name.clients.plain.sasl.jaas.config";
+        let listener_key_name = "listener.name.clients.plain.sasl.jaas.config";
         let listeners = "CLIENTS://:9092,INTERNAL://:9093";
-        let mut properties = Properties::from_iter([("listeners", listeners), (own, "own")]);
+        let mut properties = Properties::from_iter([("listeners", listeners), (listener_key_name, "own")]);
         file.complete(&mut properties);
         let line = |key: &str| properties.get(key).unwrap().trim().to_owned();
-        assert_eq!(line(own), "own");
+        assert_eq!(line(listener_key_name), "own");
         assert_eq!(
             line("listener.name.clients.scram-sha-512.sasl.jaas.config"),
             "A required;"

@@ -32,8 +32,8 @@ impl Principal {
     /// Parses `Type:name`. Returns `None` if the type or the name is missing.
     pub fn parse(text: &str) -> Option<Principal> {
         let (kind, name) = text.split_once(':')?;
-        let whole = !kind.is_empty() && !name.is_empty();
-        whole.then(|| Principal {
+        let is_complete = !kind.is_empty() && !name.is_empty();
+        is_complete.then(|| Principal {
             text: Str::copy(text),
             by_token: false,
         })

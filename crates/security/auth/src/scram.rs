@@ -17,8 +17,8 @@ pub fn attributes(message: &str) -> Option<Vec<(&str, &str)>> {
 }
 
 /// The value of the attribute at this position, if it has this name.
-pub fn value<'a>(attributes: &[(&'a str, &'a str)], place: usize, name: &str) -> Option<&'a str> {
-    let found = attributes.get(place).filter(|(found, _)| *found == name);
+pub fn value<'a>(attributes: &[(&'a str, &'a str)], index: usize, name: &str) -> Option<&'a str> {
+    let found = attributes.get(index).filter(|(found, _)| *found == name);
     found.map(|(_, value)| *value)
 }
 
@@ -44,8 +44,8 @@ pub fn escape(name: &str) -> String {
 }
 
 /// Both arguments must have the same length.
-pub fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
-    one.iter().zip(other).map(|(a, b)| a ^ b).collect()
+pub fn xor(left: &[u8], right: &[u8]) -> Vec<u8> {
+    left.iter().zip(right).map(|(a, b)| a ^ b).collect()
 }
 /// The inverse of [`escape`]. Returns `None` for an invalid escape sequence.
 pub fn unescape(name: &str) -> Option<String> {

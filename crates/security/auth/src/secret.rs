@@ -12,8 +12,8 @@ impl Secret {
         &self.0
     }
 
-    pub fn is(&self, other: &[u8]) -> bool {
-        same(self.0.as_bytes(), other)
+    pub fn matches(&self, other: &[u8]) -> bool {
+        constant_time_eq(self.0.as_bytes(), other)
     }
 }
 
@@ -24,6 +24,6 @@ impl From<String> for Secret {
 }
 
 /// Compares two secrets. The time that this takes depends only on their lengths.
-pub fn same(one: &[u8], other: &[u8]) -> bool {
-    one.ct_eq(other).into()
+pub fn constant_time_eq(left: &[u8], right: &[u8]) -> bool {
+    left.ct_eq(right).into()
 }

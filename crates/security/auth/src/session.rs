@@ -69,7 +69,7 @@ struct State {
     /// Whether SASL messages are sent as bare frames, without a request header (SaslHandshake v0).
     raw: bool,
     /// The time of the last re-authentication.
-    prolonged: Option<Instant>,
+    reauthenticated_at: Option<Instant>,
 }
 
 enum Stage {
@@ -78,7 +78,7 @@ enum Stage {
     InProgress {
         exchange: Box<dyn Exchange>,
         /// Whether this is a re-authentication.
-        again: bool,
+        is_reauth: bool,
     },
     /// A SASL message is being processed, which may block.
     Processing,
@@ -112,7 +112,7 @@ pub enum AuthResult {
 
 impl Session {
     /// A session on a listener without SASL. The principal comes from the client's certificate, or is anonymous.
-    pub fn open(principal: Principal) -> Session {
+    pub fn without_login(principal: Principal) -> Session {
         Session {
             principal: ArcSwap::from_pointee(principal),
             software: OnceLock::new(),
@@ -122,7 +122,7 @@ impl Session {
     }
 
     /// A session on a listener that requires a login.
-    pub fn closed(logins: Arc<ServerLogins>, peer: IpAddr) -> Session {
+    pub fn with_login(logins: Arc<ServerLogins>, peer: IpAddr) -> Session {
         Session {
             principal: ArcSwap::from_pointee(Principal::ANONYMOUS),
             software: OnceLock::new(),
@@ -135,7 +135,7 @@ impl Session {
                     stage: Stage::AwaitingHandshake,
                     mechanism: String::new(),
                     raw: false,
-                    prolonged: None,
+                    reauthenticated_at: None,
                 }),
             }),
         }
@@ -165,11 +165,11 @@ impl Session {
     }
 
     /// Records the client's software. Only the first call has an effect.
-    pub fn know_software(&self, name: &str, version: &str) {
-        let cut = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
+    pub fn set_software(&self, name: &str, version: &str) {
+        let truncate = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
         self.software.get_or_init(|| Software {
-            name: cut(name),
-            version: cut(version),
+            name: truncate(name),
+            version: truncate(version),
         });
     }
 
@@ -183,14 +183,14 @@ impl Session {
 
     /// Whether a request is accepted now: only authentication requests before the login, and none after the session has
     /// expired. `now` is called only if the session can expire.
-    pub fn takes(&self, api: ApiKey, now: impl FnOnce() -> Instant) -> bool {
+    pub fn accepts(&self, api: ApiKey, now: impl FnOnce() -> Instant) -> bool {
         let login = self.login.as_ref();
-        login.is_none_or(|login| login.is_endless() || login.takes(api, now()))
+        login.is_none_or(|login| login.never_expires() || login.accepts(api, now()))
     }
 
     /// The kind of frame that the connection may receive next.
     pub fn expects(&self) -> ExpectedFrame {
-        let Some(login) = self.login.as_ref().filter(|login| !login.is_endless()) else {
+        let Some(login) = self.login.as_ref().filter(|login| !login.never_expires()) else {
             return ExpectedFrame::Request;
         };
         let bytes_max = login.logins.message_bytes_max;
@@ -203,7 +203,7 @@ impl Session {
     }
 
     /// Whether the login has failed. The failure has already been passed to the log.
-    pub fn is_refused(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         let login = self.login.as_ref();
         login.is_some_and(|login| matches!(login.state().stage, Stage::Refused))
     }
@@ -216,8 +216,8 @@ impl Session {
     }
 
     /// Whether processing the next SASL message may block. Kerberos reads keys from files.
-    pub fn may_take_long(&self) -> bool {
-        let login = self.login.as_ref().filter(|login| !login.is_endless());
+    pub fn may_block(&self) -> bool {
+        let login = self.login.as_ref().filter(|login| !login.never_expires());
         login.is_some_and(|login| {
             let state = login.state();
             matches!(state.stage, Stage::InProgress { .. }) && state.mechanism == GSSAPI
@@ -258,7 +258,7 @@ impl Session {
         let stage = std::mem::replace(&mut state.stage, Stage::Refused);
         let Stage::InProgress {
             mut exchange,
-            again,
+            is_reauth,
         } = stage
         else {
             state.stage = stage;
@@ -266,12 +266,12 @@ impl Session {
         };
         state.stage = Stage::Processing;
         drop(state);
-        let known = ExchangeContext {
+        let context = ExchangeContext {
             logins: &login.logins,
             security,
             now,
         };
-        let step = exchange.step(message, &known);
+        let step = exchange.step(message, &context);
         let mut state = login.state();
         let stage = std::mem::replace(&mut state.stage, Stage::Refused);
         if !matches!(stage, Stage::Processing) {
@@ -283,37 +283,37 @@ impl Session {
                 .failures
                 .log(state.peer, &logins.listener, mechanism, reason, now.mono);
         }
-        let done = match step {
+        let result = match step {
             Ok(Step::Send(response) | Step::Rejecting(response, _)) => {
-                state.stage = Stage::InProgress { exchange, again };
+                state.stage = Stage::InProgress { exchange, is_reauth };
                 return AuthResult::Next(response, 0);
             }
-            Ok(Step::Done(response, proven)) => {
-                let same = self.check_same(&proven.principal, again);
-                same.map(|()| (response, proven))
+            Ok(Step::Done(response, identity)) => {
+                let checked = self.check_principal(&identity.principal, is_reauth);
+                checked.map(|()| (response, identity))
             }
             Err(failure) => Err(failure),
         };
-        match done {
-            Ok((response, proven)) => {
-                let lifetime_ms = login.let_in(&mut state, &proven, now);
-                self.principal.store(Arc::new(proven.principal));
+        match result {
+            Ok((response, identity)) => {
+                let lifetime_ms = login.start_session(&mut state, &identity, now);
+                self.principal.store(Arc::new(identity.principal));
                 AuthResult::Next(response, lifetime_ms)
             }
-            Err(failure) => AuthResult::Refused(login.refuse(&state, again, failure, now.mono)),
+            Err(failure) => AuthResult::Refused(login.reject(&state, is_reauth, failure, now.mono)),
         }
     }
 
     /// A forwarded address applies only to the user it was signed for, and re-authentication cannot change the user.
-    fn check_same(&self, principal: &Principal, again: bool) -> Result<(), Failure> {
+    fn check_principal(&self, principal: &Principal, is_reauth: bool) -> Result<(), Failure> {
         let forwarded = self.forwarded.get();
         if forwarded.is_some_and(|client| client.user != principal.name()) {
-            return Err(Failure::quiet(format!(
+            return Err(Failure::generic(format!(
                 "the forwarded address was not signed for {principal}"
             )));
         }
         let before = self.principal.load();
-        if !again || **before == *principal {
+        if !is_reauth || **before == *principal {
             return Ok(());
         }
         Err(Failure::with_message(format!(
@@ -335,11 +335,11 @@ impl Login {
         Instant(self.expires_at.load(Ordering::Acquire))
     }
 
-    fn is_endless(&self) -> bool {
+    fn never_expires(&self) -> bool {
         self.expires_at() == Instant::NEVER
     }
 
-    fn takes(&self, api: ApiKey, now: Instant) -> bool {
+    fn accepts(&self, api: ApiKey, now: Instant) -> bool {
         let mut state = self.state();
         let reason = match &state.stage {
             Stage::AwaitingHandshake if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
@@ -351,7 +351,7 @@ impl Login {
                 format!("{api} came in the middle of the login")
             }
             Stage::Authenticated if now < self.expires_at() => return true,
-            Stage::Authenticated if api == ApiKey::SaslHandshake && state.may_prolong(now) => return true,
+            Stage::Authenticated if api == ApiKey::SaslHandshake && state.may_reauthenticate(now) => return true,
             Stage::Authenticated => {
                 // An expired session is not a failed login.
                 state.stage = Stage::Refused;
@@ -369,9 +369,9 @@ impl Login {
 
     fn handshake(&self, mechanism: &str, version: i16, now: Instant) -> Handshake {
         let mut state = self.state();
-        let again = match state.stage {
+        let is_reauth = match state.stage {
             Stage::AwaitingHandshake => false,
-            Stage::Authenticated if !self.is_endless() && state.may_prolong(now) => true,
+            Stage::Authenticated if !self.never_expires() && state.may_reauthenticate(now) => true,
             _ => return Handshake::Illegal,
         };
         let Some(exchange) = self.logins.begin(mechanism) else {
@@ -385,28 +385,28 @@ impl Login {
                 .log(state.peer, &logins.listener, mechanism, reason, now);
             return Handshake::Unsupported;
         };
-        let exchange = if again && state.mechanism != mechanism {
+        let exchange = if is_reauth && state.mechanism != mechanism {
             Box::new(OtherMechanism {
                 requested: mechanism.to_owned(),
-                before: state.mechanism.clone(),
+                previous: state.mechanism.clone(),
             })
         } else {
             exchange
         };
         state.raw = version == 0;
         state.mechanism = mechanism.to_owned();
-        state.prolonged = again.then_some(now);
-        state.stage = Stage::InProgress { exchange, again };
+        state.reauthenticated_at = is_reauth.then_some(now);
+        state.stage = Stage::InProgress { exchange, is_reauth };
         Handshake::Begun
     }
 
     /// Starts or extends the session. Returns its lifetime in milliseconds, or 0 if it is unlimited.
-    fn let_in(&self, state: &mut State, proven: &Authenticated, now: Now) -> i64 {
-        let own = proven
-            .until
+    fn start_session(&self, state: &mut State, identity: &Authenticated, now: Now) -> i64 {
+        let credential_lifetime = identity
+            .expires_at
             .map(|until| until.0.saturating_sub(now.wall.0).max(0) as u64);
-        let own = own.map(Duration::from_millis);
-        let limits = [own, self.logins.session_max(&state.mechanism)];
+        let credential_lifetime = credential_lifetime.map(Duration::from_millis);
+        let limits = [credential_lifetime, self.logins.session_max(&state.mechanism)];
         let lifetime = limits.into_iter().flatten().min();
         let expires_at = lifetime.map_or(Instant::NEVER, |lifetime| now.mono + lifetime);
         state.stage = Stage::Authenticated;
@@ -417,7 +417,7 @@ impl Login {
     }
 
     /// Logs the reason, and returns the message for the client.
-    fn refuse(&self, state: &State, again: bool, failure: Failure, now: Instant) -> String {
+    fn reject(&self, state: &State, is_reauth: bool, failure: Failure, now: Instant) -> String {
         let (logins, mechanism) = (&self.logins, &state.mechanism);
         logins.failures.log(
             state.peer,
@@ -426,20 +426,20 @@ impl Login {
             &failure.reason,
             now,
         );
-        let doing = if again {
+        let phase = if is_reauth {
             "re-authentication"
         } else {
             "authentication"
         };
         failure.client_message.unwrap_or_else(|| {
-            format!("Authentication failed during {doing} due to invalid credentials with SASL mechanism {mechanism}")
+            format!("Authentication failed during {phase} due to invalid credentials with SASL mechanism {mechanism}")
         })
     }
 }
 
 impl State {
-    fn may_prolong(&self, now: Instant) -> bool {
-        self.prolonged
+    fn may_reauthenticate(&self, now: Instant) -> bool {
+        self.reauthenticated_at
             .is_none_or(|last| now.since(last) >= REAUTH_INTERVAL_MIN)
     }
 }
@@ -447,14 +447,14 @@ impl State {
 /// A re-authentication with a different mechanism. It fails at the client's next message.
 struct OtherMechanism {
     requested: String,
-    before: String,
+    previous: String,
 }
 
 impl Exchange for OtherMechanism {
     fn step(&mut self, _: &[u8], _: &ExchangeContext<'_>) -> Result<Step, Failure> {
-        let OtherMechanism { requested, before } = self;
+        let OtherMechanism { requested, previous } = self;
         Err(Failure::with_message(format!(
-            "SASL mechanism '{requested}' requested by client is not supported for re-authentication of mechanism '{before}'"
+            "SASL mechanism '{requested}' requested by client is not supported for re-authentication of mechanism '{previous}'"
         )))
     }
 }

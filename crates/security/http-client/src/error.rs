@@ -80,8 +80,8 @@ impl Error {
     pub(crate) fn transfer(error: &(dyn std::error::Error + 'static)) -> Error {
         let mut messages = Vec::new();
         for cause in std::iter::successors(Some(error), |error| error.source()) {
-            if let Some(own) = cause.downcast_ref::<Error>() {
-                return own.clone();
+            if let Some(client_error) = cause.downcast_ref::<Error>() {
+                return client_error.clone();
             }
             if is_closed(cause) {
                 return Error::Closed;

@@ -28,11 +28,11 @@ impl Deadline {
     pub(crate) async fn run<F: Future>(self, future: F) -> Result<F::Output, Error> {
         let expired = || Error::Timeout(self.timeout);
         // Checked first, because tokio does not time out a future that is always ready.
-        let left = self
+        let remaining = self
             .timeout
             .checked_sub(self.started.elapsed())
             .ok_or_else(expired)?;
-        timeout(left, future).await.map_err(|_| expired())
+        timeout(remaining, future).await.map_err(|_| expired())
     }
 }
 

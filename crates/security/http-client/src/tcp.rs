@@ -12,30 +12,30 @@ use tokio::time::timeout;
 /// After this time without a response, the next address is tried as well.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that accepts. `within` limits the name lookup and each attempt. If all attempts fail,
+/// Connects to the first address that accepts. `limit` limits the name lookup and each attempt. If all attempts fail,
 /// the last error is returned.
-pub async fn connect_tcp(host: &str, port: u16, within: Duration) -> io::Result<TcpStream> {
-    let addresses = timeout(within, lookup_host((host, port))).await;
+pub async fn connect_tcp(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
+    let addresses = timeout(limit, lookup_host((host, port))).await;
     let addresses = addresses.map_err(|_| timed_out("the name lookup timed out"))??;
     let mut addresses: Vec<SocketAddr> = addresses.collect();
     // Like Java's clients, reach `localhost` from 127.0.0.1, which is the address that ACLs and quotas name.
     addresses.sort_by_key(|address| address.ip() == Ipv6Addr::LOCALHOST);
-    first_of(addresses, within).await
+    connect_first(addresses, limit).await
 }
 
-async fn first_of(addresses: Vec<SocketAddr>, within: Duration) -> io::Result<TcpStream> {
+async fn connect_first(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<TcpStream> {
     let mut addresses = addresses.into_iter();
-    let mut trying = JoinSet::new();
+    let mut attempts = JoinSet::new();
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
     loop {
         let next = addresses.next();
         let is_last = next.is_none();
         if let Some(address) = next {
-            trying.spawn(async move { timeout(within, TcpStream::connect(address)).await });
+            attempts.spawn(async move { timeout(limit, TcpStream::connect(address)).await });
         }
         // After the last address, only the timeouts of the attempts apply.
         let delay = if is_last { Duration::MAX } else { ATTEMPT_DELAY };
-        match timeout(delay, trying.join_next()).await {
+        match timeout(delay, attempts.join_next()).await {
             Ok(Some(Ok(Ok(Ok(stream))))) => return Ok(stream),
             Ok(Some(Ok(Ok(Err(error))))) => failure = error,
             Ok(Some(_)) => failure = timed_out("the connection attempt timed out"),
@@ -64,16 +64,16 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         listen(&listener, 0).expect("it listens already");
         let address = listener.local_addr().expect("it is bound");
-        let moment = Duration::from_millis(100);
-        let connect = || std::net::TcpStream::connect_timeout(&address, moment);
-        let taken = (0..8).map_while(|_| connect().ok()).collect();
-        (address, listener, taken)
+        let short_timeout = Duration::from_millis(100);
+        let connect = || std::net::TcpStream::connect_timeout(&address, short_timeout);
+        let backlog = (0..8).map_while(|_| connect().ok()).collect();
+        (address, listener, backlog)
     }
 
-    fn connect(addresses: Vec<SocketAddr>, within: Duration) -> Result<SocketAddr, io::ErrorKind> {
+    fn connect(addresses: Vec<SocketAddr>, limit: Duration) -> Result<SocketAddr, io::ErrorKind> {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().expect("a runtime");
-        let stream = runtime.block_on(first_of(addresses, within));
+        let stream = runtime.block_on(connect_first(addresses, limit));
         let peer = stream.and_then(|stream| stream.peer_addr());
         peer.map_err(|error| error.kind())
     }
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_silent_address_does_not_keep_the_next_one_from_being_tried() {
-        let (silent, _listener, _taken) = silent();
+        let (silent, _listener, _backlog) = silent();
         let good = TcpListener::bind("127.0.0.1:0").expect("a port");
         let good = (good.local_addr().expect("it is bound"), good);
         let addresses = vec![silent, refusing(), good.0];
@@ -94,9 +94,9 @@ mod tests {
 
     #[test]
     fn the_last_error_is_returned_if_all_addresses_fail() {
-        let (silent, _listener, _taken) = silent();
-        let moment = Duration::from_millis(10);
-        let error = |addresses| connect(addresses, moment).unwrap_err();
+        let (silent, _listener, _backlog) = silent();
+        let short_timeout = Duration::from_millis(10);
+        let error = |addresses| connect(addresses, short_timeout).unwrap_err();
         assert_eq!(error(vec![refusing()]), io::ErrorKind::ConnectionRefused);
         assert_eq!(error(vec![refusing(), silent]), io::ErrorKind::TimedOut);
         assert_eq!(error(vec![]), io::ErrorKind::NotFound);

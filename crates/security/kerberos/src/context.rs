@@ -14,7 +14,7 @@ use crate::status::{OwnedBuffer, borrow_buffer, check};
 
 pub struct SecurityContext {
     library: &'static Functions,
-    own: Credential,
+    credential: Credential,
     /// The service that this side connects to, or `None` on the accepting side.
     target: Option<Name>,
     context: Handle,
@@ -35,10 +35,10 @@ impl Drop for SecurityContext {
 }
 
 impl SecurityContext {
-    pub fn new(own: Credential, target: Option<Name>) -> Result<SecurityContext, KerberosError> {
+    pub fn new(credential: Credential, target: Option<Name>) -> Result<SecurityContext, KerberosError> {
         Ok(SecurityContext {
             library: functions()?,
-            own,
+            credential,
             target,
             context: null_mut(),
             peer: None,
@@ -52,7 +52,7 @@ impl SecurityContext {
         let major = unsafe {
             (self.library.gss_init_sec_context)(
                 &mut minor,
-                self.own.handle,
+                self.credential.handle,
                 &mut self.context,
                 target,
                 &KERBEROS,
@@ -77,7 +77,7 @@ impl SecurityContext {
             (self.library.gss_accept_sec_context)(
                 &mut minor,
                 &mut self.context,
-                self.own.handle,
+                self.credential.handle,
                 &borrow_buffer(token),
                 null_mut(),
                 &mut peer,

@@ -67,64 +67,64 @@ enum Usage {
 
 impl Credential {
     /// The keys that decrypt clients' tickets.
-    pub fn to_accept(own: &Identity) -> Result<Credential, KerberosError> {
-        let keytab = keytab(own.keytab.as_deref().unwrap_or_default())?;
+    pub fn for_accept(identity: &Identity) -> Result<Credential, KerberosError> {
+        let keytab = keytab(identity.keytab.as_deref().unwrap_or_default())?;
         // `auth` has its own replay cache. The library's is a file that all programs of this user share, and all logins
         // would fail if it were not writable.
         let store = [("keytab", keytab.as_str()), ("rcache", "none:")];
-        let credential = Credential::acquire(own, Usage::Accept, &store, None);
+        let credential = Credential::acquire(identity, Usage::Accept, &store, None);
         credential.map_err(|reason| KerberosError::Failed(format!("the keytab {keytab}: {reason}")))
     }
 
     /// The remaining lifetime of the tickets from `kinit`.
-    pub fn cached_lifetime(own: &Identity) -> Result<Duration, KerberosError> {
-        let path = own.ticket_cache.as_deref().unwrap_or_default();
+    pub fn cached_lifetime(identity: &Identity) -> Result<Duration, KerberosError> {
+        let path = identity.ticket_cache.as_deref().unwrap_or_default();
         let mut seconds = 0;
-        Credential::from_cache(own, path, Some(&mut seconds))?;
+        Credential::from_cache(identity, path, Some(&mut seconds))?;
         Ok(Duration::from_secs(seconds.into()))
     }
 
     fn from_cache(
-        own: &Identity,
+        identity: &Identity,
         path: &str,
         seconds: Option<&mut u32>,
     ) -> Result<Credential, KerberosError> {
         let store = [("ccache", path)];
         // Without a path, the user's default cache is used.
         let store = if path.is_empty() { &[][..] } else { &store[..] };
-        Credential::acquire(own, Usage::Connect, store, seconds)
+        Credential::acquire(identity, Usage::Connect, store, seconds)
     }
 
     /// The tickets for this process's logins: those from `kinit`, or else new ones that are obtained with the keytab.
-    pub fn to_connect(own: &Identity) -> Result<Credential, KerberosError> {
-        let cached = own.ticket_cache.as_deref();
-        let cached = cached.map(|path| Credential::from_cache(own, path, None));
-        let keytab = match (cached, &own.keytab) {
+    pub fn for_connect(identity: &Identity) -> Result<Credential, KerberosError> {
+        let cached = identity.ticket_cache.as_deref();
+        let cached = cached.map(|path| Credential::from_cache(identity, path, None));
+        let keytab = match (cached, &identity.keytab) {
             (Some(Ok(credential)), _) => return Ok(credential),
             (Some(Err(reason)), None) => return Err(reason),
             (_, path) => keytab(path.as_deref().unwrap_or_default())?,
         };
         // The tickets stay in memory, in one cache for each principal and keytab. The library replaces them after half
         // of their lifetime.
-        let principal = own.principal.as_deref().unwrap_or_default();
+        let principal = identity.principal.as_deref().unwrap_or_default();
         let cache = format!("MEMORY:{principal} {keytab}");
         let store = [("client_keytab", keytab.as_str()), ("ccache", &cache)];
-        Credential::acquire(own, Usage::Connect, &store, None).map_err(|reason| {
+        Credential::acquire(identity, Usage::Connect, &store, None).map_err(|reason| {
             // If the keytab lacks the key, the library misleadingly reports that there are no tickets.
-            let no_key = Credential::to_accept(own).err();
+            let no_key = Credential::for_accept(identity).err();
             no_key.unwrap_or_else(|| KerberosError::Failed(format!("the keytab {keytab}: {reason}")))
         })
     }
 
     /// `seconds` receives the lifetime of the credential.
     fn acquire(
-        own: &Identity,
+        identity: &Identity,
         usage: Usage,
         store: &[(&str, &str)],
         seconds: Option<&mut u32>,
     ) -> Result<Credential, KerberosError> {
         let library = functions()?;
-        let name = own.principal.as_deref().map(Name::principal).transpose()?;
+        let name = identity.principal.as_deref().map(Name::principal).transpose()?;
         let texts = store
             .iter()
             .map(|(key, value)| Ok((c_string(key)?, c_string(value)?)));

@@ -80,13 +80,13 @@ impl Settings {
     /// default realm.
     pub fn service(&self, service: &str, host: &str) -> Result<String, KerberosError> {
         let host = host.to_lowercase();
-        let known = self.known_name(&host).unwrap_or_default().to_lowercase();
-        let is_longer = known
+        let canonical = self.canonical_name(&host).unwrap_or_default().to_lowercase();
+        let is_longer = canonical
             .strip_prefix(&host)
             .is_some_and(|rest| rest.starts_with('.'));
         let is_address = host.parse::<IpAddr>().is_ok();
-        let host = if !known.is_empty() && (is_longer || is_address) {
-            known
+        let host = if !canonical.is_empty() && (is_longer || is_address) {
+            canonical
         } else {
             host
         };
@@ -96,7 +96,7 @@ impl Settings {
         })
     }
 
-    fn known_name(&self, host: &str) -> Option<String> {
+    fn canonical_name(&self, host: &str) -> Option<String> {
         let (host, mut name) = (CString::new(host).ok()?, null_mut());
         // SAFETY: as in `check`, and `host` is NUL-terminated.
         unsafe {

@@ -29,29 +29,29 @@ impl Kerberos for System {
         Settings::read()?.default_realm()
     }
 
-    fn tickets(&self, own: &Identity, renews: bool) -> Result<Duration, KerberosError> {
-        if renews {
-            let path = own.ticket_cache.as_deref().unwrap_or_default();
+    fn tickets(&self, identity: &Identity, renew: bool) -> Result<Duration, KerberosError> {
+        if renew {
+            let path = identity.ticket_cache.as_deref().unwrap_or_default();
             Cache::open(path)?.renew()?;
         }
-        Credential::cached_lifetime(own)
+        Credential::cached_lifetime(identity)
     }
 
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError> {
+    fn accept(&self, identity: &Identity) -> Result<Box<dyn Context>, KerberosError> {
         Ok(Box::new(SecurityContext::new(
-            Credential::to_accept(own)?,
+            Credential::for_accept(identity)?,
             None,
         )?))
     }
 
     fn connect(
         &self,
-        own: &Identity,
+        identity: &Identity,
         service: &str,
         host: &str,
     ) -> Result<Box<dyn Context>, KerberosError> {
         let target = Settings::read()?.service(service, host)?;
-        let credential = Credential::to_connect(own)?;
+        let credential = Credential::for_connect(identity)?;
         let context = SecurityContext::new(credential, Some(Name::principal(&target)?))?;
         Ok(Box::new(context))
     }

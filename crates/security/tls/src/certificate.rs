@@ -21,7 +21,7 @@ pub struct Certificate {
     /// The subject alternative names that identify hosts, for example `DNS:kafka.example.com` or `IP:10.0.0.1`.
     pub names: BTreeSet<String>,
     /// The start of the validity period, in seconds since 1970.
-    pub begins: i64,
+    pub not_before: i64,
     /// The end of the validity period, in seconds since 1970.
     pub expires_at: i64,
     /// The date of `expires_at`, for example `2026-12-31`.
@@ -30,10 +30,10 @@ pub struct Certificate {
 
 impl Certificate {
     pub fn read(der: &CertificateDer<'_>) -> Result<Certificate, Error> {
-        Ok(Certificate::of(&parse(der)?))
+        Ok(Certificate::from_x509(&parse(der)?))
     }
 
-    pub(crate) fn of(certificate: &X509Certificate<'_>) -> Certificate {
+    pub(crate) fn from_x509(certificate: &X509Certificate<'_>) -> Certificate {
         let validity = certificate.validity();
         Certificate {
             subject: name_text(certificate.subject()),
@@ -41,7 +41,7 @@ impl Certificate {
             names: alternative_names(certificate)
                 .filter_map(host_text)
                 .collect(),
-            begins: validity.not_before.timestamp(),
+            not_before: validity.not_before.timestamp(),
             expires_at: validity.not_after.timestamp(),
             end_date: validity.not_after.to_datetime().date().to_string(),
         }

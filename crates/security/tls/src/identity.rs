@@ -101,7 +101,7 @@ impl ResolvesClientCert for KeyStore {
         let issuers = issuers
             .iter()
             .filter_map(|der| X509Name::from_der(der).ok());
-        let issuers: Vec<_> = issuers.map(|(_, name)| CanonicalName::of(&name)).collect();
+        let issuers: Vec<_> = issuers.map(|(_, name)| CanonicalName::from_x509(&name)).collect();
         self.choose(schemes, &issuers, Purpose::Client)
     }
 
@@ -131,11 +131,11 @@ impl Identity {
             key: Arc::new(CertifiedKey::new(encoded.collect(), key)),
             chain: chain
                 .iter()
-                .map(|certificate| Certificate::of(certificate))
+                .map(|certificate| Certificate::from_x509(certificate))
                 .collect(),
             issuers: chain
                 .iter()
-                .map(|certificate| CanonicalName::of(certificate.issuer()))
+                .map(|certificate| CanonicalName::from_x509(certificate.issuer()))
                 .collect(),
             purposes: purposes
                 .filter(|purpose| check_leaf_usage(leaf, *purpose).is_ok())
@@ -176,10 +176,10 @@ fn chain<'a, 'b>(
     let mut chain = vec![leaf];
     let mut last = leaf;
     loop {
-        let name = CanonicalName::of(last.issuer());
+        let name = CanonicalName::from_x509(last.issuer());
         let candidates = certificates.iter().filter(|candidate| {
-            CanonicalName::of(candidate.subject()) == name
-                && CanonicalName::of(candidate.issuer()) != name
+            CanonicalName::from_x509(candidate.subject()) == name
+                && CanonicalName::from_x509(candidate.issuer()) != name
                 && chain.iter().all(|used| used.as_raw() != candidate.as_raw())
         });
         // A renewed CA can have the same name as its predecessor.

@@ -20,7 +20,7 @@ enum Value {
 }
 
 impl CanonicalName {
-    pub fn of(name: &X509Name<'_>) -> CanonicalName {
+    pub fn from_x509(name: &X509Name<'_>) -> CanonicalName {
         let components = name.iter().map(|component| {
             let mut attributes: Vec<_> = component.iter().map(canonical_attribute).collect();
             attributes.sort();

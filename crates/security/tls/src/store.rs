@@ -51,7 +51,7 @@ struct Passwords {
 }
 
 impl Passwords {
-    fn of_key_store(keys: Keys<'_>) -> Passwords {
+    fn for_key_store(keys: Keys<'_>) -> Passwords {
         let store_setting = "ssl.keystore.password";
         Passwords {
             store_setting,
@@ -61,7 +61,7 @@ impl Passwords {
         }
     }
 
-    fn of_trust_store(keys: Keys<'_>) -> Passwords {
+    fn for_trust_store(keys: Keys<'_>) -> Passwords {
         let store_setting = "ssl.truststore.password";
         Passwords {
             store_setting,
@@ -95,7 +95,7 @@ pub fn key_store(keys: Keys<'_>, read: Read<'_>) -> Result<Option<Store>, Error>
         (Some(_), _, Some(_)) => return Err(Error::ConflictingSettings(LOCATION, KEY)),
         (None, Some(_), Some(_)) => return Err(Error::ConflictingSettings(LOCATION, CHAIN)),
     };
-    open(&name, &bytes, &Passwords::of_key_store(keys)).map(Some)
+    open(&name, &bytes, &Passwords::for_key_store(keys)).map(Some)
 }
 
 /// Reads the certificates that `ssl.truststore.*` configures, if any.
@@ -111,7 +111,7 @@ pub fn trust_store(
         (Some(pem), None) => (INLINE.to_owned(), pem.into_bytes()),
         (Some(_), Some(_)) => return Err(Error::ConflictingSettings(LOCATION, INLINE)),
     };
-    trusted(&name, &bytes, &Passwords::of_trust_store(keys)).map(Some)
+    trusted(&name, &bytes, &Passwords::for_trust_store(keys)).map(Some)
 }
 
 /// Reads the root certificates of the operating system.
@@ -215,7 +215,7 @@ fn read_pkcs12(file: &[u8], password: &str) -> Result<Store, OpenError> {
             .keys
             .iter()
             .filter_map(|bag| bag.local_key_id.as_ref());
-        id.is_some() && ids.map(|id| &id.0).any(|own| Some(own) == id.as_ref())
+        id.is_some() && ids.map(|id| &id.0).any(|key_id| Some(key_id) == id.as_ref())
     };
     let trusted = archive.certs.iter();
     let trusted =

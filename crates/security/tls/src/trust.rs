@@ -43,11 +43,11 @@ impl TrustStore {
                     store.unsupported.push(format!("{subject} ({kind})"));
                 }
             }
-            let subject = CanonicalName::of(certificate.subject());
+            let subject = CanonicalName::from_x509(certificate.subject());
             store
                 .subjects
                 .push(certificate.subject().as_raw().to_vec().into());
-            store.certificates.push(Certificate::of(&certificate));
+            store.certificates.push(Certificate::from_x509(&certificate));
             store.anchors.push(Anchor { der, subject });
         }
         if authorities > 0 && store.unsupported.len() == authorities {

@@ -33,7 +33,7 @@ pub struct Broker {
     /// The same, striped by connection, because every fetch holds a reference to it.
     pub(crate) striped_remote_reads: Arc<Stripes<StripedArc<RemoteReads>>>,
     pub shares: Arc<Shares>,
-    pub surveyed: Arc<Samples>,
+    pub samples: Arc<Samples>,
     pub telemetry: Arc<Telemetry>,
 }
 
@@ -53,21 +53,21 @@ impl Broker {
             striped_remote_reads: Arc::new(StripedArc::stripes(remote_reads.clone())),
             remote_reads,
             waiting,
-            surveyed: Arc::default(),
+            samples: Arc::default(),
             telemetry: Arc::new(telemetry),
         }
     }
 
     /// Releases the state of a closed client connection.
-    pub fn hung_up(&self, connection: ConnectionId) {
-        self.waiting.hung_up(connection);
-        self.telemetry.clients.hung_up(connection.0);
+    pub fn on_disconnect(&self, connection: ConnectionId) {
+        self.waiting.on_disconnect(connection);
+        self.telemetry.clients.on_disconnect(connection.0);
     }
 
     /// The client that sent a request over a connection.
-    pub fn caller(&self, from: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
-        let mut caller = Caller::new(from, incoming, now);
-        caller.authorizer = self.view.authorizer(from.connection);
+    pub fn caller(&self, client: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
+        let mut caller = Caller::new(client, incoming, now);
+        caller.authorizer = self.view.authorizer(client.connection);
         caller
     }
 }

@@ -1,5 +1,5 @@
 //! The table of all mailboxes. The variants of `Action`, the fields of `start::Parts`, the threads of `node` and the
-//! slots of the simulator are generated from it, so a action reaches its mailbox through a plain `match`.
+//! slots of the simulator are generated from it, so an action reaches its mailbox through a plain `match`.
 //!
 //! To add a mailbox, implement `Mailbox`, export the type and its event type from `lib.rs`, and append an entry.
 

@@ -25,7 +25,7 @@ impl<T: Default> Default for Stripes<T> {
 
 impl<T> Stripes<T> {
     /// The stripe of a key. Consecutive keys have different stripes.
-    pub fn of(&self, key: u64) -> &T {
+    pub fn get(&self, key: u64) -> &T {
         &self.0[key as usize % STRIPES].0
     }
 
@@ -67,7 +67,7 @@ impl<T: ?Sized> Deref for StripedArc<T> {
 }
 
 /// The stripe key of a partition. Topic ids are random.
-pub(crate) fn key_of(id: TopicIdPartition) -> u64 {
+pub(crate) fn stripe_key(id: TopicIdPartition) -> u64 {
     u64::from(id.topic_id.0[15]) + u64::from(id.partition.unsigned_abs())
 }
 
@@ -79,10 +79,10 @@ mod tests {
     fn cloning_a_striped_reference_changes_only_the_count_of_its_stripe() {
         let value = Arc::new(7_u8);
         let stripes = StripedArc::stripes(Arc::clone(&value));
-        let clone = stripes.of(1).clone();
+        let clone = stripes.get(1).clone();
         assert_eq!(**clone, 7);
         assert_eq!(Arc::strong_count(&value), 1 + STRIPES);
-        let count = |key: u64| Arc::strong_count(&stripes.of(key).0);
+        let count = |key: u64| Arc::strong_count(&stripes.get(key).0);
         assert_eq!([count(0), count(1), count(2)], [1, 2, 1]);
         drop((stripes, clone));
         assert_eq!(Arc::strong_count(&value), 1);

@@ -18,7 +18,7 @@ pub struct Telemetry {
     pub clients: ClientMetrics,
     subscribed: Mutex<Subscribed>,
     /// Log lines about clients whose series were refused.
-    pub(crate) refusals: LogLimit<()>,
+    pub(crate) rejection_log: LogLimit<()>,
 }
 
 /// The configs from which the current subscriptions were built.
@@ -37,12 +37,12 @@ impl Telemetry {
         Telemetry {
             clients: ClientMetrics::new(bytes_max, prng),
             subscribed: Mutex::default(),
-            refusals: LogLimit::new(1, WhenFull::Skip),
+            rejection_log: LogLimit::new(1, WhenFull::Skip),
         }
     }
 
     /// Updates the subscriptions from this metadata. It is nearly free if no config has changed.
-    pub(crate) fn follow(&self, image: &Image) {
+    pub(crate) fn update_subscriptions(&self, image: &Image) {
         let mut subscribed = { self.subscribed.lock() }.unwrap_or_else(PoisonError::into_inner);
         if subscribed.configs.is_same(&image.configs) {
             return;
@@ -65,13 +65,13 @@ impl Telemetry {
 
 fn resources(image: &Image) -> Resources {
     let all = image.configs.iter();
-    let mine = all.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
-    let texts = mine.map(|(resource, values)| {
+    let subscriptions = all.filter(|(resource, _)| resource.kind == ConfigResource::CLIENT_METRICS);
+    let entries = subscriptions.map(|(resource, values)| {
         let values = values.iter();
         let values = values.map(|(key, value)| (key.to_string(), value.to_string()));
         (resource.name.to_string(), values.collect())
     });
-    texts.collect()
+    entries.collect()
 }
 
 /// Describes the client that sent a request.

@@ -53,7 +53,7 @@ impl Root {
     }
 
     /// Turns a missing file into `None`, unless the root is missing too.
-    fn found<T>(&self, result: io::Result<T>) -> io::Result<Option<T>> {
+    fn if_found<T>(&self, result: io::Result<T>) -> io::Result<Option<T>> {
         match result {
             Ok(value) => {
                 self.has_existed.store(true, Ordering::Relaxed);
@@ -64,7 +64,7 @@ impl Root {
         }
     }
 
-    fn place(&self, staged: &Path, path: &Path) -> io::Result<()> {
+    fn commit_staged(&self, staged: &Path, path: &Path) -> io::Result<()> {
         let directory = path.parent().unwrap_or(&self.path);
         self.check()?;
         for attempt in 1..=RENAMES_MAX {
@@ -84,12 +84,12 @@ impl Root {
 
     /// Removes a file and the directories that this leaves empty.
     fn remove(&self, path: &Path) -> io::Result<()> {
-        if self.found(std::fs::remove_file(path))?.is_none() {
+        if self.if_found(std::fs::remove_file(path))?.is_none() {
             return Ok(());
         }
         let mut directories = path.ancestors().skip(1);
-        let kept = directories.find(|it| *it == self.path || std::fs::remove_dir(it).is_err());
-        self.found(OsDisk.sync_dir(kept.unwrap_or(&self.path)))
+        let first_nonempty = directories.find(|it| *it == self.path || std::fs::remove_dir(it).is_err());
+        self.if_found(OsDisk.sync_dir(first_nonempty.unwrap_or(&self.path)))
             .map(drop)
     }
 
@@ -105,11 +105,11 @@ impl Root {
 
     fn protect_existing(&self, key: &str) -> io::Result<()> {
         let path = self.path.join(key);
-        let metadata = self.found(std::fs::symlink_metadata(&path))?;
+        let metadata = self.if_found(std::fs::symlink_metadata(&path))?;
         if !metadata.is_some_and(|it| it.is_file() && it.mode() & 0o007 != 0) {
             return Ok(());
         }
-        let file = self.found(std::fs::File::open(path))?;
+        let file = self.if_found(std::fs::File::open(path))?;
         file.map_or(Ok(()), |file| self.protect(&file))
     }
 
@@ -130,10 +130,10 @@ impl Root {
     /// The names in a directory, each with its size if it is a file.
     fn entries(&self, directory: &str) -> io::Result<Vec<(String, Option<u64>)>> {
         let mut found = Vec::new();
-        let entries = self.found(std::fs::read_dir(self.path.join(directory)))?;
+        let entries = self.if_found(std::fs::read_dir(self.path.join(directory)))?;
         for entry in entries.into_iter().flatten() {
             let entry = entry?;
-            if let Some(metadata) = self.found(entry.metadata())?
+            if let Some(metadata) = self.if_found(entry.metadata())?
                 && let Ok(name) = entry.file_name().into_string()
             {
                 found.push((name, (!metadata.is_dir()).then_some(metadata.len())));
@@ -187,7 +187,7 @@ impl FileStore {
     async fn open(&self, key: &str) -> Result<(Arc<dyn File>, u64), StoreError> {
         let path = self.path(key)?;
         let opened = self.run(move |root| {
-            let file = root.found(OsDisk.open(&path, OpenMode::Read))?;
+            let file = root.if_found(OsDisk.open(&path, OpenMode::Read))?;
             file.map(|file| file.len().map(|size| (file, size)))
                 .transpose()
         });
@@ -298,7 +298,7 @@ impl Store for FileStore {
         Box::pin(self.run(move |root| {
             for (name, _) in root.entries(STAGING)? {
                 if name.starts_with(&prefix) {
-                    root.found(std::fs::remove_file(root.path.join(STAGING).join(name)))?;
+                    root.if_found(std::fs::remove_file(root.path.join(STAGING).join(name)))?;
                 }
             }
             Ok(())
@@ -353,18 +353,18 @@ impl Upload for FileUpload {
     fn complete(self: Box<Self>) -> StoreResult<'static, ()> {
         let store = self.store.clone();
         let work = move |root: &Root| {
-            let placed = self
+            let committed = self
                 .file
                 .sync_all()
-                .and_then(|()| root.place(&self.staged, &self.path));
-            placed.inspect_err(|_| drop(std::fs::remove_file(&self.staged)))
+                .and_then(|()| root.commit_staged(&self.staged, &self.path));
+            committed.inspect_err(|_| drop(std::fs::remove_file(&self.staged)))
         };
         Box::pin(async move { store.run(work).await })
     }
 
     fn abort(self: Box<Self>) -> StoreResult<'static, ()> {
         let FileUpload { store, staged, .. } = *self;
-        let work = move |root: &Root| root.found(std::fs::remove_file(staged)).map(drop);
+        let work = move |root: &Root| root.if_found(std::fs::remove_file(staged)).map(drop);
         Box::pin(async move { store.run(work).await })
     }
 }

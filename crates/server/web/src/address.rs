@@ -81,8 +81,8 @@ mod tests {
         ] {
             assert_eq!(text.parse::<Address>().unwrap().to_string(), expected);
         }
-        for wrong in ["", "9404", "a:b", "a:70000", "ftp://a:1", "::1:80", "u@h:1"] {
-            assert!(wrong.parse::<Address>().is_err(), "{wrong}");
+        for invalid in ["", "9404", "a:b", "a:70000", "ftp://a:1", "::1:80", "u@h:1"] {
+            assert!(invalid.parse::<Address>().is_err(), "{invalid}");
         }
     }
 }

@@ -20,7 +20,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 
 use crate::slots::Slot;
-use crate::time_limit::WriteTimeout;
+use crate::write_timeout::WriteTimeout;
 use crate::{CurrentTls, Options, Request, Response, Handler, hosts};
 
 /// The timeout for the handshake, for request headers, and between requests.
@@ -35,15 +35,15 @@ const HANDSHAKE: u8 = 22;
 /// The state shared by all connections of a listener.
 pub struct ListenerState {
     pub options: Options,
-    pub site: Handler,
+    pub handler: Handler,
     pub stopped: watch::Receiver<bool>,
 }
 
 /// Serves a connection until either side closes it.
-pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &ListenerState) {
+pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, state: &ListenerState) {
     stream.set_nodelay(true).ok();
-    let Some(tls) = served.options.tls.clone() else {
-        return requests(stream, peer, Transport::Plain, slot, served).await;
+    let Some(tls) = state.options.tls.clone() else {
+        return serve_requests(stream, peer, Transport::Plain, slot, state).await;
     };
     let mut first = [0];
     // A client that disconnects or sends nothing is not worth logging.
@@ -51,21 +51,21 @@ pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &Li
         return;
     };
     if first[0] != HANDSHAKE {
-        return requests(stream, peer, Transport::RedirectToTls, slot, served).await;
+        return serve_requests(stream, peer, Transport::RedirectToTls, slot, state).await;
     }
-    if let Ok(Some(stream)) = timeout(HEAD_TIMEOUT, shake_hands(stream, &tls)).await {
-        requests(stream, peer, Transport::Tls, slot, served).await;
+    if let Ok(Some(stream)) = timeout(HEAD_TIMEOUT, handshake(stream, &tls)).await {
+        serve_requests(stream, peer, Transport::Tls, slot, state).await;
     }
 }
 
-async fn shake_hands(
+async fn handshake(
     stream: TcpStream,
     tls: &CurrentTls,
 ) -> Option<impl AsyncRead + AsyncWrite + Unpin + 'static> {
-    let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
-    let begun = begun.ok()?;
-    let config = tls().config_for(begun.client_hello().named_groups());
-    begun.into_stream(config).await.ok()
+    let started = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
+    let started = started.ok()?;
+    let config = tls().config_for(started.client_hello().named_groups());
+    started.into_stream(config).await.ok()
 }
 
 /// The transport of a connection.
@@ -77,24 +77,24 @@ enum Transport {
     RedirectToTls,
 }
 
-async fn requests(
+async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     peer: IpAddr,
-    way: Transport,
+    transport: Transport,
     slot: &Rc<Slot>,
-    served: &ListenerState,
+    state: &ListenerState,
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| async move {
         let in_progress = slot.begin_request();
-        let response = match refuse(&request, way, &served.options) {
-            Some(refused) => refused,
+        let response = match reject(&request, transport, &state.options) {
+            Some(rejection) => rejection,
             None => {
                 let request = Request {
                     inner: request,
                     peer,
-                    tls: way == Transport::Tls,
+                    tls: transport == Transport::Tls,
                 };
-                (served.site)(request).await
+                (state.handler)(request).await
             }
         };
         // The body owns the guard, so the request stays in progress until the body is sent.
@@ -111,7 +111,7 @@ async fn requests(
         .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(WriteTimeout::new(stream, WRITE_TIMEOUT)), service);
     let mut connection = pin!(connection);
-    let mut stopped = served.stopped.clone();
+    let mut stopped = state.stopped.clone();
     // Errors are ignored because clients cause them, by disconnecting or by sending invalid HTTP.
     tokio::select! {
         _ = &mut connection => return,
@@ -122,14 +122,14 @@ async fn requests(
 }
 
 /// The response for a request that is rejected before it reaches a page.
-fn refuse(request: &hyper::Request<Incoming>, way: Transport, options: &Options) -> Option<Response> {
+fn reject(request: &hyper::Request<Incoming>, transport: Transport, options: &Options) -> Option<Response> {
     let uri = request.uri();
     let header = request.headers().get(HOST);
     let host = match (uri.authority(), header) {
         (Some(authority), _) => authority.as_str(),
         (None, Some(header)) => header.to_str().unwrap_or_default(),
         // Browsers always send one.
-        (None, None) if way != Transport::RedirectToTls => return None,
+        (None, None) if transport != Transport::RedirectToTls => return None,
         (None, None) => return Some(Response::text(400, "This port requires https://.")),
     };
     if (options.checks_host)(uri.path()) && !hosts::is_known(host, &options.hosts) {
@@ -137,8 +137,8 @@ fn refuse(request: &hyper::Request<Incoming>, way: Transport, options: &Options)
         return Some(Response::text(421, reason));
     }
     let page = uri.path_and_query().map_or("/", |page| page.as_str());
-    (way == Transport::RedirectToTls).then(|| {
-        let moved = Response::text(308, "This port requires https://.");
-        moved.with("location", &format!("https://{host}{page}"))
+    (transport == Transport::RedirectToTls).then(|| {
+        let redirect = Response::text(308, "This port requires https://.");
+        redirect.with("location", &format!("https://{host}{page}"))
     })
 }

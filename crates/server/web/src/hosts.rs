@@ -12,11 +12,11 @@ pub fn is_known(header: &str, names: &[String]) -> bool {
     bare.parse::<IpAddr>().is_ok()
         || host == "localhost"
         || host.ends_with(".localhost")
-        || is_among(header, names)
+        || matches_any(header, names)
 }
 
 /// Whether `host[:port]` has one of these host names. Ports are ignored on both sides.
-pub fn is_among(authority: &str, names: &[String]) -> bool {
+pub fn matches_any(authority: &str, names: &[String]) -> bool {
     let host = without_port(authority).trim_end_matches('.');
     let mut names = names.iter().map(|name| without_port(name));
     names.any(|name| name.eq_ignore_ascii_case(host))

@@ -10,14 +10,14 @@
 //! let socket = address.bind()?;
 //! let login = Login::new(None, "a password or token");
 //! let site = move |request: Request| -> milena_web::ResponseFuture {
-//!     let refused = login.check(&request, "metrics").err();
+//!     let rejection = login.check(&request, "metrics").err();
 //!     Box::pin(async move {
-//!         if let Some(refused) = refused {
-//!             return refused;
+//!         if let Some(rejection) = rejection {
+//!             return rejection;
 //!         }
 //!         match request.path() {
 //!             // A thread of its own writes the body while it is sent, and ends with an error where the client has gone.
-//!             "/metrics" => Response::new(200, "text/plain", Body::written(|out| out.write_all(b"up 1\n"))),
+//!             "/metrics" => Response::new(200, "text/plain", Body::from_writer(|out| out.write_all(b"up 1\n"))),
 //!             _ => Response::text(404, "There is no such page."),
 //!         }
 //!     })
@@ -34,20 +34,20 @@ mod connection;
 mod hosts;
 mod login;
 mod paths;
-mod renewed;
+mod reload;
 mod request;
 mod response;
 mod server;
 mod slots;
 mod sockets;
-mod time_limit;
+mod write_timeout;
 
 pub use address::Address;
 pub use body::{Body, ChunkSender};
-pub use hosts::is_among;
+pub use hosts::matches_any;
 pub use login::{Login, Secret};
 pub use paths::path;
-pub use renewed::renewed;
+pub use reload::reloading_tls;
 pub use request::{Pairs, Request};
 pub use response::Response;
 pub use server::{ResponseFuture, CurrentTls, Options, Server, Handler};

@@ -18,7 +18,7 @@ impl Secret {
         Secret(Sha256::digest(text).into())
     }
 
-    pub fn is(&self, guess: &str) -> bool {
+    pub fn matches(&self, guess: &str) -> bool {
         self.0.ct_eq(&Secret::new(guess).0).into()
     }
 }
@@ -47,36 +47,36 @@ impl Login {
 
     /// Checks the credentials, or returns a response that requests them. Browsers display `realm`.
     pub fn check(&self, request: &Request, realm: &str) -> Result<(), Response> {
-        let shown = request.header("authorization").unwrap_or_default();
-        if self.is_shown_by(shown) {
+        let credentials = request.header("authorization").unwrap_or_default();
+        if self.accepts(credentials) {
             return Ok(());
         }
         let challenge = format!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
-        let refused = Response::text(401, "This page requires a password or a token.");
-        Err(refused.with("www-authenticate", &challenge))
+        let rejection = Response::text(401, "This page requires a password or a token.");
+        Err(rejection.with("www-authenticate", &challenge))
     }
 
-    fn is_shown_by(&self, authorization: &str) -> bool {
-        let Some((scheme, shown)) = authorization.trim().split_once(' ') else {
+    fn accepts(&self, authorization: &str) -> bool {
+        let Some((scheme, credentials)) = authorization.trim().split_once(' ') else {
             return false;
         };
-        let shown = shown.trim();
+        let credentials = credentials.trim();
         if scheme.eq_ignore_ascii_case("bearer") {
-            return self.secret.is(shown);
+            return self.secret.matches(credentials);
         }
         if !scheme.eq_ignore_ascii_case("basic") {
             return false;
         }
-        let plain = STANDARD.decode(shown).ok();
+        let plain = STANDARD.decode(credentials).ok();
         let plain = plain.and_then(|plain| String::from_utf8(plain).ok());
         let plain = plain.unwrap_or_default();
         let (user, password) = plain.split_once(':').unwrap_or_default();
         // Always compare both, so that timing does not reveal which one is wrong.
-        let user_fits = self
+        let user_matches = self
             .user
             .as_deref()
-            .is_none_or(|own| Secret::new(own).is(user));
-        self.secret.is(password) & user_fits
+            .is_none_or(|expected| Secret::new(expected).matches(user));
+        self.secret.matches(password) & user_matches
     }
 }
 
@@ -88,9 +88,9 @@ mod tests {
     fn a_password_or_token_is_checked() {
         let basic = |text: &str| format!("Basic {}", STANDARD.encode(text));
         let login = Login::new(Some("prometheus"), "s:3");
-        assert!(login.is_shown_by(&basic("prometheus:s:3")));
-        assert!(login.is_shown_by("bearer s:3"));
-        for wrong in [
+        assert!(login.accepts(&basic("prometheus:s:3")));
+        assert!(login.accepts("bearer s:3"));
+        for invalid in [
             &basic("grafana:s:3"),
             &basic("prometheus:s"),
             &basic("x"),
@@ -100,9 +100,9 @@ mod tests {
             "Digest s:3",
             "",
         ] {
-            assert!(!login.is_shown_by(wrong), "{wrong}");
+            assert!(!login.accepts(invalid), "{invalid}");
         }
-        assert!(Login::new(None, "s").is_shown_by(&basic("anybody:s")));
+        assert!(Login::new(None, "s").accepts(&basic("anybody:s")));
         assert!(!format!("{login:?}").contains("s:3"));
     }
 }

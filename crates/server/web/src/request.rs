@@ -69,7 +69,7 @@ impl Request {
     pub async fn body(&mut self, bytes_max: usize) -> Result<Bytes, Response> {
         let limited = Limited::new(self.inner.body_mut(), bytes_max);
         match timeout(BODY_TIMEOUT, limited.collect()).await {
-            Ok(Ok(whole)) => Ok(whole.to_bytes()),
+            Ok(Ok(body)) => Ok(body.to_bytes()),
             Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
                 let rest = Limited::new(self.inner.body_mut(), SURPLUS_BYTES_MAX);
                 let _ = timeout(BODY_TIMEOUT, discard(rest)).await;
@@ -106,8 +106,8 @@ impl Pairs {
     }
 
     pub fn all(&self, name: &str) -> impl Iterator<Item = &str> {
-        let same = self.0.iter().filter(move |(own, _)| own == name);
-        same.map(|(_, value)| value.as_str())
+        let matching = self.0.iter().filter(move |(key, _)| key == name);
+        matching.map(|(_, value)| value.as_str())
     }
 
     /// Encodes the pairs as a query string.

@@ -70,7 +70,7 @@ pub struct Server {
 
 impl Server {
     /// Starts serving on a socket from [`Address::bind`](crate::Address::bind).
-    pub fn start(socket: Sockets, options: Options, site: Handler) -> io::Result<Server> {
+    pub fn start(socket: Sockets, options: Options, handler: Handler) -> io::Result<Server> {
         let address = socket.local_addr()?;
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -79,7 +79,7 @@ impl Server {
             .build()?;
         let (stop, stopped) = watch::channel(false);
         let thread = std::thread::Builder::new().name(options.name.into());
-        let thread = thread.spawn(move || run(&runtime, socket, options, site, stopped))?;
+        let thread = thread.spawn(move || run(&runtime, socket, options, handler, stopped))?;
         Ok(Server {
             address,
             stop,
@@ -115,19 +115,19 @@ fn run(
     runtime: &Runtime,
     socket: Sockets,
     options: Options,
-    site: Handler,
+    handler: Handler,
     stopped: watch::Receiver<bool>,
 ) {
     let tasks = LocalSet::new();
     let mut stop = stopped.clone();
-    let served = Rc::new(ListenerState {
+    let state = Rc::new(ListenerState {
         options,
-        site,
+        handler,
         stopped,
     });
     tasks.block_on(runtime, async move {
         tokio::select! {
-            _ = accept(socket, &served) => {}
+            _ = accept(socket, &state) => {}
             _ = stop.wait_for(|stopped| *stopped) => {}
         }
     });
@@ -137,9 +137,9 @@ fn run(
     });
 }
 
-async fn accept(socket: Sockets, served: &Rc<ListenerState>) {
-    let slots = Slots::new(served.options.connections_max);
-    let name = served.options.name;
+async fn accept(socket: Sockets, state: &Rc<ListenerState>) {
+    let slots = Slots::new(state.options.connections_max);
+    let name = state.options.name;
     let mut listener = match socket.into_acceptor() {
         Ok(listener) => listener,
         Err(error) => return tracing::warn!("{name}: the listener can't be used: {error}"),
@@ -149,11 +149,11 @@ async fn accept(socket: Sockets, served: &Rc<ListenerState>) {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 has_failed = false;
-                let (peer, served) = (peer.ip().to_canonical(), served.clone());
+                let (peer, state) = (peer.ip().to_canonical(), state.clone());
                 let slot = slots.admit(peer);
                 spawn_local(async move {
                     tokio::select! {
-                        () = connection::serve(stream, peer, &slot, &served) => {}
+                        () = connection::serve(stream, peer, &slot, &state) => {}
                         () = slot.evicted() => {}
                     }
                 });

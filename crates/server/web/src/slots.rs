@@ -22,7 +22,7 @@ pub struct Slot {
     /// The number of requests in progress.
     requests: Cell<usize>,
     /// When the connection was accepted, or when a request last began or ended.
-    since: Cell<Instant>,
+    last_active_at: Cell<Instant>,
     eviction: Notify,
 }
 
@@ -43,7 +43,7 @@ impl Slots {
         let slot = Rc::new(Slot {
             client: client_of(peer),
             requests: Cell::new(0),
-            since: Cell::new(Instant::now()),
+            last_active_at: Cell::new(Instant::now()),
             eviction: Notify::new(),
         });
         let mut open: Vec<Rc<Slot>> = self.open.take().iter().filter_map(Weak::upgrade).collect();
@@ -52,13 +52,13 @@ impl Slots {
             for other in &open {
                 *counts.entry(other.client).or_insert(0) += 1;
             }
-            let victim = (0..open.len()).min_by_key(|&at| {
-                let other = &open[at];
+            let victim = (0..open.len()).min_by_key(|&index| {
+                let other = &open[index];
                 let connections = Reverse(counts[&other.client]);
-                (connections, other.requests.get() > 0, other.since.get())
+                (connections, other.requests.get() > 0, other.last_active_at.get())
             });
-            if let Some(at) = victim {
-                open.remove(at).eviction.notify_one();
+            if let Some(index) = victim {
+                open.remove(index).eviction.notify_one();
             }
         }
         open.push(slot.clone());
@@ -75,7 +75,7 @@ impl Slot {
 
     pub fn begin_request(self: &Rc<Slot>) -> InProgress {
         self.requests.set(self.requests.get() + 1);
-        self.since.set(Instant::now());
+        self.last_active_at.set(Instant::now());
         InProgress(self.clone())
     }
 }
@@ -83,7 +83,7 @@ impl Slot {
 impl Drop for InProgress {
     fn drop(&mut self) {
         self.0.requests.set(self.0.requests.get() - 1);
-        self.0.since.set(Instant::now());
+        self.0.last_active_at.set(Instant::now());
     }
 }
 

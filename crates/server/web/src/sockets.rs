@@ -143,9 +143,9 @@ mod tests {
 
     /// The loopback addresses that this machine has.
     fn loopbacks() -> Vec<IpAddr> {
-        let both: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let candidates: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         let is_local = |address: &IpAddr| TcpListener::bind((*address, 0)).is_ok();
-        both.into_iter().filter(is_local).collect()
+        candidates.into_iter().filter(is_local).collect()
     }
 
     #[test]

@@ -56,17 +56,17 @@ pub(crate) struct CheckpointOffsets {
 
 impl CheckpointOffsets {
     /// Takes the offsets of a file.
-    pub fn read(&mut self, which: Checkpoint, offsets: BTreeMap<TopicPartition, Offset>) {
-        self.filled[which as usize] = !offsets.is_empty();
+    pub fn read(&mut self, checkpoint: Checkpoint, offsets: BTreeMap<TopicPartition, Offset>) {
+        self.filled[checkpoint as usize] = !offsets.is_empty();
         for (partition, offset) in offsets {
-            self.unopened.entry(partition).or_default()[which as usize] = Some(offset);
+            self.unopened.entry(partition).or_default()[checkpoint as usize] = Some(offset);
         }
     }
 
     /// Compares the lines with the directories that exist, once all files were read.
-    pub fn mark_missing(&mut self, there: &BTreeSet<TopicPartition>) {
+    pub fn mark_missing(&mut self, existing: &BTreeSet<TopicPartition>) {
         let all = self.unopened.keys();
-        let stale: Vec<_> = all.filter(|name| !there.contains(name)).cloned().collect();
+        let stale: Vec<_> = all.filter(|name| !existing.contains(name)).cloned().collect();
         for partition in stale {
             reached("a checkpoint names a partition whose directory is gone");
             self.partition_removed(&partition);
@@ -74,20 +74,20 @@ impl CheckpointOffsets {
     }
 
     /// The offset of a partition whose log was not opened yet.
-    pub fn offset_of(&self, which: Checkpoint, partition: &TopicPartition) -> Option<Offset> {
-        self.unopened.get(partition)?[which as usize]
+    pub fn offset_of(&self, checkpoint: Checkpoint, partition: &TopicPartition) -> Option<Offset> {
+        self.unopened.get(partition)?[checkpoint as usize]
     }
 
     /// The offsets of one file for logs that were not opened yet.
-    pub fn unopened(&self, which: Checkpoint) -> impl Iterator<Item = (&TopicPartition, Offset)> {
+    pub fn unopened(&self, checkpoint: Checkpoint) -> impl Iterator<Item = (&TopicPartition, Offset)> {
         let all = self.unopened.iter();
-        all.filter_map(move |(name, offsets)| Some((name, offsets[which as usize]?)))
+        all.filter_map(move |(name, offsets)| Some((name, offsets[checkpoint as usize]?)))
     }
 
     /// A partition's log was opened, and knows its offsets itself from now on.
     pub fn log_opened(&mut self, partition: &TopicPartition) {
         if let Some(offsets) = self.unopened.remove(partition) {
-            self.replant(partition, offsets);
+            self.apply_plants(partition, offsets);
         }
     }
 
@@ -99,18 +99,18 @@ impl CheckpointOffsets {
         }
     }
 
-    fn replant(&mut self, partition: &TopicPartition, offsets: PartitionOffsets) {
-        let mut kept = PartitionOffsets::default();
-        for (plant, which) in [
+    fn apply_plants(&mut self, partition: &TopicPartition, offsets: PartitionOffsets) {
+        let mut retained = PartitionOffsets::default();
+        for (plant, checkpoint) in [
             (Plant::OldLogStart, Checkpoint::LogStart),
             (Plant::OldCleanerOffset, Checkpoint::CleanedTo),
         ] {
             if planted(plant) {
-                kept[which as usize] = offsets[which as usize];
+                retained[checkpoint as usize] = offsets[checkpoint as usize];
             }
         }
-        if kept != PartitionOffsets::default() {
-            self.unopened.insert(partition.clone(), kept);
+        if retained != PartitionOffsets::default() {
+            self.unopened.insert(partition.clone(), retained);
         }
     }
 
@@ -125,21 +125,21 @@ impl CheckpointOffsets {
     }
 
     /// Whether this file may have a line of a deleted log with this name.
-    pub fn is_stale_in(&self, which: Checkpoint, partition: &TopicPartition) -> bool {
+    pub fn is_stale_in(&self, checkpoint: Checkpoint, partition: &TopicPartition) -> bool {
         let files = self.stale.get(partition);
-        files.is_some_and(|files| files[which as usize])
+        files.is_some_and(|files| files[checkpoint as usize])
     }
 
     /// Whether the file has any line.
-    pub fn is_filled(&self, which: Checkpoint) -> bool {
-        self.filled[which as usize]
+    pub fn is_filled(&self, checkpoint: Checkpoint) -> bool {
+        self.filled[checkpoint as usize]
     }
 
     /// The file was written with this number of lines, and without lines of deleted logs.
-    pub fn written(&mut self, which: Checkpoint, lines: usize) {
-        self.filled[which as usize] = lines > 0;
+    pub fn written(&mut self, checkpoint: Checkpoint, lines: usize) {
+        self.filled[checkpoint as usize] = lines > 0;
         self.stale.retain(|_, files| {
-            files[which as usize] = false;
+            files[checkpoint as usize] = false;
             files.contains(&true)
         });
     }
@@ -151,28 +151,28 @@ mod tests {
 
     #[test]
     fn a_checkpoint_line_applies_only_to_a_directory_that_existed_at_startup() {
-        let (there, removed) = (TopicPartition::new("a", 0), TopicPartition::new("b", 0));
+        let (existing, removed) = (TopicPartition::new("a", 0), TopicPartition::new("b", 0));
         let mut lines = CheckpointOffsets::default();
-        for (which, offset) in [(Checkpoint::RecoveryPoint, 9), (Checkpoint::LogStart, 5)] {
+        for (checkpoint, offset) in [(Checkpoint::RecoveryPoint, 9), (Checkpoint::LogStart, 5)] {
             let offset = Offset(offset);
-            let both = [(there.clone(), offset), (removed.clone(), offset)];
-            lines.read(which, BTreeMap::from(both));
+            let offsets = [(existing.clone(), offset), (removed.clone(), offset)];
+            lines.read(checkpoint, BTreeMap::from(offsets));
         }
-        lines.mark_missing(&BTreeSet::from([there.clone()]));
+        lines.mark_missing(&BTreeSet::from([existing.clone()]));
         let start = |lines: &CheckpointOffsets, name| lines.offset_of(Checkpoint::LogStart, name);
-        assert_eq!(start(&lines, &there), Some(Offset(5)));
+        assert_eq!(start(&lines, &existing), Some(Offset(5)));
         assert_eq!(start(&lines, &removed), None);
-        assert!(lines.is_stale(&removed) && !lines.is_stale(&there));
+        assert!(lines.is_stale(&removed) && !lines.is_stale(&existing));
 
-        lines.log_opened(&there);
-        assert_eq!(start(&lines, &there), None, "its log knows better");
-        assert!(!lines.is_stale(&there));
-        lines.partition_removed(&there);
-        assert!(lines.is_stale_in(Checkpoint::LogStart, &there));
-        assert!(!lines.is_stale_in(Checkpoint::CleanedTo, &there));
-        for which in Checkpoint::ALL {
-            lines.written(which, 1);
+        lines.log_opened(&existing);
+        assert_eq!(start(&lines, &existing), None, "its log knows better");
+        assert!(!lines.is_stale(&existing));
+        lines.partition_removed(&existing);
+        assert!(lines.is_stale_in(Checkpoint::LogStart, &existing));
+        assert!(!lines.is_stale_in(Checkpoint::CleanedTo, &existing));
+        for checkpoint in Checkpoint::ALL {
+            lines.written(checkpoint, 1);
         }
-        assert!(!lines.is_stale(&there) && !lines.is_stale(&removed));
+        assert!(!lines.is_stale(&existing) && !lines.is_stale(&removed));
     }
 }

@@ -111,11 +111,11 @@ impl LeaderEpochs {
 
     /// Removes the epochs that begin at or after `end`. Returns whether anything changed.
     pub fn truncate_from_end(&mut self, end: Offset) -> bool {
-        let kept = self
+        let retained_count = self
             .entries
             .partition_point(|entry| entry.start_offset < end);
-        let changed = kept < self.entries.len();
-        self.entries.truncate(kept);
+        let changed = retained_count < self.entries.len();
+        self.entries.truncate(retained_count);
         changed
     }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use milena_base::{ErrorCode, reached};
 
-/// The disk failed. Unless the fault [may pass](Fault::may_pass), the log directory is offline from now on. A failed
+/// The disk failed. Unless the fault [may pass](Fault::is_transient), the log directory is offline from now on. A failed
 /// write or sync is never repeated as if the first one had changed nothing.
 #[derive(Debug)]
 pub struct Fault {
@@ -36,7 +36,7 @@ impl Fault {
     }
 
     /// Whether the log is unchanged, so that the same call can be repeated later.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         self.is_full() || self.is_exhausted()
     }
 }

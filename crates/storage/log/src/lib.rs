@@ -12,7 +12,7 @@
 //! [`clean_shutdown`].
 //!
 //! Compaction is a [`Cleaning`]. Its owner calls it step by step without the partition's lock, and takes the lock to
-//! replace the old segments ([`Log::put_in_place`]).
+//! replace the old segments ([`Log::replace_segments`]).
 #![forbid(unsafe_code)]
 
 pub mod checkpoint;

@@ -122,28 +122,28 @@ impl LogDir {
 
     fn try_load(&mut self) -> io::Result<()> {
         let mut lines = CheckpointOffsets::default();
-        for which in Checkpoint::ALL {
-            lines.read(which, self.read_checkpoint(which)?);
-            if which == Checkpoint::RecoveryPoint {
+        for checkpoint in Checkpoint::ALL {
+            lines.read(checkpoint, self.read_checkpoint(checkpoint)?);
+            if checkpoint == Checkpoint::RecoveryPoint {
                 self.recovery_points_lost = !self.warnings.is_empty();
                 if self.recovery_points_lost {
                     reached("the checkpoint of the recovery points is damaged");
                 }
             }
         }
-        let mut there = BTreeSet::new();
+        let mut existing = BTreeSet::new();
         for entry in self.disk.list(&self.path)? {
             match names::parse_directory(&entry.name) {
                 Some((partition, DirectoryKind::Future)) => {
-                    there.insert(partition.clone());
+                    existing.insert(partition.clone());
                     self.futures.insert(partition, self.path.join(&entry.name));
                 }
-                Some((partition, DirectoryKind::Current)) => _ = there.insert(partition),
+                Some((partition, DirectoryKind::Current)) => _ = existing.insert(partition),
                 _ => {}
             }
         }
-        lines.mark_missing(&there);
-        self.partitions_loaded = there.len();
+        lines.mark_missing(&existing);
+        self.partitions_loaded = existing.len();
         self.lines = Mutex::new(lines);
         let marker = self.path.join(clean_shutdown::FILE);
         if let Some(text) = read_text(&*self.disk, &marker)? {
@@ -159,9 +159,9 @@ impl LogDir {
     /// starts at its first segment again.
     fn read_checkpoint(
         &mut self,
-        which: Checkpoint,
+        checkpoint: Checkpoint,
     ) -> io::Result<BTreeMap<TopicPartition, Offset>> {
-        let path = self.path.join(which.file());
+        let path = self.path.join(checkpoint.file());
         let parsed = match read_text(&*self.disk, &path) {
             Ok(text) => parse_offsets(&text.unwrap_or_default()),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -212,14 +212,14 @@ impl LogDir {
     /// The offsets in the checkpoints, for opening a partition's log.
     pub fn hints(&self, partition: &TopicPartition) -> OpenHints {
         let lines = self.lines();
-        let of = |which| {
-            let offsets = lines.offset_of(which, partition);
+        let offset_in = |checkpoint| {
+            let offsets = lines.offset_of(checkpoint, partition);
             offsets.unwrap_or(Offset::ZERO).max(Offset::ZERO)
         };
         let recovery_point = if self.recovery_points_lost {
             Offset::NONE
         } else {
-            of(Checkpoint::RecoveryPoint)
+            offset_in(Checkpoint::RecoveryPoint)
         };
         OpenHints {
             clean: self.clean,
@@ -262,8 +262,8 @@ impl LogDir {
         if !lines.is_stale(partition) {
             return Ok(());
         }
-        for which in Checkpoint::ALL {
-            let path = self.path.join(which.file());
+        for checkpoint in Checkpoint::ALL {
+            let path = self.path.join(checkpoint.file());
             let text = match read_text(&*self.disk, &path) {
                 Err(error) if error.kind() != io::ErrorKind::InvalidData => {
                     return Err(Fault::new(&self.path, error));
@@ -273,13 +273,13 @@ impl LogDir {
             // A damaged checkpoint has no lines.
             let mut offsets = parse_offsets(&text).unwrap_or_default();
             let before = offsets.len();
-            offsets.retain(|name, _| !lines.is_stale_in(which, name));
+            offsets.retain(|name, _| !lines.is_stale_in(checkpoint, name));
             if offsets.len() < before {
                 reached("a checkpoint names another topic");
-                let kept = offsets.iter().map(|(name, offset)| (name, *offset));
-                self.write(which.file(), &format_offsets(kept))?;
+                let retained = offsets.iter().map(|(name, offset)| (name, *offset));
+                self.write(checkpoint.file(), &format_offsets(retained))?;
             }
-            lines.written(which, offsets.len());
+            lines.written(checkpoint, offsets.len());
         }
         Ok(())
     }
@@ -452,17 +452,17 @@ impl LogDir {
     /// Writes a checkpoint. It keeps the lines of logs that were not opened yet.
     fn write_offsets<'a>(
         &self,
-        which: Checkpoint,
+        checkpoint: Checkpoint,
         offsets: impl Iterator<Item = (&'a TopicPartition, Offset)>,
     ) -> Result<(), Fault> {
         let mut lines = self.lines();
-        let mut all: Vec<(&TopicPartition, Offset)> = lines.unopened(which).collect();
+        let mut all: Vec<(&TopicPartition, Offset)> = lines.unopened(checkpoint).collect();
         offsets.for_each(|line| all.push(line));
         let count = all.len();
-        if count > 0 || lines.is_filled(which) {
-            self.write(which.file(), &format_offsets(all.into_iter()))?;
+        if count > 0 || lines.is_filled(checkpoint) {
+            self.write(checkpoint.file(), &format_offsets(all.into_iter()))?;
         }
-        lines.written(which, count);
+        lines.written(checkpoint, count);
         Ok(())
     }
 

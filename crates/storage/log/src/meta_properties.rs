@@ -72,7 +72,7 @@ fn java_date(now: Timestamp) -> String {
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ];
-    let time = UtcTime::of(Timestamp(now.0.max(0)));
+    let time = UtcTime::from_timestamp(Timestamp(now.0.max(0)));
     let (weekday, month) = (
         DAYS[usize::from(time.weekday)],
         MONTHS[usize::from(time.month - 1)],

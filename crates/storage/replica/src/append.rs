@@ -36,16 +36,16 @@ pub enum AppendFailure {
 }
 
 impl Partition {
-    /// Appends a validated batch. With `all` (acks=all), it is rejected unless enough replicas are in sync. With
+    /// Appends a validated batch. With `acks_all` (acks=all), it is rejected unless enough replicas are in sync. With
     /// `flush.messages=1`, this call waits for the disk after releasing the partition's lock.
     pub fn append_as_leader(
         &self,
         batch: ValidBatch,
-        all: bool,
+        acks_all: bool,
         origin: AppendOrigin,
         now: Now,
     ) -> Result<Appended, AppendFailure> {
-        self.append_transactional(batch, all, origin, TransactionCheck::NotNeeded, now)
+        self.append_transactional(batch, acks_all, origin, TransactionCheck::NotNeeded, now)
     }
 
     /// Appends a transactional batch; `check` is its verification state.
@@ -54,12 +54,12 @@ impl Partition {
     pub fn append_transactional(
         &self,
         batch: ValidBatch,
-        all: bool,
+        acks_all: bool,
         origin: AppendOrigin,
         txn_check: TransactionCheck,
         now: Now,
     ) -> Result<Appended, AppendFailure> {
-        let appended = self.append_locked(None, batch, all, origin, txn_check, now)?;
+        let appended = self.append_locked(None, batch, acks_all, origin, txn_check, now)?;
         self.finish_append(appended, now)
     }
 
@@ -92,7 +92,7 @@ impl Partition {
         &self,
         epoch: Option<Epoch>,
         batch: ValidBatch,
-        all: bool,
+        acks_all: bool,
         origin: AppendOrigin,
         txn_check: TransactionCheck,
         now: Now,
@@ -102,54 +102,54 @@ impl Partition {
         let Inner {
             log,
             role,
-            verifying,
+            verifications: verifying,
             rejected,
             ..
         } = &mut *inner;
         let (Some(log), Role::Leader(leader)) = (log, role) else {
-            return Err(self.not_leading());
+            return Err(self.not_leader_error());
         };
         if epoch.is_some_and(|epoch| epoch != leader.epoch) {
-            return Err(refused(ErrorCode::NotLeaderOrFollower));
+            return Err(rejection(ErrorCode::NotLeaderOrFollower));
         }
         let (header, bytes) = (*batch.header(), batch.len());
         if origin == AppendOrigin::Client {
             rejected.check(&header, leader.epoch, now.mono)?;
         }
         let mut reject = |code| rejected.insert(&header, leader.epoch, code, now.mono);
-        if all && !leader.has_enough_in_sync(min_insync) {
+        if acks_all && !leader.has_enough_in_sync(min_insync) {
             reached("too few replicas are in sync for an append");
-            let (have, want) = (leader.isr.len(), leader.min_isr(min_insync));
+            let (in_sync, required) = (leader.isr.len(), leader.min_isr(min_insync));
             let reason = format!(
-                "{have} replicas of {} are in sync, but {want} are required",
+                "{in_sync} replicas of {} are in sync, but {required} are required",
                 self.name
             );
             reject(ErrorCode::NotEnoughReplicas);
             return Err(AppendFailure::Rejected(ErrorCode::NotEnoughReplicas, reason));
         }
         verify::check(log, verifying, &header, &txn_check)?;
-        let done = log.append_as_leader(batch, leader.epoch, origin, now);
-        if matches!(done, Err(AppendError::Fault(_))) {
+        let info = log.append_as_leader(batch, leader.epoch, origin, now);
+        if matches!(info, Err(AppendError::Fault(_))) {
             reject(ErrorCode::KafkaStorageError);
         }
-        let done = done?;
+        let info = info?;
         if header.is_transactional() {
             verifying.end(&header, origin);
         }
-        let flush = if done.flush_due {
+        let flush = if info.flush_due {
             log.start_flush().map_err(AppendFailure::Fault)?
         } else {
             None
         };
         let appended = Appended {
-            first: done.first,
+            first: info.first,
             bytes,
-            end: done.last + 1,
-            leader_epoch: done.leader_epoch,
-            log_append_time: done.log_append_time,
-            log_start: done.log_start,
+            end: info.last + 1,
+            leader_epoch: info.leader_epoch,
+            log_append_time: info.log_append_time,
+            log_start: info.log_start,
             high_watermark_moved: self.advance_high_watermark(&mut inner),
-            rolled: done.rolled,
+            rolled: info.rolled,
         };
         Ok((appended, flush))
     }
@@ -218,7 +218,7 @@ impl Partition {
         let mut inner = self.lock();
         let Inner { log, role, .. } = &mut *inner;
         let (Some(log), Role::Leader(_)) = (log, role) else {
-            return Err(self.not_leading());
+            return Err(self.not_leader_error());
         };
         let cleanup = log.options().cleanup;
         if cleanup.compact && !cleanup.delete {
@@ -226,7 +226,7 @@ impl Partition {
             return Err(AppendFailure::Rejected(ErrorCode::PolicyViolation, reason));
         }
         if !(Offset::ZERO..=self.high_watermark()).contains(&proof.log_start()) {
-            return Err(refused(ErrorCode::OffsetOutOfRange));
+            return Err(rejection(ErrorCode::OffsetOutOfRange));
         }
         log.advance_log_start(proof);
         Ok(self.reader().log_start())
@@ -235,15 +235,15 @@ impl Partition {
     /// The smallest log start offset of this replica and those in `alive`. DeleteRecords waits for it and returns it.
     pub fn low_watermark(&self, alive: impl Fn(milena_base::BrokerId) -> bool) -> Offset {
         let inner = self.lock();
-        let own = self.reader().log_start();
+        let local = self.reader().log_start();
         match &inner.role {
-            Role::Leader(leader) => leader.low_watermark(alive).map_or(own, |low| low.min(own)),
-            Role::Follower(_) | Role::Offline => own,
+            Role::Leader(leader) => leader.low_watermark(alive).map_or(local, |low| low.min(local)),
+            Role::Follower(_) | Role::Offline => local,
         }
     }
 
-    fn not_leading(&self) -> AppendFailure {
-        refused(
+    fn not_leader_error(&self) -> AppendFailure {
+        rejection(
             self.leader_view()
                 .err()
                 .unwrap_or(ErrorCode::NotLeaderOrFollower),
@@ -251,7 +251,7 @@ impl Partition {
     }
 }
 
-pub(crate) fn refused(code: ErrorCode) -> AppendFailure {
+pub(crate) fn rejection(code: ErrorCode) -> AppendFailure {
     AppendFailure::Rejected(code, String::new())
 }
 

@@ -89,8 +89,8 @@ pub fn copy_some(
     let unreadable = |error: &dyn std::fmt::Display| CopyError::Unreadable(error.to_string());
     let bytes = Bytes::from(bytes.map_err(|error| unreadable(&error))?);
     let batches = check_replicated(bytes).map_err(|error| unreadable(&error))?;
-    let done = copy.append_as_follower(&batches, now)?;
-    if let Some(flush) = done.and_then(|done| done.rolled) {
+    let result = copy.append_as_follower(&batches, now)?;
+    if let Some(flush) = result.and_then(|result| result.rolled) {
         flush.run().inspect_err(|fault| copy.flush_failed(fault))?;
         copy.finish_flush(&flush, now.mono);
     }
@@ -101,9 +101,9 @@ pub fn copy_some(
 fn divergence(from: &LogReader, copy: &Log) -> Option<Divergence> {
     let end = copy.log_end();
     let last_epoch = copy.reader().latest_epoch();
-    let known = last_epoch.and_then(|last_epoch| from.end_offset_for_epoch(last_epoch));
-    let (epoch, end_offset) = known.unwrap_or((Epoch::NONE, from.log_end()));
-    let differs = known.is_some() && Some(epoch) != last_epoch || end_offset < end;
+    let found = last_epoch.and_then(|last_epoch| from.end_offset_for_epoch(last_epoch));
+    let (epoch, end_offset) = found.unwrap_or((Epoch::NONE, from.log_end()));
+    let differs = found.is_some() && Some(epoch) != last_epoch || end_offset < end;
     differs.then_some(Divergence { epoch, end_offset })
 }
 
@@ -115,12 +115,12 @@ fn is_gap(log: &LogReader, offset: Offset) -> bool {
 
 impl Partition {
     /// Replaces the log by its copy, and returns the old log. This happens only when both hold the same batches and the
-    /// copy is durable. `place` renames the directories. No producer can append meanwhile, so few bytes may be left to
+    /// copy is durable. `swap_dirs` renames the directories. No producer can append meanwhile, so few bytes may be left to
     /// copy.
     pub fn replace_log(
         &self,
         copy: &mut Option<Log>,
-        place: impl FnOnce(&mut Log, &mut Log) -> Result<(), Fault>,
+        swap_dirs: impl FnOnce(&mut Log, &mut Log) -> Result<(), Fault>,
         now: Now,
     ) -> Result<Log, CopyError> {
         let mut inner = self.lock();
@@ -130,14 +130,14 @@ impl Partition {
         copy_some(&reader, new, LAST_BYTES_MAX, now)?;
         let end = new.log_end();
         // In a compacted log there may be no batch at the last offsets.
-        let rest = end < log.log_end() && !is_gap(&reader, end);
-        if rest || end > log.log_end() || divergence(&reader, new).is_some() {
+        let has_rest = end < log.log_end() && !is_gap(&reader, end);
+        if has_rest || end > log.log_end() || divergence(&reader, new).is_some() {
             return Err(CopyError::Behind);
         }
         new.take_state_of(log, now)?;
         new.flush(now.mono)?;
         new.on_high_watermark(self.high_watermark());
-        place(log, new)?;
+        swap_dirs(log, new)?;
         self.reader.store(Arc::new(new.reader()));
         let old = inner.log.take().ok_or(CopyError::LogRemoved)?;
         inner.log = copy.take();

@@ -8,7 +8,7 @@ use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
 use milena_log::{Flush, Log, RemoteState, SourceLogStart};
 use milena_records::ValidBatch;
 
-use crate::append::refused;
+use crate::append::rejection;
 use crate::fetcher::FetchPosition;
 use crate::partition::Inner;
 use crate::role::Role;
@@ -50,7 +50,7 @@ impl Partition {
         now: Now,
     ) -> Result<Replicated, AppendFailure> {
         let mut inner = self.lock();
-        let log = self.following(&mut inner, leader_epoch)?;
+        let log = self.follower_log(&mut inner, leader_epoch)?;
         if fetched_from != log.log_end() {
             reached("a fetch answer arrives after the follower's log has changed");
             let reason = format!(
@@ -64,44 +64,44 @@ impl Partition {
         if leader_log_start == fetched_from {
             // The leader has deleted all records that this log holds. Its first batch may begin before its log start
             // offset.
-            moved = self.take_offsets(&mut inner, leader_epoch, offsets)?;
+            moved = self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
         }
-        let log = self.following(&mut inner, leader_epoch)?;
-        let known = batches
+        let log = self.follower_log(&mut inner, leader_epoch)?;
+        let accepted = batches
             .iter()
             .take_while(|batch| batch.header().leader_epoch() <= leader_epoch);
-        let known = known.count();
-        if known < batches.len() {
+        let accepted = accepted.count();
+        if accepted < batches.len() {
             reached("a leader sends batches of a later epoch than its own");
         }
-        let done = log.append_as_follower(&batches[..known], now)?;
-        let flush = if done.as_ref().is_some_and(|done| done.flush_due) {
+        let result = log.append_as_follower(&batches[..accepted], now)?;
+        let flush = if result.as_ref().is_some_and(|result| result.flush_due) {
             log.start_flush()?
         } else {
             None
         };
         let log_end = log.log_end();
-        moved |= self.take_offsets(&mut inner, leader_epoch, offsets)?;
+        moved |= self.adopt_offsets(&mut inner, leader_epoch, offsets)?;
         Ok(Replicated {
             log_end,
             high_watermark_moved: moved,
             flush,
-            rolled: done.and_then(|done| done.rolled),
+            rolled: result.and_then(|result| result.rolled),
         })
     }
 
     /// Adopts the leader's high watermark and log start offset, capped at this log's end. Returns whether the high
     /// watermark advanced.
-    fn take_offsets(
+    fn adopt_offsets(
         &self,
         inner: &mut Inner,
         leader_epoch: Epoch,
         (high_watermark, log_start): (Offset, Offset),
     ) -> Result<bool, AppendFailure> {
-        let log_end = self.following(inner, leader_epoch)?.log_end();
+        let log_end = self.follower_log(inner, leader_epoch)?.log_end();
         let moved = self.raise_high_watermark(inner, high_watermark.min(log_end));
         let start = log_start.min(self.high_watermark());
-        self.following(inner, leader_epoch)?
+        self.follower_log(inner, leader_epoch)?
             .advance_log_start(&SourceLogStart(start));
         Ok(moved)
     }
@@ -115,7 +115,7 @@ impl Partition {
         now: Now,
     ) -> Result<Truncation, AppendFailure> {
         let mut inner = self.lock();
-        let log = self.unchanged(&mut inner, position)?;
+        let log = self.unchanged_log(&mut inner, position)?;
         let (target, complete) = truncation_point(log, divergence);
         self.truncate_locked(&mut inner, position, target, now)?;
         Ok(Truncation {
@@ -156,7 +156,7 @@ impl Partition {
         now: Now,
     ) -> Result<(), AppendFailure> {
         let mut inner = self.lock();
-        let log = self.unchanged(&mut inner, position)?;
+        let log = self.unchanged_log(&mut inner, position)?;
         reached("a follower drops its log and begins at the leader's log start");
         log.truncate_fully_and_start_at(leader_log_start, now)?;
         self.raise_high_watermark(&mut inner, leader_log_start);
@@ -172,9 +172,9 @@ impl Partition {
         now: Now,
     ) -> Result<(), AppendFailure> {
         let mut inner = self.lock();
-        let log = self.unchanged(&mut inner, position)?;
+        let log = self.unchanged_log(&mut inner, position)?;
         if state.end <= log.log_end() {
-            return Err(refused(ErrorCode::OffsetOutOfRange));
+            return Err(rejection(ErrorCode::OffsetOutOfRange));
         }
         log.start_after_remote(state, now)?;
         self.raise_high_watermark(&mut inner, state.end);
@@ -188,10 +188,10 @@ impl Partition {
         offset: Offset,
         now: Now,
     ) -> Result<(), AppendFailure> {
-        let offset = self.unchanged(inner, position)?.truncation_target(offset);
+        let offset = self.unchanged_log(inner, position)?.truncation_target(offset);
         self.lower_high_watermark(inner, offset);
         let high_watermark = self.high_watermark();
-        let log = self.following(inner, position.leader_epoch)?;
+        let log = self.follower_log(inner, position.leader_epoch)?;
         log.truncate_to(offset, now)?;
         // The producer state was reloaded and includes transactions that ended below the high watermark.
         log.on_high_watermark(high_watermark);
@@ -200,18 +200,18 @@ impl Partition {
 
     /// The log, if it has not changed since the fetch from `position`. The last leader epoch detects a log that was
     /// truncated and has grown to the same length again.
-    fn unchanged<'a>(
+    fn unchanged_log<'a>(
         &self,
         inner: &'a mut Inner,
         position: FetchPosition,
     ) -> Result<&'a mut Log, AppendFailure> {
-        let log = self.following(inner, position.leader_epoch)?;
-        let is = FetchPosition::of(&log.reader(), position.leader_epoch);
-        if (is.offset, is.last_epoch) != (position.offset, position.last_epoch) {
+        let log = self.follower_log(inner, position.leader_epoch)?;
+        let current = FetchPosition::from_log(&log.reader(), position.leader_epoch);
+        if (current.offset, current.last_epoch) != (position.offset, position.last_epoch) {
             reached("the leader's truncation point arrives after the follower's log has changed");
             let reason = format!(
                 "answered for a log that ended at {}, it ends at {}",
-                position.offset, is.offset
+                position.offset, current.offset
             );
             return Err(AppendFailure::Rejected(ErrorCode::OffsetOutOfRange, reason));
         }
@@ -219,7 +219,7 @@ impl Partition {
     }
 
     /// The log, if this replica follows in exactly this leader epoch.
-    fn following<'a>(
+    fn follower_log<'a>(
         &self,
         inner: &'a mut Inner,
         leader_epoch: Epoch,
@@ -227,12 +227,12 @@ impl Partition {
         match (&mut inner.log, &inner.role) {
             (Some(log), Role::Follower(follower)) if follower.epoch == leader_epoch => Ok(log),
             (Some(_), Role::Follower(follower)) if follower.epoch < leader_epoch => {
-                Err(refused(ErrorCode::UnknownLeaderEpoch))
+                Err(rejection(ErrorCode::UnknownLeaderEpoch))
             }
             (Some(_), Role::Follower(_) | Role::Leader(_)) => {
-                Err(refused(ErrorCode::FencedLeaderEpoch))
+                Err(rejection(ErrorCode::FencedLeaderEpoch))
             }
-            (None, _) | (_, Role::Offline) => Err(refused(ErrorCode::KafkaStorageError)),
+            (None, _) | (_, Role::Offline) => Err(rejection(ErrorCode::KafkaStorageError)),
         }
     }
 }

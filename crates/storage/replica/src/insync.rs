@@ -168,7 +168,7 @@ impl Partition {
         };
         leader.wait_for_followers(lag_max, eligible, now);
         FollowerWait {
-            until: leader.waits.map(|wait| wait.until),
+            until: leader.follower_wait.map(|wait| wait.until),
             high_watermark_moved: self.advance_high_watermark(&mut inner),
         }
     }
@@ -198,7 +198,7 @@ impl Partition {
             }
             IsrResult::Failed(code) => {
                 reached("a change of the in-sync replicas is refused");
-                (false, failed(leader, *code))
+                (false, on_proposal_failed(leader, *code))
             }
         }
     }
@@ -206,7 +206,7 @@ impl Partition {
 
 /// Whether to send the proposal again. If the controller certainly did not apply it, the leader can propose another
 /// ISR. Otherwise the proposal stays until the published metadata shows what happened.
-fn failed(leader: &mut Leader, code: ErrorCode) -> bool {
+fn on_proposal_failed(leader: &mut Leader, code: ErrorCode) -> bool {
     match code {
         ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica => {
             leader.pending = None;

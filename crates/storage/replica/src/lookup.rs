@@ -50,42 +50,42 @@ impl Partition {
     pub fn look_up(
         &self,
         lookup: Lookup,
-        by: LookupRequester,
+        requester: LookupRequester,
         current_leader_epoch: i32,
     ) -> Result<Option<LookupResult>, ReadFailure> {
-        self.look_up_with(lookup, by, current_leader_epoch, None)
+        self.look_up_with(lookup, requester, current_leader_epoch, None)
     }
 
     /// Like [`Partition::look_up`], with the result of the same search in the records that are only in remote storage.
     pub fn look_up_with(
         &self,
         lookup: Lookup,
-        by: LookupRequester,
+        requester: LookupRequester,
         current_leader_epoch: i32,
         remote: Option<FoundOffset>,
     ) -> Result<Option<LookupResult>, ReadFailure> {
-        let role = match by {
+        let role = match requester {
             LookupRequester::Debugger => self.replica_for(current_leader_epoch)?,
             _ => self.leader_for(current_leader_epoch)?,
         };
-        self.unless_epoch_changed(role, self.search(role, lookup, by, remote))
+        self.unless_epoch_changed(role, self.search(role, lookup, requester, remote))
     }
 
     fn search(
         &self,
         role: RoleView,
         lookup: Lookup,
-        by: LookupRequester,
+        requester: LookupRequester,
         remote: Option<FoundOffset>,
     ) -> Result<Option<LookupResult>, ReadFailure> {
         let offsets = self.offsets();
-        let bound = match by {
+        let bound = match requester {
             LookupRequester::Consumer(Isolation::ReadUncommitted) => offsets.high_watermark,
             LookupRequester::Consumer(Isolation::ReadCommitted) => offsets.last_stable,
             LookupRequester::Follower | LookupRequester::Debugger => offsets.log_end,
         };
-        let is_consumer = matches!(by, LookupRequester::Consumer(_));
-        let in_doubt = || {
+        let is_consumer = matches!(requester, LookupRequester::Consumer(_));
+        let none_or_unavailable = || {
             if is_consumer && role.epoch_start > offsets.high_watermark {
                 Err(ReadFailure::Code(ErrorCode::OffsetNotAvailable))
             } else {
@@ -104,7 +104,7 @@ impl Partition {
             Lookup::EarliestPendingUpload => return Ok(pending_upload(&reader).map(at)),
             Lookup::Earliest => return Ok(Some(reader.earliest().into())),
             Lookup::Latest => {
-                in_doubt()?;
+                none_or_unavailable()?;
                 return Ok(Some(LookupResult {
                     offset: bound,
                     timestamp: Timestamp::NONE,
@@ -123,7 +123,7 @@ impl Partition {
         };
         match found {
             Some(found) if found.offset < bound => Ok(Some(found.into())),
-            _ => in_doubt(),
+            _ => none_or_unavailable(),
         }
     }
 

@@ -58,7 +58,7 @@ impl RoleView {
         }
     }
 
-    fn check_leads(&self) -> Result<(), ErrorCode> {
+    fn check_is_leader(&self) -> Result<(), ErrorCode> {
         if self.is_leader {
             Ok(())
         } else {
@@ -82,7 +82,7 @@ pub(crate) struct Inner {
     pub log: Option<Log>,
     pub role: Role,
     pub min_insync: i32,
-    pub verifying: PendingVerifications,
+    pub verifications: PendingVerifications,
     pub rejected: RejectedBatches,
 }
 
@@ -90,11 +90,11 @@ pub(crate) struct Inner {
 pub struct Partition {
     pub id: TopicIdPartition,
     pub name: TopicPartition,
-    me: BrokerId,
+    local_id: BrokerId,
     inner: Mutex<Inner>,
     role: ArcSwap<RoleView>,
     /// Whether the replica is permanently offline. The role under the lock may still be an earlier one.
-    given_up: AtomicBool,
+    is_failed: AtomicBool,
     high_watermark: AtomicI64,
     /// Replaced when a copy in another log directory replaces the log.
     pub(crate) reader: ArcSwap<LogReader>,
@@ -106,7 +106,7 @@ impl Partition {
     pub fn new(
         id: TopicIdPartition,
         name: TopicPartition,
-        me: BrokerId,
+        local_id: BrokerId,
         mut log: Log,
         high_watermark: Offset,
     ) -> Partition {
@@ -117,16 +117,16 @@ impl Partition {
         Partition {
             id,
             name,
-            me,
+            local_id,
             role: ArcSwap::from_pointee(RoleView::OFFLINE),
-            given_up: AtomicBool::new(false),
+            is_failed: AtomicBool::new(false),
             high_watermark: AtomicI64::new(bounded.0),
             reader: ArcSwap::from_pointee(reader),
             inner: Mutex::new(Inner {
                 log: Some(log),
                 role: Role::Offline,
                 min_insync: 1,
-                verifying: PendingVerifications::default(),
+                verifications: PendingVerifications::default(),
                 rejected: RejectedBatches::default(),
             }),
         }
@@ -136,7 +136,7 @@ impl Partition {
         // A thread panics with this lock only if the log is inconsistent. Then the node stops.
         let inner = self.inner.lock();
         let mut inner = inner.expect("no panic while a partition is held");
-        if self.given_up.load(Ordering::Acquire) {
+        if self.is_failed.load(Ordering::Acquire) {
             inner.role = Role::Offline;
         }
         inner
@@ -156,7 +156,7 @@ impl Partition {
         let role = self.role();
         role.check_online()?;
         role.check_epoch(claimed_epoch)?;
-        role.check_leads()?;
+        role.check_is_leader()?;
         Ok(role)
     }
 
@@ -266,11 +266,11 @@ impl Partition {
             _ => {
                 let end = log.reader().log_end();
                 log.assign_epoch_start(assignment.leader_epoch, end);
-                let mut leads = Leader::new(self.me, assignment, end, now);
+                let mut leader = Leader::new(self.local_id, assignment, end, now);
                 if let Role::Leader(before) = role {
-                    leads.remember(before);
+                    leader.inherit_progress(before);
                 }
-                *role = Role::Leader(leads);
+                *role = Role::Leader(leader);
             }
         }
         let moved = self.advance_high_watermark(&mut inner);
@@ -296,7 +296,7 @@ impl Partition {
     /// Takes the replica offline because its log directory failed. It takes no lock: an append may hold the lock while
     /// it waits for the failed disk.
     pub fn go_offline(&self) {
-        self.given_up.store(true, Ordering::SeqCst);
+        self.is_failed.store(true, Ordering::SeqCst);
         self.publish_offline();
     }
 
@@ -321,17 +321,17 @@ impl Partition {
                 offline: false,
                 isr_may_change: false,
             },
-            Role::Leader(leads) => RoleView {
+            Role::Leader(leader) => RoleView {
                 is_leader: true,
-                leader: self.me,
-                leader_epoch: leads.epoch,
-                epoch_start: leads.epoch_start,
+                leader: self.local_id,
+                leader_epoch: leader.epoch,
+                epoch_start: leader.epoch_start,
                 offline: false,
-                isr_may_change: leads.recovering || leads.has_followers(),
+                isr_may_change: leader.recovering || leader.has_followers(),
             },
         };
         self.role.store(Arc::new(view));
-        if self.given_up.load(Ordering::SeqCst) {
+        if self.is_failed.load(Ordering::SeqCst) {
             self.publish_offline(); // The replica went offline concurrently.
         }
     }
@@ -344,23 +344,23 @@ impl Partition {
         if !leader.has_enough_in_sync(inner.min_insync) {
             return false;
         }
-        let held = match log.options().flush_messages {
+        let local_end = match log.options().flush_messages {
             1 => log.reader().recovery_point(),
             _ => log.log_end(),
         };
-        let replicated = leader.replicated(held);
+        let replicated = leader.replicated(local_end);
         self.raise_high_watermark(inner, replicated)
     }
 
     pub(crate) fn raise_high_watermark(&self, inner: &mut Inner, to: Offset) -> bool {
-        let moves = to > self.high_watermark();
-        if moves {
+        let is_higher = to > self.high_watermark();
+        if is_higher {
             if let Some(log) = &mut inner.log {
                 log.on_high_watermark(to);
             }
             self.high_watermark.store(to.0, Ordering::Release);
         }
-        moves
+        is_higher
     }
 
     /// Lowers the high watermark for a truncation, before the log end offset falls. `_inner` proves that the caller

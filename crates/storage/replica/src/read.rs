@@ -115,8 +115,8 @@ impl Partition {
         now: Now,
     ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
         let role = self.leader_for(request.current_leader_epoch)?;
-        let result = self.read_and_record(role.leader_epoch, request, fetch, now);
-        self.unless_epoch_changed(role, result)
+        let outcome = self.read_and_record(role.leader_epoch, request, fetch, now);
+        self.unless_epoch_changed(role, outcome)
     }
 
     fn read_and_record(
@@ -137,10 +137,10 @@ impl Partition {
         if self.reader().is_remote(request.offset) {
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
-        let noted = self.on_fetch_in(epoch, fetch, now)?;
+        let update = self.on_fetch_in(epoch, fetch, now)?;
         let mut result = self.empty_result();
         self.fill(request, &mut result)?;
-        Ok((result, noted))
+        Ok((result, update))
     }
 
     fn empty_result(&self) -> ReadResult {

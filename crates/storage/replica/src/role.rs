@@ -70,9 +70,9 @@ struct ReplicaProgress {
     /// When the replica last had all records up to the leader's log end offset of that moment.
     caught_up_at: Instant,
     /// The leader's log end offset at the replica's last fetch, and the time of that fetch.
-    last_seen: (Offset, Instant),
+    last_fetch: (Offset, Instant),
     /// The time between the replica's last two fetches.
-    fetch_every: Duration,
+    fetch_interval: Duration,
     /// Whether the replica's last fetch had all records that the leader had at the fetch before it.
     keeps_up: bool,
     /// Before this time the high watermark does not wait for the replica again.
@@ -93,8 +93,8 @@ impl ReplicaProgress {
             log_end: Offset::NONE,
             log_start: Offset::NONE,
             caught_up_at: since,
-            last_seen: (Offset::MAX, since),
-            fetch_every: Duration::ZERO,
+            last_fetch: (Offset::MAX, since),
+            fetch_interval: Duration::ZERO,
             keeps_up: false,
             wait_not_before: Instant::ZERO,
             broker_epoch: -1,
@@ -106,11 +106,11 @@ impl ReplicaProgress {
 /// The leader of a partition accepts appends.
 ///
 /// Invariants: `isr` holds this replica and only replicas of the partition. The high watermark is at most the smallest
-/// log end offset of the replicas in `isr`, in `pending`, and of the follower in `waits`. It moves only while `isr` has
+/// log end offset of the replicas in `isr`, in `pending`, and of the follower in `follower_wait`. It moves only while `isr` has
 /// at least `min.insync.replicas` members.
 #[derive(Debug)]
 pub struct Leader {
-    me: BrokerId,
+    local_id: BrokerId,
     pub epoch: Epoch,
     pub partition_epoch: i32,
     /// The log end offset when this leader epoch began. A replica joins the ISR only when it has reached it
@@ -121,15 +121,15 @@ pub struct Leader {
     /// The in-sync replicas of a proposal that is not committed yet. The high watermark waits for them, too.
     pub pending: Option<BTreeSet<BrokerId>>,
     /// The follower that has nearly caught up, for which the high watermark waits.
-    pub(crate) waits: Option<Wait>,
+    pub(crate) follower_wait: Option<Wait>,
     pub recovering: bool,
     peers: BTreeMap<BrokerId, ReplicaProgress>,
     replicas: usize,
 }
 
 impl Leader {
-    pub fn new(me: BrokerId, assignment: &Assignment, log_end: Offset, now: Now) -> Leader {
-        let others = assignment.replicas.iter().filter(|id| **id != me);
+    pub fn new(local_id: BrokerId, assignment: &Assignment, log_end: Offset, now: Now) -> Leader {
+        let others = assignment.replicas.iter().filter(|id| **id != local_id);
         let unseen = |id: &BrokerId| {
             (
                 *id,
@@ -137,13 +137,13 @@ impl Leader {
             )
         };
         Leader {
-            me,
+            local_id,
             epoch: assignment.leader_epoch,
             partition_epoch: assignment.partition_epoch,
             epoch_start: log_end,
             isr: assignment.isr.iter().copied().collect(),
             pending: None,
-            waits: None,
+            follower_wait: None,
             recovering: assignment.recovering,
             peers: others.map(unseen).collect(),
             replicas: assignment.replicas.len(),
@@ -152,22 +152,22 @@ impl Leader {
 
     /// Carries over the follower state from this replica's previous leader epoch. Each in-sync replica must still fetch
     /// again.
-    pub(crate) fn remember(&mut self, before: &Leader) {
+    pub(crate) fn inherit_progress(&mut self, before: &Leader) {
         for (id, peer) in &mut self.peers {
-            if let Some(known) = before.peers.get(id) {
-                peer.log_end = known.log_end;
-                peer.log_start = known.log_start;
-                peer.broker_epoch = known.broker_epoch;
-                peer.last_seen.0 = self.epoch_start;
+            if let Some(previous) = before.peers.get(id) {
+                peer.log_end = previous.log_end;
+                peer.log_start = previous.log_start;
+                peer.broker_epoch = previous.broker_epoch;
+                peer.last_fetch.0 = self.epoch_start;
             }
         }
     }
 
     /// Applies committed metadata of the same leader epoch.
     pub fn update(&mut self, assignment: &Assignment, now: Now) {
-        let fresh = Leader::new(self.me, assignment, self.epoch_start, now);
-        let known = std::mem::replace(&mut self.peers, fresh.peers);
-        for (id, peer) in known {
+        let fresh = Leader::new(self.local_id, assignment, self.epoch_start, now);
+        let previous = std::mem::replace(&mut self.peers, fresh.peers);
+        for (id, peer) in previous {
             if let Some(slot) = self.peers.get_mut(&id) {
                 *slot = peer;
             }
@@ -175,7 +175,7 @@ impl Leader {
         self.partition_epoch = assignment.partition_epoch;
         self.isr = fresh.isr;
         self.pending = None;
-        self.waits = None;
+        self.follower_wait = None;
         self.recovering = assignment.recovering;
         self.replicas = fresh.replicas;
     }
@@ -204,9 +204,9 @@ impl Leader {
     /// The offset up to which all replicas in `isr` and `pending` have the log.
     pub fn replicated(&self, log_end: Offset) -> Offset {
         let members = self.isr.iter().chain(self.pending.iter().flatten());
-        let members = members.chain(self.waits.iter().map(|wait| &wait.follower));
+        let members = members.chain(self.follower_wait.iter().map(|wait| &wait.follower));
         let end_offsets = members.map(|id| {
-            if *id == self.me {
+            if *id == self.local_id {
                 log_end
             } else {
                 self.peers.get(id).map_or(Offset::NONE, |peer| peer.log_end)
@@ -237,12 +237,12 @@ impl Leader {
         }
         if fetch.offset >= log_end {
             peer.caught_up_at = peer.caught_up_at.max(now.mono);
-        } else if fetch.offset >= peer.last_seen.0 {
-            peer.caught_up_at = peer.caught_up_at.max(peer.last_seen.1);
+        } else if fetch.offset >= peer.last_fetch.0 {
+            peer.caught_up_at = peer.caught_up_at.max(peer.last_fetch.1);
         }
-        peer.keeps_up = peer.fetched && fetch.offset >= peer.last_seen.0;
-        peer.fetch_every = now.mono.since(peer.last_seen.1);
-        peer.last_seen = (log_end, now.mono);
+        peer.keeps_up = peer.fetched && fetch.offset >= peer.last_fetch.0;
+        peer.fetch_interval = now.mono.since(peer.last_fetch.1);
+        peer.last_fetch = (log_end, now.mono);
         peer.log_end = fetch.offset;
         peer.log_start = fetch.log_start;
         peer.broker_epoch = if planted(Plant::Kafka14617) {
@@ -257,14 +257,14 @@ impl Leader {
     /// Whether the leader can propose a follower for the ISR.
     pub fn may_join(&self, follower: BrokerId, high_watermark: Offset) -> bool {
         let peer = self.peers.get(&follower);
-        let least = if planted(Plant::Kafka7128) {
+        let required = if planted(Plant::Kafka7128) {
             high_watermark
         } else {
             high_watermark.max(self.epoch_start)
         };
         !self.isr.contains(&follower)
             && self.pending.is_none()
-            && peer.is_some_and(|peer| peer.log_end >= least)
+            && peer.is_some_and(|peer| peer.log_end >= required)
     }
 
     pub(crate) fn readable_at(&self, offset: Offset) -> Vec<(BrokerId, Offset)> {
@@ -282,10 +282,10 @@ impl Leader {
         eligible: impl Fn(BrokerId, i64) -> bool,
     ) -> Option<BrokerId> {
         let candidates = self.peers.iter();
-        let mut fit = candidates.filter(|(id, peer)| {
+        let mut joinable = candidates.filter(|(id, peer)| {
             peer.fetched && self.may_join(**id, high_watermark) && eligible(**id, peer.broker_epoch)
         });
-        fit.next().map(|(id, _)| *id)
+        joinable.next().map(|(id, _)| *id)
     }
 
     /// Records a proposed ISR.
@@ -296,7 +296,7 @@ impl Leader {
             }
         }
         self.pending = Some(isr);
-        self.waits = None;
+        self.follower_wait = None;
     }
 
     pub(crate) fn proposal(&self, isr: &BTreeSet<BrokerId>) -> IsrProposal {
@@ -311,11 +311,11 @@ impl Leader {
 
     /// In-sync replicas that have not been caught up for longer than `lag_max`.
     pub fn lagging(&self, lag_max: Duration, log_end: Offset, now: Now) -> Vec<BrokerId> {
-        let late = |id: &&BrokerId| {
+        let is_lagging = |id: &&BrokerId| {
             self.peers.get(id).is_some_and(|peer| {
                 peer.log_end != log_end && now.mono.since(peer.caught_up_at) > lag_max
             })
         };
-        self.isr.iter().filter(late).copied().collect()
+        self.isr.iter().filter(is_lagging).copied().collect()
     }
 }

@@ -76,8 +76,8 @@ pub(crate) struct PendingVerifications {
 
 impl PendingVerifications {
     fn begin(&mut self, producer_id: i64, epoch: i16) -> Option<VerificationGuard> {
-        if let Some((known, guard)) = self.entries.get(&producer_id)
-            && *known == epoch
+        if let Some((stored, guard)) = self.entries.get(&producer_id)
+            && *stored == epoch
             && let Some(guard) = guard.upgrade()
         {
             return Some(VerificationGuard(guard));
@@ -103,7 +103,7 @@ impl PendingVerifications {
 
     fn is_valid(&self, producer_id: i64, guard: &VerificationGuard) -> bool {
         let entry = self.entries.get(&producer_id);
-        entry.is_some_and(|(_, known)| known.as_ptr() == Arc::as_ptr(&guard.0))
+        entry.is_some_and(|(_, stored)| stored.as_ptr() == Arc::as_ptr(&guard.0))
     }
 
     /// A transactional batch was appended, so its transaction is open or has ended. Neither leaves an earlier
@@ -118,8 +118,8 @@ impl PendingVerifications {
             origin,
             AppendOrigin::Marker { transaction_version } if transaction_version >= EPOCH_BUMP_FROM
         );
-        let known = self.entries.get(&producer_id).map(|(epoch, _)| *epoch);
-        if known.is_some_and(|of| of < epoch || (of == epoch && !ends_previous_txn)) {
+        let stored = self.entries.get(&producer_id).map(|(epoch, _)| *epoch);
+        if stored.is_some_and(|stored_epoch| stored_epoch < epoch || (stored_epoch == epoch && !ends_previous_txn)) {
             self.entries.remove(&producer_id);
         }
     }
@@ -129,7 +129,7 @@ impl Partition {
     /// Expires idle idempotent producers and removes finished verifications.
     pub fn expire_producers(&self, now: Timestamp) {
         let mut inner = self.lock();
-        inner.verifying.sweep();
+        inner.verifications.sweep();
         if let Some(log) = &mut inner.log {
             log.expire_producers(now);
         }
@@ -149,7 +149,7 @@ impl Partition {
         if has_open(log, producer_id, epoch) {
             return Ok(Verification::NotNeeded);
         }
-        let guard = inner.verifying.begin(producer_id, epoch);
+        let guard = inner.verifications.begin(producer_id, epoch);
         guard
             .map(Verification::Required)
             .ok_or(ErrorCode::NotEnoughReplicas)
@@ -164,17 +164,17 @@ fn has_open(log: &Log, producer_id: i64, epoch: i16) -> bool {
 /// Rejects a transactional batch whose transaction is neither open in this log nor verified.
 pub(crate) fn check(
     log: &Log,
-    verifying: &PendingVerifications,
+    verifications: &PendingVerifications,
     batch: &BatchHeader,
     txn_check: &TransactionCheck,
 ) -> Result<(), AppendFailure> {
     let id = batch.producer_id();
-    let good = match txn_check {
+    let is_verified = match txn_check {
         TransactionCheck::NotNeeded => true,
         TransactionCheck::AlreadyOpen => false,
-        TransactionCheck::Verified(guard) => verifying.is_valid(id, guard),
+        TransactionCheck::Verified(guard) => verifications.is_valid(id, guard),
     };
-    if good || has_open(log, id, batch.producer_epoch()) {
+    if is_verified || has_open(log, id, batch.producer_epoch()) {
         Ok(())
     } else {
         reached("a batch comes after its transaction has ended");
@@ -189,15 +189,15 @@ mod tests {
 
     #[test]
     fn only_the_previous_transactions_marker_leaves_a_verification_valid() {
-        let mut verifying = PendingVerifications::default();
+        let mut verifications = PendingVerifications::default();
         let marker = |transaction_version| AppendOrigin::Marker {
             transaction_version,
         };
         // From `transaction.version` 2 on, the previous transaction's marker has the epoch of the next one.
-        let guard = verifying.begin(7, 3).unwrap();
-        verifying.end_up_to(7, 3, marker(2));
-        assert!(verifying.is_valid(7, &guard));
-        let shared = verifying.begin(7, 3).unwrap();
+        let guard = verifications.begin(7, 3).unwrap();
+        verifications.end_up_to(7, 3, marker(2));
+        assert!(verifications.is_valid(7, &guard));
+        let shared = verifications.begin(7, 3).unwrap();
         assert!(Arc::ptr_eq(&shared.0, &guard.0));
         // The marker of the transaction itself, a batch of it, and markers that may belong to either transaction.
         for (epoch, origin) in [
@@ -207,42 +207,42 @@ mod tests {
             (3, marker(1)),
             (3, marker(0)),
         ] {
-            let guard = verifying.begin(7, 3).unwrap();
-            verifying.end_up_to(8, epoch, origin);
-            assert!(verifying.is_valid(7, &guard));
-            verifying.end_up_to(7, epoch, origin);
-            assert!(!verifying.is_valid(7, &guard), "{epoch} {origin:?}");
+            let guard = verifications.begin(7, 3).unwrap();
+            verifications.end_up_to(8, epoch, origin);
+            assert!(verifications.is_valid(7, &guard));
+            verifications.end_up_to(7, epoch, origin);
+            assert!(!verifications.is_valid(7, &guard), "{epoch} {origin:?}");
         }
         // A late batch of an earlier transaction does not end the verification of the next one.
-        let guard = verifying.begin(7, 5).unwrap();
-        verifying.end_up_to(7, 4, AppendOrigin::Client);
-        assert!(verifying.is_valid(7, &guard));
+        let guard = verifications.begin(7, 5).unwrap();
+        verifications.end_up_to(7, 4, AppendOrigin::Client);
+        assert!(verifications.is_valid(7, &guard));
     }
 
     #[test]
     fn a_verification_takes_memory_only_while_its_guard_exists() {
-        let mut verifying = PendingVerifications::default();
-        let waits = verifying.begin(-1, 0).unwrap();
-        for refused in 0..2 * VERIFICATIONS_MAX as i64 {
-            let guard = verifying.begin(refused, 0);
-            assert!(guard.is_some(), "{refused} questions were refused");
-            assert!(verifying.entries.len() <= SWEEP_AT_MIN);
+        let mut verifications = PendingVerifications::default();
+        let pending = verifications.begin(-1, 0).unwrap();
+        for producer_id in 0..2 * VERIFICATIONS_MAX as i64 {
+            let guard = verifications.begin(producer_id, 0);
+            assert!(guard.is_some(), "{producer_id} questions were refused");
+            assert!(verifications.entries.len() <= SWEEP_AT_MIN);
         }
-        assert!(verifying.is_valid(-1, &waits));
-        drop(waits);
-        verifying.sweep();
-        assert!(verifying.entries.is_empty());
+        assert!(verifications.is_valid(-1, &pending));
+        drop(pending);
+        verifications.sweep();
+        assert!(verifications.entries.is_empty());
     }
 
     #[test]
     fn verifications_beyond_the_limit_are_rejected() {
-        let mut verifying = PendingVerifications::default();
-        let begin = |id| verifying.begin(id, 0);
+        let mut verifications = PendingVerifications::default();
+        let begin = |id| verifications.begin(id, 0);
         let all: Option<Vec<VerificationGuard>> = (0..VERIFICATIONS_MAX as i64).map(begin).collect();
         let mut all = all.unwrap();
-        assert!(verifying.begin(-1, 0).is_none());
-        assert!(verifying.begin(7, 0).is_some(), "it shares a guard");
+        assert!(verifications.begin(-1, 0).is_none());
+        assert!(verifications.begin(7, 0).is_some(), "it shares a guard");
         all.pop();
-        assert!(verifying.begin(-1, 0).is_some());
+        assert!(verifications.begin(-1, 0).is_some());
     }
 }

@@ -31,7 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let number = |at: usize, default| args.get(at).map_or(Ok(default), |text| text.parse());
     let (segments, partitions): (i64, i64) = (number(0, 1_000_000)?, number(1, 10_000)?.max(1));
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut shards: Vec<Shard> = (0..ORIGIN.shards).map(|_| Shard::default()).collect();
     let mut prng = Prng::new(1);
     for n in 0..segments {
@@ -42,11 +42,11 @@ fn main() -> Result<(), Box<dyn Error>> {
             shard.apply(&record);
         }
     }
-    report("apply all records", began)?;
+    report("apply all records", started_at)?;
     let path = env::temp_dir().join(format!("{}-{}", snapshot::FILE, process::id()));
-    let began = Instant::now();
+    let started_at = Instant::now();
     snapshot::write(&OsDisk, &path, ORIGIN, shards.iter())?;
-    report("write the snapshot", began)?;
+    report("write the snapshot", started_at)?;
     let mut second = Command::new(env::current_exe()?);
     let status = second.arg("--load").arg(&path).status();
     fs::remove_file(&path)?;
@@ -78,18 +78,18 @@ fn segment(partition: i32, index: i64, prng: &mut Prng) -> SegmentMetadata {
 }
 
 fn load(path: &Path) -> Result<(), Box<dyn Error>> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let shards = snapshot::read(&OsDisk, path, ORIGIN)?.ok_or("the snapshot is missing")?;
     let (catalog, mut segments) = (Catalog::default(), 0);
     for log in shards.iter().flat_map(Shard::logs) {
         segments += log.len();
         catalog.publish(log.clone());
     }
-    report(&format!("start with {segments} segments"), began)
+    report(&format!("start with {segments} segments"), started_at)
 }
 
-fn report(step: &str, began: Instant) -> Result<(), Box<dyn Error>> {
-    let seconds = began.elapsed().as_secs_f64();
+fn report(step: &str, started_at: Instant) -> Result<(), Box<dyn Error>> {
+    let seconds = started_at.elapsed().as_secs_f64();
     let status = fs::read_to_string("/proc/self/status")?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let peak = peak.and_then(|line| line.split_whitespace().next());

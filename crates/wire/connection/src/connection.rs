@@ -82,8 +82,8 @@ pub enum Next {
 }
 
 enum Slot {
-    /// `passable`: later requests can be executed while this one waits (Produce, Fetch).
-    Waiting { passable: bool },
+    /// `is_pipelined`: later requests can be executed while this one waits (Produce, Fetch).
+    Waiting { is_pipelined: bool },
     /// `None`: nothing is sent (acks=0).
     Done(Option<Frame>),
 }
@@ -95,10 +95,10 @@ pub struct Connection {
     /// Whether the client has half-closed the connection.
     input_ended: bool,
     /// Why no further request is executed.
-    refused: Option<ProtocolError>,
+    close_reason: Option<ProtocolError>,
     limits: Limits,
-    expects: ExpectedFrame,
-    first: u64,
+    expected: ExpectedFrame,
+    first_sequence: u64,
     slots: VecDeque<Slot>,
     output_bytes: usize,
     blocked: usize,
@@ -110,7 +110,7 @@ pub struct Connection {
 struct Mute {
     until: Instant,
     /// A throttle time that starts at the next call that supplies the clock.
-    pause: Duration,
+    throttle_time: Duration,
 }
 
 impl Connection {
@@ -118,10 +118,10 @@ impl Connection {
         Connection {
             input: Input::new(limits.frame_bytes_max),
             input_ended: false,
-            refused: None,
+            close_reason: None,
             limits,
-            expects: ExpectedFrame::Request,
-            first: 0,
+            expected: ExpectedFrame::Request,
+            first_sequence: 0,
             slots: VecDeque::new(),
             output_bytes: 0,
             blocked: 0,
@@ -130,10 +130,10 @@ impl Connection {
     }
 
     /// Sets the expected kind of the next frame. The owner gets it from the client's session before each frame.
-    pub fn expect(&mut self, expects: ExpectedFrame) {
-        if self.expects != expects {
-            self.expects = expects;
-            self.input.take_up_to(match expects {
+    pub fn expect(&mut self, expected: ExpectedFrame) {
+        if self.expected != expected {
+            self.expected = expected;
+            self.input.set_frame_bytes_max(match expected {
                 ExpectedFrame::Request => self.limits.frame_bytes_max,
                 ExpectedFrame::Login { bytes_max } | ExpectedFrame::Token { bytes_max } => {
                     bytes_max.min(self.limits.frame_bytes_max)
@@ -148,8 +148,8 @@ impl Connection {
 
     /// Whether another request can be executed now. This is false while an earlier request must complete first, too
     /// many requests are in flight, too many bytes are unsent, or the client is throttled.
-    pub fn wants_requests(&self) -> bool {
-        self.refused.is_none()
+    pub fn accepts_requests(&self) -> bool {
+        self.close_reason.is_none()
             && self.mute.is_none()
             && self.blocked == 0
             && self.slots.len() < self.limits.requests_in_flight_max
@@ -165,25 +165,25 @@ impl Connection {
     /// zero, requests are executed again.
     pub fn muted_for(&mut self, now: Instant) -> Duration {
         let mute = self.mute.take().unwrap_or_default();
-        let until = mute.until.max(now + mute.pause);
+        let until = mute.until.max(now + mute.throttle_time);
         if until > now {
-            let pause = Duration::ZERO;
-            self.mute = Some(Mute { until, pause });
+            let throttle_time = Duration::ZERO;
+            self.mute = Some(Mute { until, throttle_time });
         }
         until.since(now)
     }
 
     /// Throttles the client. If several throttle times overlap, the longest applies.
-    fn mute(&mut self, pause: Duration) {
-        if !pause.is_zero() {
+    fn mute(&mut self, throttle_time: Duration) {
+        if !throttle_time.is_zero() {
             let mute = self.mute.get_or_insert_default();
-            mute.pause = mute.pause.max(pause);
+            mute.throttle_time = mute.throttle_time.max(throttle_time);
         }
     }
 
     /// Whether to read from the socket now.
-    pub fn wants_input(&self) -> bool {
-        !self.input_ended && self.wants_requests()
+    pub fn accepts_input(&self) -> bool {
+        !self.input_ended && self.accepts_requests()
     }
 
     /// Reports that the client has half-closed the connection. As in Kafka, fully received requests still get
@@ -195,42 +195,42 @@ impl Connection {
     /// What to do after the last frame of [`Connection::poll_transmit`].
     pub fn next_step(&self) -> Next {
         let has_frame = self.input.has_frame();
-        let takes_more = self.refused.is_none() && (!self.input_ended || has_frame);
-        match self.slots.is_empty() && !takes_more {
+        let accepts_more = self.close_reason.is_none() && (!self.input_ended || has_frame);
+        match self.slots.is_empty() && !accepts_more {
             true => Next::Close,
-            false if self.wants_requests() && has_frame => Next::Execute,
+            false if self.accepts_requests() && has_frame => Next::Execute,
             false => Next::Wait,
         }
     }
 
     /// The reason why the connection must be closed, if the client caused it.
-    pub fn refused(&self) -> Option<&ProtocolError> {
-        self.refused.as_ref()
+    pub fn close_reason(&self) -> Option<&ProtocolError> {
+        self.close_reason.as_ref()
     }
 
     /// The next request, if it is fully received and can be executed now.
     ///
-    /// `serves` returns whether this listener supports an API version. If the bytes are not a valid request, the
-    /// connection is closed after the responses to earlier requests ([`Connection::refused`]).
-    pub fn next_request(&mut self, serves: impl Fn(ApiKey, i16) -> bool) -> Option<Incoming> {
-        if !self.wants_requests() {
+    /// `supports` returns whether this listener supports an API version. If the bytes are not a valid request, the
+    /// connection is closed after the responses to earlier requests ([`Connection::close_reason`]).
+    pub fn next_request(&mut self, supports: impl Fn(ApiKey, i16) -> bool) -> Option<Incoming> {
+        if !self.accepts_requests() {
             return None;
         }
-        let sequence = self.first + self.slots.len() as u64;
+        let sequence = self.first_sequence + self.slots.len() as u64;
         let next = self.input.next_frame();
-        let parse = |frame| match self.expects {
+        let parse = |frame| match self.expected {
             ExpectedFrame::Token { .. } => Ok(token(frame, sequence)),
-            _ => parse(frame, sequence, serves),
+            _ => parse(frame, sequence, supports),
         };
         match next.and_then(|frame| frame.map(parse).transpose()) {
             Ok(incoming) => {
-                let passable = matches!(incoming.as_ref()?.api, ApiKey::Produce | ApiKey::Fetch);
-                self.blocked += usize::from(!passable);
-                self.slots.push_back(Slot::Waiting { passable });
+                let is_pipelined = matches!(incoming.as_ref()?.api, ApiKey::Produce | ApiKey::Fetch);
+                self.blocked += usize::from(!is_pipelined);
+                self.slots.push_back(Slot::Waiting { is_pipelined });
                 incoming
             }
             Err(reason) => {
-                self.refused = Some(reason);
+                self.close_reason = Some(reason);
                 None
             }
         }
@@ -240,31 +240,31 @@ impl Connection {
     ///
     /// # Panics
     /// Panics if the request already has a response.
-    pub fn settle(&mut self, sequence: u64, reply: Reply) {
+    pub fn set_reply(&mut self, sequence: u64, reply: Reply) {
         match reply {
             Reply::Now(frame) => self.complete(sequence, Some(frame)),
-            Reply::Silent(mutes) => {
-                self.mute(mutes);
+            Reply::Silent(throttle_time) => {
+                self.mute(throttle_time);
                 self.complete(sequence, None);
             }
             Reply::Parked => {}
             Reply::Held => self.hold(sequence),
             Reply::Close(reason) => {
-                if sequence > self.first {
+                if sequence > self.first_sequence {
                     reached("a connection is to end behind answers that are due");
                 }
                 self.complete(sequence, None);
-                self.refused = Some(ProtocolError::Request(reason));
+                self.close_reason = Some(ProtocolError::Request(reason));
             }
         }
     }
 
     /// Blocks later requests until this one is complete.
     fn hold(&mut self, sequence: u64) {
-        let index = sequence.checked_sub(self.first).map(|index| index as usize);
+        let index = sequence.checked_sub(self.first_sequence).map(|index| index as usize);
         let slot = index.and_then(|index| self.slots.get_mut(index));
-        if let Some(Slot::Waiting { passable }) = slot {
-            self.blocked += usize::from(std::mem::replace(passable, false));
+        if let Some(Slot::Waiting { is_pipelined }) = slot {
+            self.blocked += usize::from(std::mem::replace(is_pipelined, false));
         }
     }
 
@@ -274,27 +274,27 @@ impl Connection {
     /// Panics if the request already has a response.
     pub fn complete(&mut self, sequence: u64, response: Option<Frame>) {
         let index = sequence
-            .checked_sub(self.first)
+            .checked_sub(self.first_sequence)
             .expect("an answer for a request that was answered") as usize;
         let slot = self.slots.get_mut(index).expect("an answer for no request");
-        let Slot::Waiting { passable } = *slot else {
+        let Slot::Waiting { is_pipelined } = *slot else {
             panic!("a second answer for request {sequence}");
         };
-        self.blocked -= usize::from(!passable);
+        self.blocked -= usize::from(!is_pipelined);
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
-        let mutes = response.as_ref().map_or(Duration::ZERO, |frame| frame.mutes);
+        let throttle_time = response.as_ref().map_or(Duration::ZERO, |frame| frame.throttle_time);
         if response.as_ref().is_some_and(|response| response.closes_connection) {
             let reason = "its last answer says why";
-            self.refused = Some(ProtocolError::Request(reason.into()));
+            self.close_reason = Some(ProtocolError::Request(reason.into()));
         }
         *slot = Slot::Done(response);
-        self.mute(mutes);
+        self.mute(throttle_time);
     }
 
     /// The next frame to send, or `None` if its response is not ready.
     pub fn poll_transmit(&mut self) -> Option<Frame> {
         while matches!(self.slots.front(), Some(Slot::Done(_))) {
-            self.first += 1;
+            self.first_sequence += 1;
             if let Some(Slot::Done(Some(frame))) = self.slots.pop_front() {
                 self.output_bytes -= frame.wire_length();
                 return Some(frame);
@@ -305,14 +305,14 @@ impl Connection {
 
     /// Whether the request with this sequence number has a response.
     pub fn has_response(&self, sequence: u64) -> bool {
-        let index = sequence.checked_sub(self.first);
+        let index = sequence.checked_sub(self.first_sequence);
         let slot = index.and_then(|index| self.slots.get(index as usize));
         !matches!(slot, Some(Slot::Waiting { .. }))
     }
 
     /// The sequence of the first request whose response [`Connection::poll_transmit`] has not returned yet.
     pub fn first_unsent(&self) -> u64 {
-        self.first
+        self.first_sequence
     }
 
     /// The number of requests whose responses were not sent yet.
@@ -340,7 +340,7 @@ fn token(message: Bytes, sequence: u64) -> Incoming {
 fn parse(
     frame: Bytes,
     sequence: u64,
-    serves: impl Fn(ApiKey, i16) -> bool,
+    supports: impl Fn(ApiKey, i16) -> bool,
 ) -> Result<Incoming, ProtocolError> {
     let (Some(key), Some(version)) = (i16_at(&frame, 0), i16_at(&frame, 2)) else {
         return Err(ProtocolError::Header(
@@ -350,10 +350,10 @@ fn parse(
     let Some(api) = ApiKey::from_code(key) else {
         return Err(ProtocolError::Api { key, version });
     };
-    let served = serves(api, version);
+    let supported = supports(api, version);
     // If even version 0 is rejected, the cause is not the version but, for example, an expired session.
-    let unsupported_version = !served && api == ApiKey::ApiVersions && serves(api, 0);
-    if !served && !unsupported_version {
+    let unsupported_version = !supported && api == ApiKey::ApiVersions && supports(api, 0);
+    if !supported && !unsupported_version {
         return Err(ProtocolError::Api { key, version });
     }
     let header_version = if unsupported_version {

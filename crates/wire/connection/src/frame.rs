@@ -31,7 +31,7 @@ impl Part {
 pub struct Frame {
     pub parts: Vec<Part>,
     /// The client is throttled for this time after the frame (KIP-219).
-    pub mutes: Duration,
+    pub throttle_time: Duration,
     /// Whether the server closes the connection after the frame.
     pub closes_connection: bool,
     /// The API and the error codes of the response, or `None` if the frame is not a response.
@@ -68,13 +68,13 @@ impl Frame {
         let mut bytes = BytesMut::with_capacity(4 + message.len());
         bytes.put_i32(message.len() as i32);
         bytes.put_slice(message);
-        Frame::of(vec![Part::Bytes(bytes.freeze())])
+        Frame::from_parts(vec![Part::Bytes(bytes.freeze())])
     }
 
-    fn of(parts: Vec<Part>) -> Frame {
+    fn from_parts(parts: Vec<Part>) -> Frame {
         Frame {
             parts,
-            mutes: Duration::ZERO,
+            throttle_time: Duration::ZERO,
             closes_connection: false,
             response_errors: None,
         }
@@ -83,11 +83,11 @@ impl Frame {
     fn assemble(api: ApiKey, encoded: Encoded, slices: Vec<FileSlice>) -> Frame {
         let mut bytes = encoded.bytes;
         let mut parts = Vec::with_capacity(1 + 2 * encoded.holes.len());
-        let mut taken = 0;
+        let mut consumed = 0;
         let mut slices: Vec<Option<FileSlice>> = slices.into_iter().map(Some).collect();
         for hole in &encoded.holes {
-            let before = bytes.split_to(hole.at - taken);
-            taken = hole.at;
+            let before = bytes.split_to(hole.at - consumed);
+            consumed = hole.at;
             if !before.is_empty() {
                 parts.push(Part::Bytes(before));
             }
@@ -99,14 +99,14 @@ impl Frame {
         }
         Frame {
             response_errors: Some((api, encoded.error_counts)),
-            ..Frame::of(parts)
+            ..Frame::from_parts(parts)
         }
     }
 
     /// Throttles the client after this frame.
     #[must_use]
-    pub fn muting(mut self, mutes: Duration) -> Frame {
-        self.mutes = mutes;
+    pub fn with_throttle_time(mut self, throttle_time: Duration) -> Frame {
+        self.throttle_time = throttle_time;
         self
     }
 

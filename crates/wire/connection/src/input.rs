@@ -29,10 +29,10 @@ pub enum ProtocolError {
 impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ProtocolError::FrameLength { announced, max } => {
+            ProtocolError::FrameLength { announced: declared, max } => {
                 write!(
                     f,
-                    "invalid frame size of {announced} bytes; the allowed range is 0 to {max}"
+                    "invalid frame size of {declared} bytes; the allowed range is 0 to {max}"
                 )
             }
             ProtocolError::Header(reason) => write!(f, "the request header can't be read: {reason}"),
@@ -66,7 +66,7 @@ impl Input {
     }
 
     /// Changes the largest accepted length prefix, starting with the next frame.
-    pub fn take_up_to(&mut self, frame_bytes_max: usize) {
+    pub fn set_frame_bytes_max(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
     }
 
@@ -86,16 +86,16 @@ impl Input {
 
     /// The room that the next read needs, and the room to allocate if there is less.
     fn read_capacity(&self) -> (usize, usize) {
-        let Some(announced) = self.announced() else {
+        let Some(declared) = self.declared_length() else {
             return (self.read_ahead_bytes, self.read_ahead_bytes);
         };
-        let whole = 4 + announced.clamp(0, self.frame_bytes_max as i64) as usize;
-        let missing = whole.saturating_sub(self.buffer.len());
+        let frame_length = 4 + declared.clamp(0, self.frame_bytes_max as i64) as usize;
+        let missing = frame_length.saturating_sub(self.buffer.len());
         let trusted = TRUSTED_BYTES_MAX.max(self.buffer.len());
         if missing > trusted {
             // The buffer grows only when it is full, so that the frame is copied only a few times.
             (1, trusted)
-        } else if whole <= READ_AHEAD_BYTES || missing == 0 {
+        } else if frame_length <= READ_AHEAD_BYTES || missing == 0 {
             // Without room for further frames, a backlog of small requests would be read and answered one by one.
             (missing.max(1), missing + self.read_ahead_bytes)
         } else {
@@ -105,7 +105,7 @@ impl Input {
     }
 
     /// Chooses the capacity for the next read, after a frame of `length` bytes.
-    fn expect_another(&mut self, length: usize) {
+    fn adjust_read_ahead(&mut self, length: usize) {
         let desired = if self.buffer.is_empty() {
             // Reserve extra, because a read that fills the buffer is followed by one that returns nothing.
             length + length / 4 + 64
@@ -117,15 +117,15 @@ impl Input {
         self.read_ahead_bytes = capacity.clamp(READ_AHEAD_BYTES_MIN, READ_AHEAD_BYTES);
     }
 
-    fn announced(&self) -> Option<i64> {
+    fn declared_length(&self) -> Option<i64> {
         let prefix = self.buffer.first_chunk::<4>()?;
         Some(i64::from(i32::from_be_bytes(*prefix)))
     }
 
     /// The size of the first frame without its length prefix, if the prefix has arrived and is valid.
     pub fn frame_bytes(&self) -> Option<usize> {
-        let announced = usize::try_from(self.announced()?).ok()?;
-        (announced <= self.frame_bytes_max).then_some(announced)
+        let declared = usize::try_from(self.declared_length()?).ok()?;
+        (declared <= self.frame_bytes_max).then_some(declared)
     }
 
     /// The number of buffered bytes that have not been returned as a frame.
@@ -143,30 +143,30 @@ impl Input {
 
     /// Whether [`Input::next_frame`] returns a frame or an error without further input.
     pub fn has_frame(&self) -> bool {
-        self.announced().is_some_and(|announced| {
-            let taken = (0..=self.frame_bytes_max as i64).contains(&announced);
-            !taken || self.buffer.len() as i64 - 4 >= announced
+        self.declared_length().is_some_and(|declared| {
+            let is_valid = (0..=self.frame_bytes_max as i64).contains(&declared);
+            !is_valid || self.buffer.len() as i64 - 4 >= declared
         })
     }
 
     /// The next whole frame without its length prefix; `None` until it has arrived.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, ProtocolError> {
-        let Some(announced) = self.announced() else {
+        let Some(declared) = self.declared_length() else {
             return Ok(None);
         };
-        if announced < 0 || announced as usize > self.frame_bytes_max {
+        if declared < 0 || declared as usize > self.frame_bytes_max {
             return Err(ProtocolError::FrameLength {
-                announced: announced as i32,
+                announced: declared as i32,
                 max: self.frame_bytes_max,
             });
         }
-        let length = announced as usize;
+        let length = declared as usize;
         if self.buffer.len() < 4 + length {
             return Ok(None);
         }
         self.buffer.advance(4);
         let frame = self.buffer.split_to(length).freeze();
-        self.expect_another(length);
+        self.adjust_read_ahead(length);
         Ok(Some(frame))
     }
 }
@@ -269,10 +269,10 @@ mod tests {
 
     #[test]
     fn oversized_frames_are_rejected_before_their_bytes_arrive() {
-        for (announced, taken) in [(-1, false), (101, false), (i32::MAX, false), (100, true)] {
+        for (declared, is_valid) in [(-1, false), (101, false), (i32::MAX, false), (100, true)] {
             let mut input = Input::new(100);
-            input.buffer().put_slice(&i32::to_be_bytes(announced));
-            assert_eq!(input.next_frame().is_ok(), taken, "{announced}");
+            input.buffer().put_slice(&i32::to_be_bytes(declared));
+            assert_eq!(input.next_frame().is_ok(), is_valid, "{declared}");
         }
     }
 

@@ -60,12 +60,12 @@ pub struct LinkOptions {
     /// The maximum number of queued and in-flight calls. Further calls fail with [`CallError::Overloaded`].
     pub calls_max: usize,
     /// The timeout for connecting, for ApiVersions, and for each authentication message.
-    pub step_max: Duration,
-    /// The reconnect backoff after a connection fails or closes. It doubles with each failure, up to `pause_max`.
-    pub pause_min: Duration,
-    pub pause_max: Duration,
+    pub setup_timeout: Duration,
+    /// The reconnect backoff after a connection fails or closes. It doubles with each failure, up to `backoff_max`.
+    pub backoff_min: Duration,
+    pub backoff_max: Duration,
     /// The idle timeout of a connection.
-    pub unused_max: Duration,
+    pub idle_timeout: Duration,
 }
 
 impl Default for LinkOptions {
@@ -74,10 +74,10 @@ impl Default for LinkOptions {
             client_id: None,
             response_bytes_max: i32::MAX as usize,
             calls_max: usize::MAX,
-            step_max: Duration::MAX,
-            pause_min: Duration::ZERO,
-            pause_max: Duration::ZERO,
-            unused_max: Duration::MAX,
+            setup_timeout: Duration::MAX,
+            backoff_min: Duration::ZERO,
+            backoff_max: Duration::ZERO,
+            idle_timeout: Duration::MAX,
         }
     }
 }
@@ -91,18 +91,18 @@ pub struct Call<W> {
     /// The deadline for the response.
     pub deadline: Instant,
     /// `None` for a request without a response (Produce with acks=0).
-    pub waits: Option<W>,
+    pub waiter: Option<W>,
 }
 
 /// An action that the owner of a link must perform.
 #[derive(Debug)]
 pub enum Action<W> {
-    /// Open a connection, then call [`Link::connected`] or [`Link::ended`].
+    /// Open a connection, then call [`Link::connected`] or [`Link::disconnected`].
     Connect,
     /// No action is needed. Version negotiation and authentication or re-authentication are complete, so calls are
     /// being sent.
     Opened(Arc<Versions>),
-    /// Run this on a thread that may block, then pass the result to [`Link::go_on`]. If the connection closes first,
+    /// Run this on a thread that may block, then pass the result to [`Link::resume_login`]. If the connection closes first,
     /// the result is not needed.
     LogIn(LoginWork),
     Response(W, Result<RawResponse, CallError>),
@@ -180,7 +180,7 @@ struct FramedCall<W> {
     version: i16,
     deadline: Instant,
     /// `None` if no response is expected.
-    by: Option<Recipient<W>>,
+    recipient: Option<Recipient<W>>,
     /// Empty once the owner has taken it.
     frame: Bytes,
 }
@@ -189,7 +189,7 @@ struct FramedCall<W> {
 pub struct Link<W> {
     options: LinkOptions,
     session: Option<Session>,
-    /// See [`Link::forward`].
+    /// See [`Link::set_forwarded_client`].
     forwarded_client: Option<Bytes>,
     state: State,
     input: Input,
@@ -198,13 +198,13 @@ pub struct Link<W> {
     /// Requests in wire order.
     in_flight: VecDeque<FramedCall<W>>,
     /// The number of requests at the front that the owner has taken for writing.
-    taken: usize,
+    transmitted: usize,
     next_correlation_id: i32,
-    to_do: VecDeque<Action<W>>,
+    actions: VecDeque<Action<W>>,
     /// The last reconnect backoff. It is reset to zero when a connection opens.
-    pause: Duration,
+    backoff: Duration,
     /// The time of the last call or response, or `None` if no idle timeout applies.
-    used: Option<Instant>,
+    last_used_at: Option<Instant>,
 }
 
 impl<W> fmt::Debug for Link<W> {
@@ -226,32 +226,32 @@ impl<W> Link<W> {
             input: Input::new(options.response_bytes_max),
             queued: VecDeque::new(),
             in_flight: VecDeque::new(),
-            taken: 0,
+            transmitted: 0,
             next_correlation_id: 0,
-            to_do: VecDeque::new(),
-            pause: Duration::ZERO,
-            used: None,
+            actions: VecDeque::new(),
+            backoff: Duration::ZERO,
+            last_used_at: None,
             options,
         }
     }
 
     /// Sets the login for the next connection. Call this at [`Action::Connect`].
-    pub fn log_in_by(&mut self, login: Option<Box<dyn Login>>) {
+    pub fn set_login(&mut self, login: Option<Box<dyn Login>>) {
         self.session = login.map(Session::new);
     }
 
     /// Sets the signed claim of a console that the next connection sends in ApiVersions.
-    pub fn forward(&mut self, claim: Option<Bytes>) {
+    pub fn set_forwarded_client(&mut self, claim: Option<Bytes>) {
         self.forwarded_client = claim;
     }
 
     /// Submits a call. If no connection is open, the call waits for one.
     pub fn call(&mut self, call: Call<W>, now: Instant) {
-        self.used = Some(now);
+        self.last_used_at = Some(now);
         if self.queued.len() + self.in_flight.len() < self.options.calls_max {
             self.queued.push_back(call);
         } else {
-            self.complete_call(call.waits, Err(CallError::Overloaded));
+            self.complete_call(call.waiter, Err(CallError::Overloaded));
         }
         self.send_queued();
     }
@@ -263,12 +263,12 @@ impl<W> Link<W> {
         request: &dyn PeerRequest,
         version_max: i16,
         deadline: Instant,
-        waits: Option<W>,
+        waiter: Option<W>,
         now: Instant,
     ) -> Result<i16, SendError> {
-        self.used = Some(now);
-        let framed = self.put_call(request, version_max, deadline)?;
-        framed.by = waits.map(Recipient::Caller);
+        self.last_used_at = Some(now);
+        let framed = self.enqueue_call(request, version_max, deadline)?;
+        framed.recipient = waiter.map(Recipient::Caller);
         Ok(framed.version)
     }
 
@@ -287,15 +287,15 @@ impl<W> Link<W> {
     pub fn received(&mut self, now: Instant) {
         let mut largest = 0;
         loop {
-            let taken = match self.input.next_frame() {
+            let result = match self.input.next_frame() {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
                     largest = largest.max(frame.len());
-                    self.take(frame, now)
+                    self.on_response(frame, now)
                 }
-                Err(refused) => Err(Closed::Unexpected(refused.to_string())),
+                Err(error) => Err(Closed::Unexpected(error.to_string())),
             };
-            if let Err(reason) = taken {
+            if let Err(reason) = result {
                 return self.close(reason, now);
             }
         }
@@ -306,42 +306,42 @@ impl<W> Link<W> {
     }
 
     /// Resumes authentication with the result of [`Action::LogIn`].
-    pub fn go_on(&mut self, step: Result<LoginStep, String>, now: Instant) {
+    pub fn resume_login(&mut self, step: Result<LoginStep, String>, now: Instant) {
         if !self.session.as_ref().is_some_and(Session::is_waiting) {
             return;
         }
-        let result = self.go_on_with_login(|session| Ok(session.next(step?)), now);
+        let result = self.advance_login(|session| Ok(session.next(step?)), now);
         if let Err(reason) = result {
             self.close(reason, now);
         }
     }
 
     /// Reports that the connection could not be opened or was closed.
-    pub fn ended(&mut self, reason: CallError, now: Instant) {
+    pub fn disconnected(&mut self, reason: CallError, now: Instant) {
         if !matches!(self.state, State::Closed { .. }) {
-            self.end(reason, now);
+            self.fail_all(reason, now);
         }
     }
 
     /// The next action, or `None` if there is none before [`Link::deadline`].
     pub fn poll(&mut self, now: Instant) -> Option<Action<W>> {
-        if self.to_do.is_empty() && self.deadline() <= now {
-            self.on_time(now);
+        if self.actions.is_empty() && self.deadline() <= now {
+            self.handle_timeouts(now);
         }
-        self.to_do.pop_front()
+        self.actions.pop_front()
     }
 
     /// The next frame to write. Call this while the socket is writable.
     pub fn poll_transmit(&mut self) -> Option<Bytes> {
-        let logs_in = self.session.as_ref().is_some_and(|s| s.under_way);
-        let next = self.in_flight.get_mut(self.taken)?;
-        if logs_in && matches!(next.by, Some(Recipient::Caller(_)) | None) {
+        let is_logging_in = self.session.as_ref().is_some_and(|s| s.in_progress);
+        let next = self.in_flight.get_mut(self.transmitted)?;
+        if is_logging_in && matches!(next.recipient, Some(Recipient::Caller(_)) | None) {
             return None;
         }
         let frame = std::mem::take(&mut next.frame);
-        match next.by {
-            Some(_) => self.taken += 1,
-            None => drop(self.in_flight.remove(self.taken)),
+        match next.recipient {
+            Some(_) => self.transmitted += 1,
+            None => drop(self.in_flight.remove(self.transmitted)),
         }
         Some(frame)
     }
@@ -353,36 +353,36 @@ impl<W> Link<W> {
         let state = match &self.state {
             State::Closed { until } if !self.queued.is_empty() => *until,
             State::Connecting { until } => *until,
-            State::Open(_) => self.session.as_ref().map_or(Instant::NEVER, Session::due),
+            State::Open(_) => self.session.as_ref().map_or(Instant::NEVER, Session::deadline),
             State::Closed { .. } | State::Connected => Instant::NEVER,
         };
-        let others = [state, self.unused_at()];
+        let others = [state, self.idle_deadline()];
         queued.chain(in_flight).chain(others).min().expect("two others")
     }
 
-    fn unused_at(&self) -> Instant {
-        match self.used {
+    fn idle_deadline(&self) -> Instant {
+        match self.last_used_at {
             Some(at) if self.queued.is_empty() && self.in_flight.is_empty() => {
-                at + self.options.unused_max
+                at + self.options.idle_timeout
             }
             _ => Instant::NEVER,
         }
     }
 
     /// Handles expired deadlines.
-    fn on_time(&mut self, now: Instant) {
+    fn handle_timeouts(&mut self, now: Instant) {
         if self.in_flight.iter().any(|framed| framed.deadline <= now) {
             return self.close(Closed::TimedOut, now);
         }
         self.expire_queued(now);
         match &self.state {
             State::Closed { until } if *until <= now && !self.queued.is_empty() => {
-                let until = now + self.options.step_max;
+                let until = now + self.options.setup_timeout;
                 self.state = State::Connecting { until };
-                self.to_do.push_back(Action::Connect);
+                self.actions.push_back(Action::Connect);
             }
             State::Connecting { until } if *until <= now => self.close(Closed::TimedOut, now),
-            State::Open(_) if self.session.as_ref().is_some_and(|s| s.due() <= now) => {
+            State::Open(_) if self.session.as_ref().is_some_and(|s| s.deadline() <= now) => {
                 if self.session.as_ref().is_some_and(Session::is_waiting) {
                     self.close(Closed::TimedOut, now)
                 } else {
@@ -391,62 +391,62 @@ impl<W> Link<W> {
             }
             _ => {}
         }
-        if self.unused_at() <= now {
+        if self.idle_deadline() <= now {
             self.close(Closed::Idle, now);
             // This is not a failure.
-            self.pause = Duration::ZERO;
+            self.backoff = Duration::ZERO;
             self.state = State::Closed { until: now };
-            self.used = None;
+            self.last_used_at = None;
         }
     }
 
     fn expire_queued(&mut self, now: Instant) {
-        let to_do = &mut self.to_do;
+        let actions = &mut self.actions;
         self.queued.retain_mut(|call| {
             let is_late = call.deadline <= now;
-            if let Some(waits) = call.waits.take_if(|_| is_late) {
-                to_do.push_back(Action::Response(waits, Err(CallError::TimedOut)));
+            if let Some(waiter) = call.waiter.take_if(|_| is_late) {
+                actions.push_back(Action::Response(waiter, Err(CallError::TimedOut)));
             }
             !is_late
         });
     }
 
-    fn complete_call(&mut self, waits: Option<W>, result: Result<RawResponse, CallError>) {
-        self.to_do
-            .extend(waits.map(|waits| Action::Response(waits, result)));
+    fn complete_call(&mut self, waiter: Option<W>, result: Result<RawResponse, CallError>) {
+        self.actions
+            .extend(waiter.map(|waiter| Action::Response(waiter, result)));
     }
 
     fn close(&mut self, reason: Closed, now: Instant) {
-        self.to_do.push_back(Action::Close(reason));
-        self.end(CallError::Unreachable, now);
+        self.actions.push_back(Action::Close(reason));
+        self.fail_all(CallError::Unreachable, now);
     }
 
     /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
-    fn end(&mut self, reason: CallError, now: Instant) {
-        let in_flight = self.in_flight.drain(..).map(|in_flight| match in_flight.by {
-            Some(Recipient::Caller(waits)) => (Some(waits), in_flight.deadline),
+    fn fail_all(&mut self, reason: CallError, now: Instant) {
+        let in_flight = self.in_flight.drain(..).map(|in_flight| match in_flight.recipient {
+            Some(Recipient::Caller(waiter)) => (Some(waiter), in_flight.deadline),
             _ => (None, in_flight.deadline),
         });
         let queued = self.queued.drain(..);
-        let queued = queued.map(|call| (call.waits, call.deadline));
-        self.to_do
-            .extend(in_flight.chain(queued).filter_map(|(waits, deadline)| {
+        let queued = queued.map(|call| (call.waiter, call.deadline));
+        self.actions
+            .extend(in_flight.chain(queued).filter_map(|(waiter, deadline)| {
                 let is_late = deadline <= now;
                 let reason = if is_late { CallError::TimedOut } else { reason };
-                Some(Action::Response(waits?, Err(reason)))
+                Some(Action::Response(waiter?, Err(reason)))
             }));
-        self.taken = 0;
+        self.transmitted = 0;
         self.input = Input::new(self.options.response_bytes_max);
         if let Some(session) = &mut self.session {
             session.reset();
         }
         let LinkOptions {
-            pause_min,
-            pause_max,
+            backoff_min,
+            backoff_max,
             ..
         } = self.options;
-        self.pause = (self.pause * 2).clamp(pause_min, pause_max);
-        let until = now + self.pause;
+        self.backoff = (self.backoff * 2).clamp(backoff_min, backoff_max);
+        let until = now + self.backoff;
         self.state = State::Closed { until };
     }
 
@@ -454,15 +454,15 @@ impl<W> Link<W> {
         while let State::Open(_) = self.state
             && let Some(call) = self.queued.pop_front()
         {
-            match self.put_call(&*call.request, call.version_max, call.deadline) {
-                Ok(framed) => framed.by = call.waits.map(Recipient::Caller),
-                Err(_) => self.complete_call(call.waits, Err(CallError::UnsupportedVersion)),
+            match self.enqueue_call(&*call.request, call.version_max, call.deadline) {
+                Ok(framed) => framed.recipient = call.waiter.map(Recipient::Caller),
+                Err(_) => self.complete_call(call.waiter, Err(CallError::UnsupportedVersion)),
             }
         }
     }
 
     /// Appends a caller's request to the queue.
-    fn put_call(
+    fn enqueue_call(
         &mut self,
         request: &dyn PeerRequest,
         version_max: i16,
@@ -471,16 +471,16 @@ impl<W> Link<W> {
         let State::Open(versions) = &self.state else {
             return Err(SendError::Closed);
         };
-        let version = versions.common(request.api(), version_max);
+        let version = versions.negotiate(request.api(), version_max);
         let version = version.ok_or(SendError::Unsupported)?;
-        self.put(self.in_flight.len(), request, version, deadline)
+        self.enqueue(self.in_flight.len(), request, version, deadline)
             .map_err(SendError::Encode)
     }
 
     /// Encodes a request and inserts it into the queue.
-    fn put(
+    fn enqueue(
         &mut self,
-        place: usize,
+        index: usize,
         request: &dyn PeerRequest,
         version: i16,
         deadline: Instant,
@@ -492,59 +492,59 @@ impl<W> Link<W> {
             correlation_id,
             version,
             deadline,
-            by: None,
+            recipient: None,
             frame,
         };
-        self.in_flight.insert(place, framed);
-        Ok(&mut self.in_flight[place])
+        self.in_flight.insert(index, framed);
+        Ok(&mut self.in_flight[index])
     }
 
     /// Delivers a response to its waiter.
-    fn take(&mut self, frame: Bytes, now: Instant) -> Result<(), Closed> {
-        let wrong = |reason: String| Err(Closed::Unexpected(reason));
-        let Some(got) = call::correlation_id(&frame) else {
-            return wrong("it sent a frame without a correlation id".into());
+    fn on_response(&mut self, frame: Bytes, now: Instant) -> Result<(), Closed> {
+        let unexpected = |reason: String| Err(Closed::Unexpected(reason));
+        let Some(actual) = call::correlation_id(&frame) else {
+            return unexpected("it sent a frame without a correlation id".into());
         };
-        match self.in_flight.front().filter(|_| self.taken > 0) {
-            Some(first) if first.correlation_id == got => {}
+        match self.in_flight.front().filter(|_| self.transmitted > 0) {
+            Some(first) if first.correlation_id == actual => {}
             Some(first) => {
                 let expected = first.correlation_id;
-                return wrong(format!(
-                    "it sent correlation id {got}, but {expected} was expected"
+                return unexpected(format!(
+                    "it sent correlation id {actual}, but {expected} was expected"
                 ));
             }
             None => {
-                return wrong(format!(
-                    "it sent correlation id {got}, but no request was in flight"
+                return unexpected(format!(
+                    "it sent correlation id {actual}, but no request was in flight"
                 ));
             }
         }
-        self.taken -= 1;
+        self.transmitted -= 1;
         let framed = self.in_flight.pop_front().expect("it was just looked at");
-        match framed.by {
-            Some(Recipient::Caller(waits)) => {
-                self.used = Some(now);
-                self.complete_call(Some(waits), Ok(RawResponse::new(framed.version, frame)));
+        match framed.recipient {
+            Some(Recipient::Caller(waiter)) => {
+                self.last_used_at = Some(now);
+                self.complete_call(Some(waiter), Ok(RawResponse::new(framed.version, frame)));
                 Ok(())
             }
             Some(Recipient::Versions) => self.on_versions(framed.version, frame, now),
             Some(Recipient::Handshake) => {
                 let response = decode::<SaslHandshakeRequest>(frame, framed.version)?;
-                self.go_on_with_login(|session| session.on_handshake(&response, now), now)
+                self.advance_login(|session| session.on_handshake(&response, now), now)
             }
             Some(Recipient::Authenticate) => {
                 let response = decode::<SaslAuthenticateRequest>(frame, framed.version)?;
-                self.go_on_with_login(|session| session.on_authenticate(&response, now), now)
+                self.advance_login(|session| session.on_authenticate(&response, now), now)
             }
             None => Ok(()),
         }
     }
 
     /// Queues the link's own request ahead of all unsent calls.
-    fn step(&mut self, request: &dyn PeerRequest, version: i16, by: Recipient<W>, now: Instant) {
-        let deadline = now + self.options.step_max;
-        let framed = self.put(self.taken, request, version, deadline);
-        framed.expect("a step has a form in every version").by = Some(by);
+    fn send_setup_request(&mut self, request: &dyn PeerRequest, version: i16, recipient: Recipient<W>, now: Instant) {
+        let deadline = now + self.options.setup_timeout;
+        let framed = self.enqueue(self.transmitted, request, version, deadline);
+        framed.expect("a step has a form in every version").recipient = Some(recipient);
     }
 
     fn request_versions(&mut self, version: i16, now: Instant) {
@@ -554,7 +554,7 @@ impl<W> Link<W> {
             forwarded_client: self.forwarded_client.clone(),
             ..ApiVersionsRequest::default()
         };
-        self.step(&request, version, Recipient::Versions, now);
+        self.send_setup_request(&request, version, Recipient::Versions, now);
     }
 
     /// A peer that does not support our ApiVersions version responds in version 0 with its own highest version
@@ -564,8 +564,8 @@ impl<W> Link<W> {
         if version > 0 && frame.get(4..6) == Some(&unsupported) {
             let response = decode::<ApiVersionsRequest>(frame, 0)?;
             let key = ApiKey::ApiVersions.code();
-            let theirs = response.api_keys.iter().find(|api| api.api_key == key);
-            let next = theirs.map_or(0, |api| api.max_version.clamp(0, version - 1));
+            let peer_api = response.api_keys.iter().find(|api| api.api_key == key);
+            let next = peer_api.map_or(0, |api| api.max_version.clamp(0, version - 1));
             self.request_versions(next, now);
             return Ok(());
         }
@@ -584,20 +584,20 @@ impl<W> Link<W> {
 
     fn opened(&mut self) {
         if let State::Open(versions) = &self.state {
-            self.pause = Duration::ZERO;
-            self.to_do.push_back(Action::Opened(versions.clone()));
+            self.backoff = Duration::ZERO;
+            self.actions.push_back(Action::Opened(versions.clone()));
         }
     }
 
     fn log_in(&mut self, now: Instant) {
         if let Some(session) = &mut self.session {
             let request = session.begin();
-            self.step(&request, HANDSHAKE_VERSION, Recipient::Handshake, now);
+            self.send_setup_request(&request, HANDSHAKE_VERSION, Recipient::Handshake, now);
         }
     }
 
     /// Sends the mechanism's next message, or releases the waiting calls.
-    fn go_on_with_login(
+    fn advance_login(
         &mut self,
         next: impl FnOnce(&mut Session) -> Result<NextStep, String>,
         now: Instant,
@@ -605,17 +605,17 @@ impl<W> Link<W> {
         let (State::Open(versions), Some(session)) = (&self.state, &mut self.session) else {
             return Ok(());
         };
-        let version = versions.common(ApiKey::SaslAuthenticate, i16::MAX);
+        let version = versions.negotiate(ApiKey::SaslAuthenticate, i16::MAX);
         match next(session).map_err(Closed::Login)? {
             NextStep::Send(request) => {
                 let version = version.ok_or_else(|| {
                     Closed::Login("it does not support SASL authentication".into())
                 })?;
-                self.step(&request, version, Recipient::Authenticate, now);
+                self.send_setup_request(&request, version, Recipient::Authenticate, now);
             }
             NextStep::Wait(work) => {
-                session.wait_until(now + self.options.step_max);
-                self.to_do.push_back(Action::LogIn(work));
+                session.wait_until(now + self.options.setup_timeout);
+                self.actions.push_back(Action::LogIn(work));
             }
             NextStep::Authenticated => self.opened(),
         }

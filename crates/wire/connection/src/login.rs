@@ -42,8 +42,8 @@ impl LoginWork {
         LoginWork(Box::new(work))
     }
 
-    /// The result to pass to [`Link::go_on`](crate::Link::go_on).
-    pub fn carry_out(self) -> Result<LoginStep, String> {
+    /// The result to pass to [`Link::resume_login`](crate::Link::resume_login).
+    pub fn run(self) -> Result<LoginStep, String> {
         self.0()
     }
 }
@@ -58,11 +58,11 @@ impl fmt::Debug for LoginWork {
 pub(crate) struct Session {
     login: Box<dyn Login>,
     /// Whether an exchange is in progress. No other request may be sent until it completes.
-    pub under_way: bool,
+    pub in_progress: bool,
     /// When to re-authenticate.
-    again_at: Instant,
+    reauth_at: Instant,
     /// The deadline for external work, if the exchange is waiting for any.
-    waits_until: Option<Instant>,
+    work_deadline: Option<Instant>,
 }
 
 /// The next step after a server message.
@@ -76,40 +76,40 @@ impl Session {
     pub fn new(login: Box<dyn Login>) -> Session {
         Session {
             login,
-            under_way: false,
-            again_at: Instant::NEVER,
-            waits_until: None,
+            in_progress: false,
+            reauth_at: Instant::NEVER,
+            work_deadline: None,
         }
     }
 
     /// Resets the state after the connection has closed.
     pub fn reset(&mut self) {
-        self.under_way = false;
-        self.again_at = Instant::NEVER;
-        self.waits_until = None;
+        self.in_progress = false;
+        self.reauth_at = Instant::NEVER;
+        self.work_deadline = None;
     }
 
     /// When the next exchange must start, or when the current one times out.
-    pub fn due(&self) -> Instant {
-        if self.under_way {
-            self.waits_until.unwrap_or(Instant::NEVER)
+    pub fn deadline(&self) -> Instant {
+        if self.in_progress {
+            self.work_deadline.unwrap_or(Instant::NEVER)
         } else {
-            self.again_at
+            self.reauth_at
         }
     }
 
     /// The exchange is waiting for external work.
-    pub fn wait_until(&mut self, end: Instant) {
-        self.waits_until = Some(end);
+    pub fn wait_until(&mut self, deadline: Instant) {
+        self.work_deadline = Some(deadline);
     }
 
     pub fn is_waiting(&self) -> bool {
-        self.waits_until.is_some()
+        self.work_deadline.is_some()
     }
 
     pub fn begin(&mut self) -> SaslHandshakeRequest {
-        self.under_way = true;
-        self.again_at = Instant::NEVER;
+        self.in_progress = true;
+        self.reauth_at = Instant::NEVER;
         SaslHandshakeRequest {
             mechanism: self.login.mechanism().to_owned().into(),
         }
@@ -122,9 +122,9 @@ impl Session {
         now: Instant,
     ) -> Result<NextStep, String> {
         if response.error_code != ErrorCode::None.code() {
-            let (ours, theirs) = (self.login.mechanism(), response.mechanisms.join(", "));
+            let (mechanism, enabled) = (self.login.mechanism(), response.mechanisms.join(", "));
             return Err(format!(
-                "it does not support the SASL mechanism {ours}; enabled mechanisms: {theirs}"
+                "it does not support the SASL mechanism {mechanism}; enabled mechanisms: {enabled}"
             ));
         }
         self.step(None, now)
@@ -144,7 +144,7 @@ impl Session {
         }
         if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {
             let lifetime = Duration::from_millis(lifetime_ms);
-            self.again_at = now + lifetime / 100 * REAUTH_AFTER_PERCENT;
+            self.reauth_at = now + lifetime / 100 * REAUTH_AFTER_PERCENT;
         }
         self.step(Some(&response.auth_bytes), now)
     }
@@ -155,12 +155,12 @@ impl Session {
     }
 
     pub fn next(&mut self, step: LoginStep) -> NextStep {
-        self.waits_until = None;
+        self.work_deadline = None;
         match step {
             LoginStep::Send(auth_bytes) => NextStep::Send(SaslAuthenticateRequest { auth_bytes }),
             LoginStep::Wait(work) => NextStep::Wait(work),
             LoginStep::Done => {
-                self.under_way = false;
+                self.in_progress = false;
                 NextStep::Authenticated
             }
         }

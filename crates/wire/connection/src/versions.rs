@@ -14,8 +14,8 @@ pub struct Versions {
 
 impl Versions {
     pub fn new(response: ApiVersionsResponse) -> Versions {
-        let served = response.api_keys.iter();
-        let ranges = served.map(|api| (api.api_key, (api.min_version, api.max_version)));
+        let supported = response.api_keys.iter();
+        let ranges = supported.map(|api| (api.api_key, (api.min_version, api.max_version)));
         Versions {
             ranges: ranges.collect(),
             response,
@@ -23,7 +23,7 @@ impl Versions {
     }
 
     /// The highest version of an API up to `version_max` that both sides support, if any.
-    pub fn common(&self, api: ApiKey, version_max: i16) -> Option<i16> {
+    pub fn negotiate(&self, api: ApiKey, version_max: i16) -> Option<i16> {
         let &(min, max) = self.ranges.get(&api.code())?;
         let version = max.min(api.max_version()).min(version_max);
         (version >= min.max(api.min_version())).then_some(version)

@@ -10,7 +10,7 @@ use milena_protocol::{
     MetadataResponse, ProduceRequest, Request,
 };
 
-fn serves(api: ApiKey, version: i16) -> bool {
+fn supports(api: ApiKey, version: i16) -> bool {
     api.has_version(version)
 }
 
@@ -19,11 +19,11 @@ fn send<R: Request>(connection: &mut Connection, request: &R, version: i16, corr
     connection.read_buffer().put_slice(&bytes);
 }
 
-fn next(connection: &mut Connection) -> Option<Incoming> {
-    connection.next_request(serves)
+fn next_request(connection: &mut Connection) -> Option<Incoming> {
+    connection.next_request(supports)
 }
 
-fn sent(connection: &mut Connection) -> Option<Bytes> {
+fn next_sent(connection: &mut Connection) -> Option<Bytes> {
     let frame = connection.poll_transmit()?;
     let bytes = frame.parts.iter().flat_map(|part| match part {
         Part::Bytes(bytes) => bytes.to_vec(),
@@ -36,14 +36,14 @@ fn sent(connection: &mut Connection) -> Option<Bytes> {
 fn a_request_round_trips() {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 7);
-    let incoming = next(&mut connection).unwrap();
+    let incoming = next_request(&mut connection).unwrap();
     assert_eq!((incoming.api, incoming.version), (ApiKey::Metadata, 12));
     assert_eq!(incoming.client_id.as_deref(), Some("me"));
     let body = MetadataResponse::default();
     let frame =
         Frame::response(incoming.api, 12, incoming.correlation_id, &body, Vec::new()).unwrap();
     connection.complete(incoming.sequence, Some(frame));
-    let bytes = sent(&mut connection).unwrap();
+    let bytes = next_sent(&mut connection).unwrap();
     assert_eq!(
         bytes.len(),
         4 + i32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize
@@ -59,10 +59,10 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
     send(&mut connection, &FetchRequest::default(), 12, 1);
     send(&mut connection, &HeartbeatRequest::default(), 4, 2);
     send(&mut connection, &HeartbeatRequest::default(), 4, 3);
-    let fetch = next(&mut connection).unwrap();
-    let heartbeat = next(&mut connection).unwrap();
+    let fetch = next_request(&mut connection).unwrap();
+    let heartbeat = next_request(&mut connection).unwrap();
     assert!(
-        next(&mut connection).is_none(),
+        next_request(&mut connection).is_none(),
         "a waiting heartbeat is not passed"
     );
     let response = |incoming: &Incoming| {
@@ -70,16 +70,16 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
         Frame::response(ApiKey::Heartbeat, 4, incoming.correlation_id, &body, vec![]).ok()
     };
     connection.complete(heartbeat.sequence, response(&heartbeat));
-    assert!(sent(&mut connection).is_none(), "the fetch comes first");
-    let last = next(&mut connection).unwrap();
+    assert!(next_sent(&mut connection).is_none(), "the fetch comes first");
+    let last = next_request(&mut connection).unwrap();
     connection.complete(last.sequence, None);
     connection.complete(fetch.sequence, response(&fetch));
     for correlation in [1, 2] {
-        let bytes = sent(&mut connection).unwrap();
+        let bytes = next_sent(&mut connection).unwrap();
         assert_eq!(call::correlation_id(&bytes[4..]), Some(correlation));
     }
     assert!(
-        sent(&mut connection).is_none(),
+        next_sent(&mut connection).is_none(),
         "nothing is sent for the last"
     );
     assert_eq!(connection.in_flight(), 0);
@@ -93,7 +93,7 @@ fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does
         .to_vec();
     bytes[7] = 99; // version 99
     connection.read_buffer().put_slice(&bytes);
-    let incoming = next(&mut connection).unwrap();
+    let incoming = next_request(&mut connection).unwrap();
     assert!(incoming.unsupported_version);
     assert_eq!(incoming.correlation_id, 9);
 
@@ -104,8 +104,8 @@ fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does
         bytes.extend(version.to_be_bytes());
         bytes.extend([0, 0, 0, 1, 0xff, 0xff]);
         connection.read_buffer().put_slice(&bytes);
-        assert!(next(&mut connection).is_none());
-        assert_eq!(connection.refused(), Some(&ProtocolError::Api { key, version }));
+        assert!(next_request(&mut connection).is_none());
+        assert_eq!(connection.close_reason(), Some(&ProtocolError::Api { key, version }));
     }
 }
 
@@ -116,8 +116,8 @@ fn a_truncated_header_is_rejected() {
         let header = [0, 3, 0, 12, 0, 0, 0, 1, 0, 5, b'a', b'b'];
         connection.read_buffer().put_u32(length as u32);
         connection.read_buffer().put_slice(&header[..length]);
-        assert!(next(&mut connection).is_none());
-        let refused = connection.refused();
+        assert!(next_request(&mut connection).is_none());
+        let refused = connection.close_reason();
         assert!(
             matches!(refused, Some(ProtocolError::Header(_))),
             "{length}: {refused:?}"
@@ -131,21 +131,21 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
     for id in 0..4 {
         send(&mut connection, &FetchRequest::default(), 12, id);
     }
-    let [first, second] = [(); 2].map(|()| next(&mut connection).unwrap());
-    let response = |mutes| Some(heartbeat(1).muting(Duration::from_millis(mutes)));
+    let [first, second] = [(); 2].map(|()| next_request(&mut connection).unwrap());
+    let response = |throttle_time| Some(heartbeat(1).with_throttle_time(Duration::from_millis(throttle_time)));
     connection.complete(first.sequence, response(300));
-    assert!(sent(&mut connection).is_some(), "the answer leaves at once");
-    assert!(connection.is_muted() && !connection.wants_input());
-    assert!(next(&mut connection).is_none());
-    let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
-    assert_eq!([left(1000), left(1200)], [300, 100]);
+    assert!(next_sent(&mut connection).is_some(), "the answer leaves at once");
+    assert!(connection.is_muted() && !connection.accepts_input());
+    assert!(next_request(&mut connection).is_none());
+    let mut remaining = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
+    assert_eq!([remaining(1000), remaining(1200)], [300, 100]);
     // An in-flight response has a shorter throttle time; the longer one applies.
     connection.complete(second.sequence, response(50));
-    let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
-    assert_eq!([left(1200), left(1300)], [100, 0]);
-    let third = next(&mut connection).unwrap();
-    connection.settle(third.sequence, Reply::Silent(Duration::from_secs(1)));
-    assert!(next(&mut connection).is_none(), "also without an answer");
+    let mut remaining = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
+    assert_eq!([remaining(1200), remaining(1300)], [100, 0]);
+    let third = next_request(&mut connection).unwrap();
+    connection.set_reply(third.sequence, Reply::Silent(Duration::from_secs(1)));
+    assert!(next_request(&mut connection).is_none(), "also without an answer");
 }
 
 #[test]
@@ -159,52 +159,52 @@ fn requests_beyond_the_limit_become_available_once_responses_are_sent() {
         send(&mut connection, &MetadataRequest::default(), 12, id);
     }
     for _ in 0..2 {
-        let incoming = next(&mut connection).unwrap();
+        let incoming = next_request(&mut connection).unwrap();
         connection.complete(incoming.sequence, Some(heartbeat(0)));
     }
     assert_eq!(connection.next_step(), Next::Wait);
-    assert!(next(&mut connection).is_none());
+    assert!(next_request(&mut connection).is_none());
     while connection.poll_transmit().is_some() {}
     // No bytes have arrived since, so this is the only indication of another request.
     assert_eq!(connection.next_step(), Next::Execute);
-    assert!(next(&mut connection).is_some());
+    assert!(next_request(&mut connection).is_some());
     assert_eq!(connection.next_step(), Next::Wait);
 }
 
-/// Sends three requests. The second is parked, and `end` makes the third close the connection.
-fn check_responses_before_close(end: impl FnOnce(&mut Connection)) {
+/// Sends three requests. The second is parked, and `close` makes the third close the connection.
+fn check_responses_before_close(close: impl FnOnce(&mut Connection)) {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 1);
-    let first = next(&mut connection).unwrap();
-    connection.settle(first.sequence, Reply::Now(heartbeat(1)));
+    let first = next_request(&mut connection).unwrap();
+    connection.set_reply(first.sequence, Reply::Now(heartbeat(1)));
     send(&mut connection, &FetchRequest::default(), 12, 2);
-    let waits = next(&mut connection).unwrap();
-    connection.settle(waits.sequence, Reply::Parked);
-    end(&mut connection);
+    let parked = next_request(&mut connection).unwrap();
+    connection.set_reply(parked.sequence, Reply::Parked);
+    close(&mut connection);
     send(&mut connection, &MetadataRequest::default(), 12, 4);
     assert!(
-        next(&mut connection).is_none(),
+        next_request(&mut connection).is_none(),
         "nothing is begun behind it"
     );
-    assert!(!connection.wants_input());
+    assert!(!connection.accepts_input());
     let correlation_of = |bytes: Option<Bytes>| call::correlation_id(&bytes?[4..]);
-    assert_eq!(correlation_of(sent(&mut connection)), Some(1));
-    assert_eq!(correlation_of(sent(&mut connection)), None);
+    assert_eq!(correlation_of(next_sent(&mut connection)), Some(1));
+    assert_eq!(correlation_of(next_sent(&mut connection)), None);
     assert_ne!(
         connection.next_step(),
         Next::Close,
         "the second is not answered yet"
     );
-    connection.complete(waits.sequence, Some(heartbeat(2)));
+    connection.complete(parked.sequence, Some(heartbeat(2)));
     assert_ne!(
         connection.next_step(),
         Next::Close,
         "its answer is not taken yet"
     );
-    assert_eq!(correlation_of(sent(&mut connection)), Some(2));
-    assert_eq!(correlation_of(sent(&mut connection)), None);
+    assert_eq!(correlation_of(next_sent(&mut connection)), Some(2));
+    assert_eq!(correlation_of(next_sent(&mut connection)), None);
     assert_eq!(connection.next_step(), Next::Close);
-    assert!(connection.refused().is_some());
+    assert!(connection.close_reason().is_some());
 }
 
 fn heartbeat(correlation_id: i32) -> Frame {
@@ -216,20 +216,20 @@ fn heartbeat(correlation_id: i32) -> Frame {
 fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
     check_responses_before_close(|connection| {
         send(connection, &ProduceRequest::default(), 9, 3);
-        let fails = next(connection).unwrap();
-        connection.settle(fails.sequence, Reply::Close("it failed".into()));
+        let failing = next_request(connection).unwrap();
+        connection.set_reply(failing.sequence, Reply::Close("it failed".into()));
     });
     check_responses_before_close(|connection| {
-        let mut unserved = call::encode(&MetadataRequest::default(), 12, 3, None)
+        let mut unsupported = call::encode(&MetadataRequest::default(), 12, 3, None)
             .unwrap()
             .to_vec();
-        unserved[7] = 99; // version 99
-        connection.read_buffer().put_slice(&unserved);
-        assert!(next(connection).is_none());
+        unsupported[7] = 99; // version 99
+        connection.read_buffer().put_slice(&unsupported);
+        assert!(next_request(connection).is_none());
     });
     check_responses_before_close(|connection| {
         connection.read_buffer().put_i32(-1); // the length of a frame
-        assert!(next(connection).is_none());
+        assert!(next_request(connection).is_none());
     });
 }
 
@@ -242,15 +242,15 @@ fn requests_received_before_a_half_close_get_responses() {
     connection.end_input();
     for correlation in [1, 2] {
         assert_ne!(connection.next_step(), Next::Close);
-        assert!(!connection.wants_input());
-        let incoming = next(&mut connection).unwrap();
+        assert!(!connection.accepts_input());
+        let incoming = next_request(&mut connection).unwrap();
         assert_eq!(incoming.correlation_id, correlation);
-        connection.settle(incoming.sequence, Reply::Now(heartbeat(correlation)));
+        connection.set_reply(incoming.sequence, Reply::Now(heartbeat(correlation)));
         assert_ne!(connection.next_step(), Next::Close);
-        assert!(sent(&mut connection).is_some());
+        assert!(next_sent(&mut connection).is_some());
     }
     assert_eq!(connection.next_step(), Next::Close);
-    assert_eq!(connection.refused(), None);
+    assert_eq!(connection.close_reason(), None);
 }
 
 #[test]

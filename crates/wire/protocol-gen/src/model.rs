@@ -22,14 +22,14 @@ impl Versions {
 
     #[must_use]
     pub fn intersect(self, other: Versions) -> Versions {
-        let both = Versions {
+        let common = Versions {
             low: self.low.max(other.low),
             high: self.high.min(other.high),
         };
-        if both.is_empty() {
+        if common.is_empty() {
             Versions::NONE
         } else {
-            both
+            common
         }
     }
 }
@@ -78,7 +78,7 @@ pub struct Message {
     /// The highest version is not advertised by default.
     pub latest_unstable: bool,
     /// The error response needs more than an error code.
-    pub own_refusal: bool,
+    pub has_custom_error_response: bool,
     pub listeners: Vec<Listener>,
     pub structs: Vec<Struct>,
 }

@@ -98,13 +98,13 @@ fn message(block: &[Line<'_>], group: &str) -> Result<Message> {
 }
 
 fn header(line: &Line<'_>, group: &str) -> Result<Message> {
-    let wrong = |reason: &str| ParseError::at(line.number, format!("{reason}: {}", line.text));
+    let error = |reason: &str| ParseError::at(line.number, format!("{reason}: {}", line.text));
     let (name, rest) = line
         .text
         .split_once(" = ")
-        .ok_or_else(|| wrong("a header is `Name = kind | …`"))?;
+        .ok_or_else(|| error("a header is `Name = kind | …`"))?;
     let mut parts = rest.split(" | ");
-    let kind = kind(parts.next().unwrap_or_default()).ok_or_else(|| wrong("unknown kind"))?;
+    let kind = kind(parts.next().unwrap_or_default()).ok_or_else(|| error("unknown kind"))?;
     let mut message = Message {
         name: name.to_string(),
         group: group.to_string(),
@@ -113,29 +113,29 @@ fn header(line: &Line<'_>, group: &str) -> Result<Message> {
         versions: Versions::NONE,
         flexible: Versions::NONE,
         latest_unstable: false,
-        own_refusal: false,
+        has_custom_error_response: false,
         listeners: Vec::new(),
         structs: Vec::new(),
     };
     for part in parts {
         match part.split_once(' ') {
-            Some(("key", key)) => message.key = Some(key.parse().map_err(|_| wrong("key"))?),
+            Some(("key", key)) => message.key = Some(key.parse().map_err(|_| error("key"))?),
             Some(("versions", v)) => {
-                message.versions = versions(v).ok_or_else(|| wrong("versions"))?
+                message.versions = versions(v).ok_or_else(|| error("versions"))?
             }
             Some(("flexible", v)) => {
-                message.flexible = versions(v).ok_or_else(|| wrong("flexible"))?
+                message.flexible = versions(v).ok_or_else(|| error("flexible"))?
             }
             Some(("latest", "unstable")) => message.latest_unstable = true,
-            Some(("refusal", "own")) => message.own_refusal = true,
+            Some(("refusal", "own")) => message.has_custom_error_response = true,
             Some(("listeners", list)) => {
-                message.listeners = listeners(list).ok_or_else(|| wrong("listeners"))?
+                message.listeners = listeners(list).ok_or_else(|| error("listeners"))?
             }
-            _ => return Err(wrong("unknown attribute")),
+            _ => return Err(error("unknown attribute")),
         }
     }
     if message.versions.is_empty() || message.versions.high == i16::MAX {
-        return Err(wrong("a message has a closed range of versions"));
+        return Err(error("a message has a closed range of versions"));
     }
     message.flexible = message.flexible.intersect(message.versions);
     Ok(message)
@@ -225,9 +225,9 @@ fn define(
     });
     let fields = fields(message, body, depth + 1)?;
     message.structs[slot].fields = fields;
-    let twin = message.structs[..slot].iter().position(|s| s.name == name);
-    if let Some(twin) = twin {
-        if message.structs[twin] != message.structs[slot] {
+    let duplicate = message.structs[..slot].iter().position(|s| s.name == name);
+    if let Some(duplicate) = duplicate {
+        if message.structs[duplicate] != message.structs[slot] {
             return Err(ParseError::at(
                 number,
                 format!("two different structures {name}"),
@@ -247,14 +247,14 @@ fn struct_name(ty: &Type) -> Option<&str> {
 }
 
 fn field(message: &Message, line: &Line<'_>) -> Result<Field> {
-    let wrong = |reason: &str| ParseError::at(line.number, format!("{reason}: {}", line.text));
+    let error = |reason: &str| ParseError::at(line.number, format!("{reason}: {}", line.text));
     let (name, rest) = line
         .text
         .split_once(": ")
-        .ok_or_else(|| wrong("a field is `Name: type | versions …`"))?;
+        .ok_or_else(|| error("a field is `Name: type | versions …`"))?;
     let mut parts = rest.split(" | ");
-    let ty = ty(parts.next().unwrap_or_default()).ok_or_else(|| wrong("type"))?;
-    let stated = parts.next().ok_or_else(|| wrong("versions are missing"))?;
+    let ty = ty(parts.next().unwrap_or_default()).ok_or_else(|| error("type"))?;
+    let declared = parts.next().ok_or_else(|| error("versions are missing"))?;
     let mut field = Field {
         name: name.to_string(),
         ty,
@@ -269,17 +269,17 @@ fn field(message: &Message, line: &Line<'_>) -> Result<Field> {
         secret: false,
     };
     for part in parts {
-        attribute(&mut field, part).ok_or_else(|| wrong(part))?;
+        attribute(&mut field, part).ok_or_else(|| error(part))?;
     }
     // Without versions of its own a field has those of its tag.
-    field.versions = match stated {
+    field.versions = match declared {
         "all" => field.tagged,
-        stated => versions(stated).ok_or_else(|| wrong("versions"))?,
+        declared => versions(declared).ok_or_else(|| error("versions"))?,
     };
     if field.ty == Type::Records {
         field.default = Default::Null;
     }
-    settle(message, &mut field);
+    clamp_versions(message, &mut field);
     Ok(field)
 }
 
@@ -303,7 +303,7 @@ fn attribute(field: &mut Field, part: &str) -> Option<()> {
 }
 
 /// Cuts all ranges to the versions that the message has.
-fn settle(message: &Message, field: &mut Field) {
+fn clamp_versions(message: &Message, field: &mut Field) {
     field.versions = field.versions.intersect(message.versions);
     field.nullable = field.nullable.intersect(field.versions);
     field.tagged = field.tagged.intersect(field.versions);

@@ -149,7 +149,7 @@ impl Refusal {
             response: R::Response::NAME,
             refuse: |bytes, version, error| {
                 let request = R::from_bytes(bytes, version)?;
-                Ok(request.refusal(error).to_bytes(version))
+                Ok(request.error_response(error).to_bytes(version))
             },
         }
     }
@@ -191,7 +191,7 @@ fn fill_arrays(schema: &Schema, value: &mut Value, version: i16, count: usize) {
         return;
     };
     let mut prng = Prng::new(0);
-    let mut maker = Generator {
+    let mut generator = Generator {
         version,
         shape: Shape::Least,
         prng: &mut prng,
@@ -199,7 +199,7 @@ fn fill_arrays(schema: &Schema, value: &mut Value, version: i16, count: usize) {
     for (field, value) in schema.fields.iter().zip(values) {
         match field.ty {
             Type::Array(element) if field.is_in(version) => {
-                *value = Value::Array((0..count).map(|_| maker.typed(*element)).collect());
+                *value = Value::Array((0..count).map(|_| generator.typed(*element)).collect());
             }
             Type::Struct(schema) => fill_arrays(schema, value, version, count),
             _ => {}

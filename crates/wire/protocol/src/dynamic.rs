@@ -30,8 +30,8 @@ pub fn read(schema: &Schema, r: &mut Reader, version: i16) -> Result<Value, Deco
     let flex = version >= schema.flexible_from;
     let mut values = Vec::with_capacity(schema.fields.len());
     for field in schema.fields {
-        let here = field.is_in(version) && field.tag_in(version).is_none();
-        values.push(if here {
+        let is_inline = field.is_in(version) && field.tag_in(version).is_none();
+        values.push(if is_inline {
             read_field(field, r, version, flex && field.flexible)?
         } else {
             Value::Absent

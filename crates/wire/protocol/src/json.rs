@@ -124,14 +124,14 @@ fn list<T>(
     open: char,
     close: char,
     items: &[T],
-    each: impl Fn(&mut fmt::Formatter<'_>, &T) -> fmt::Result,
+    write_item: impl Fn(&mut fmt::Formatter<'_>, &T) -> fmt::Result,
 ) -> fmt::Result {
     f.write_char(open)?;
     for (i, item) in items.iter().enumerate() {
         if i > 0 {
             f.write_char(',')?;
         }
-        each(f, item)?;
+        write_item(f, item)?;
     }
     f.write_char(close)
 }

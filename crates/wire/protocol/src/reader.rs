@@ -27,7 +27,7 @@ pub struct Reader {
 
 /// The tagged fields of one structure while they are read.
 pub(crate) struct Tags {
-    left: u32,
+    remaining: u32,
     tag: u32,
     end: usize,
     started: bool,
@@ -77,9 +77,9 @@ impl Reader {
         if length > self.remaining() {
             return Err(self.truncated(length));
         }
-        let taken = self.bytes.slice(self.at..self.at + length);
+        let bytes = self.bytes.slice(self.at..self.at + length);
         self.at += length;
-        Ok(taken)
+        Ok(bytes)
     }
 
     pub fn skip(&mut self, length: usize) -> Result<()> {
@@ -291,13 +291,13 @@ impl Reader {
 
     pub(crate) fn tags(&mut self) -> Result<Tags> {
         let at = self.at;
-        let left = self.uvarint()?;
-        if left > TAGGED_FIELDS_MAX {
-            let length = left.into();
+        let remaining = self.uvarint()?;
+        if remaining > TAGGED_FIELDS_MAX {
+            let length = remaining.into();
             return Err(DecodeError::Length { at, length });
         }
         Ok(Tags {
-            left,
+            remaining,
             tag: 0,
             end: 0,
             started: false,
@@ -310,10 +310,10 @@ impl Reader {
             let (at, tag) = (self.at, tags.tag);
             return Err(DecodeError::TagSize { at, tag });
         }
-        if tags.left == 0 {
+        if tags.remaining == 0 {
             return Ok(None);
         }
-        tags.left -= 1;
+        tags.remaining -= 1;
         tags.started = true;
         tags.tag = self.uvarint()?;
         let size = self.uvarint()? as usize;

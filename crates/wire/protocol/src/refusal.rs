@@ -7,7 +7,7 @@ use crate::Request;
 /// A request whose refusal has one error code at the top, or one at each entry of the request's own list.
 pub trait ErrorResponse: Request {
     /// Builds a response with this code in every error field, and otherwise only the fields that identify entries.
-    fn refusal(&self, error: ErrorCode) -> Self::Response;
+    fn error_response(&self, error: ErrorCode) -> Self::Response;
 }
 
 /// A response or response entry that can carry an error.
@@ -24,7 +24,7 @@ impl<T> Failable for Result<T, ErrorCode> {
 }
 
 /// Kafka's message for an authorization error. Clients show it to their users, so it must not be empty.
-pub fn denial(error: ErrorCode) -> Option<&'static str> {
+pub fn authorization_message(error: ErrorCode) -> Option<&'static str> {
     match error {
         ErrorCode::TopicAuthorizationFailed => Some("Topic authorization failed."),
         ErrorCode::GroupAuthorizationFailed => Some("Group authorization failed."),

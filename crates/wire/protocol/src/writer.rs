@@ -404,13 +404,13 @@ impl Writer {
     pub(crate) fn end_tag(&mut self, start: usize) {
         let size = self.position() - start;
         let mut rest = size as u32;
-        let mut place = start - 1;
+        let mut index = start - 1;
         while rest >= 0x80 {
-            self.buffer[place] = rest as u8 | 0x80;
+            self.buffer[index] = rest as u8 | 0x80;
             rest >>= 7;
-            place += 1;
-            self.buffer.insert(place, 0);
+            index += 1;
+            self.buffer.insert(index, 0);
         }
-        self.buffer[place] = rest as u8;
+        self.buffer[index] = rest as u8;
     }
 }

@@ -42,16 +42,16 @@ fn decoding_costs_a_fixed_factor_of_the_input() {
     let (mut worst, mut request) = ((0, String::new()), (0, String::new()));
     for codec in codecs() {
         for version in codec.versions() {
-            for input in hostile(codec, version, &mut prng) {
-                let spent = cost(codec, version, &input);
+            for input in hostile_inputs(codec, version, &mut prng) {
+                let allocated = cost(codec, version, &input);
                 let allowed = input.len() * DECODED_BYTES_PER_BYTE_MAX + OVERHEAD_BYTES;
                 assert!(
-                    spent <= allowed,
-                    "{} {version}: {spent} bytes for an input of {}",
+                    allocated <= allowed,
+                    "{} {version}: {allocated} bytes for an input of {}",
                     codec.name,
                     input.len()
                 );
-                let factor = spent.saturating_sub(OVERHEAD_BYTES) / input.len().max(1);
+                let factor = allocated.saturating_sub(OVERHEAD_BYTES) / input.len().max(1);
                 let found = (factor, format!("{} {version}", codec.name));
                 if codec.name.ends_with("Request") {
                     request = request.max(found.clone());
@@ -74,7 +74,7 @@ fn hot_messages_allocate_for_their_arrays_alone() {
         ("FetchRequest", 17, 1 + TOPICS),
         ("FetchRequest", 11, 1 + TOPICS),
     ] {
-        let input = hot(name, version, TOPICS, PARTITIONS);
+        let input = hot_message(name, version, TOPICS, PARTITIONS);
         let codec = codecs().iter().find(|codec| codec.name == name).unwrap();
         let region = Region::new(ALLOCATOR);
         assert!(codec.decodes(input.clone(), version));
@@ -112,7 +112,7 @@ fn encoding_allocates_for_its_buffer_alone() {
     assert_eq!((change.allocations, change.reallocations), (1, 5));
 }
 
-fn hot(name: &str, version: i16, topics: usize, partitions: usize) -> Bytes {
+fn hot_message(name: &str, version: i16, topics: usize, partitions: usize) -> Bytes {
     let encoded = if name == "FetchRequest" {
         let topic = FetchTopic {
             topic: if version < 13 {
@@ -152,7 +152,7 @@ fn hot(name: &str, version: i16, topics: usize, partitions: usize) -> Bytes {
 }
 
 /// Absurd counts and lengths, dense arrays, noise.
-fn hostile(codec: &Codec, version: i16, prng: &mut Prng) -> Vec<Bytes> {
+fn hostile_inputs(codec: &Codec, version: i16, prng: &mut Prng) -> Vec<Bytes> {
     let mut inputs = Vec::new();
     for byte in [0x00, 0x01, 0x02, 0x03, 0x7f, 0x80, 0xff] {
         inputs.push(vec![byte; 20_000]);

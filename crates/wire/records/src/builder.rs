@@ -303,14 +303,14 @@ fn fields_bytes(record: &NewRecord) -> usize {
     let headers: usize = record
         .headers
         .iter()
-        .map(|(key, value)| bytes_bytes(Some(key)) + bytes_bytes(*value))
+        .map(|(key, value)| bytes_field_size(Some(key)) + bytes_field_size(*value))
         .sum();
-    bytes_bytes(record.key)
-        + bytes_bytes(record.value)
+    bytes_field_size(record.key)
+        + bytes_field_size(record.value)
         + size_i64(record.headers.len() as i64)
         + headers
 }
 
-fn bytes_bytes(bytes: Option<&[u8]>) -> usize {
+fn bytes_field_size(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| size_i64(bytes.len() as i64) + bytes.len())
 }

@@ -27,7 +27,7 @@ pub(crate) struct RecordCopier<'a> {
     current: (RecordOutline, usize),
     fields: Vec<u8>,
     /// The scan for large records, and the number of records that it has read.
-    second: Option<(Scan<'a>, usize)>,
+    second_scan: Option<(Scan<'a>, usize)>,
 }
 
 impl<'a> RecordCopier<'a> {
@@ -40,7 +40,7 @@ impl<'a> RecordCopier<'a> {
             count: 0,
             current: Default::default(),
             fields: Vec::new(),
-            second: None,
+            second_scan: None,
         }
     }
 
@@ -59,12 +59,12 @@ impl<'a> RecordCopier<'a> {
     pub(crate) fn copy(&mut self, builder: &mut BatchBuilder, delta: i64) -> Result<(), CopyError> {
         let (outline, bytes) = self.current;
         let is_buffered = bytes <= BUFFERED_BYTES_MAX;
-        let begun = builder.append_with(delta, outline.timestamp, bytes, |out| {
+        let appended = builder.append_with(delta, outline.timestamp, bytes, |out| {
             if is_buffered {
                 out.extend_from_slice(&self.fields);
             }
         });
-        begun.map_err(CopyError::Build)?;
+        appended.map_err(CopyError::Build)?;
         if !is_buffered {
             self.copy_large(builder).map_err(CopyError::Read)?;
         }
@@ -76,7 +76,7 @@ impl<'a> RecordCopier<'a> {
 
     fn copy_large(&mut self, builder: &mut BatchBuilder) -> Result<(), RecordError> {
         let (scan, count) = self
-            .second
+            .second_scan
             .get_or_insert_with(|| (self.batch.scan(self.limits), 0));
         for _ in *count + 1..self.count {
             scan.next().transpose()?;

@@ -44,7 +44,7 @@ pub use header::{
 };
 pub use old::{OldMessage, OldMessages, encode_messages};
 pub use record::{Header, Limits, Record, RecordError, Records};
-pub use retain::{emptied, retain_records};
+pub use retain::{emptied_batch, retain_records};
 pub use scan::{Field, RecordOutline, Piece, Scan};
 pub use valid::{ValidBatch, check_replicated};
 pub use walk::RecordHead;

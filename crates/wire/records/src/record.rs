@@ -83,7 +83,7 @@ impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RecordError::Cut => f.write_str("a record is cut short"),
-            RecordError::Malformed(what) => write!(f, "a record has {what}"),
+            RecordError::Malformed(problem) => write!(f, "a record has {problem}"),
             RecordError::TooLarge { bytes, max } => {
                 write!(f, "a record of {bytes} bytes is larger than {max} bytes")
             }
@@ -111,7 +111,7 @@ pub struct Records<'a> {
     body: &'a Bytes,
     bodies: Bodies<'a>,
     limits: Limits,
-    left: i32,
+    remaining: i32,
 }
 
 enum Bodies<'a> {
@@ -126,19 +126,19 @@ enum Bodies<'a> {
 impl<'a> Records<'a> {
     /// `batch` has the bytes of the whole batch.
     pub(crate) fn new(header: BatchHeader, batch: &'a Bytes, limits: Limits) -> Records<'a> {
-        let mut left = header.count();
+        let mut remaining = header.count();
         if header.is_old() {
             return Records {
                 header,
                 body: batch,
                 bodies: Bodies::Old(Box::new(OldMessages::new(header, batch, limits))),
                 limits,
-                left: 0,
+                remaining: 0,
             };
         }
         let bodies = match header.compression() {
             Ok(Compression::None) => Bodies::Plain(crate::HEADER_BYTES),
-            Ok(codec) if left > 0 => match Decoder::new(codec, &batch[crate::HEADER_BYTES..]) {
+            Ok(codec) if remaining > 0 => match Decoder::new(codec, &batch[crate::HEADER_BYTES..]) {
                 Ok(decoder) => {
                     Bodies::Stream(Box::new(StreamSource::new(decoder, limits.batch_bytes_max)))
                 }
@@ -147,14 +147,14 @@ impl<'a> Records<'a> {
             Ok(_) => Bodies::Failed(None),
             Err(id) => Bodies::Failed(Some(RecordError::UnknownCodec(id))),
         };
-        if left < 0 {
-            left = 1;
+        if remaining < 0 {
+            remaining = 1;
             return Records {
                 header,
                 body: batch,
                 bodies: Bodies::Failed(Some(RecordError::Malformed("a negative count"))),
                 limits,
-                left,
+                remaining,
             };
         }
         Records {
@@ -162,13 +162,13 @@ impl<'a> Records<'a> {
             body: batch,
             bodies,
             limits,
-            left,
+            remaining,
         }
     }
 
     fn next_record(&mut self) -> Result<Record, RecordError> {
         let (body, size) = self.next_body()?;
-        if self.left == 0 && !self.at_end()? {
+        if self.remaining == 0 && !self.at_end()? {
             return Err(RecordError::Malformed(
                 "trailing bytes after the last record of the batch",
             ));
@@ -218,13 +218,13 @@ impl Iterator for Records<'_> {
             let message = messages.next()?;
             return Some(message.and_then(|message| message.record()));
         }
-        if self.left == 0 {
+        if self.remaining == 0 {
             return None;
         }
-        self.left -= 1;
+        self.remaining -= 1;
         let record = self.next_record();
         if record.is_err() {
-            self.left = 0;
+            self.remaining = 0;
         }
         Some(record)
     }

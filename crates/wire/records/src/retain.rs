@@ -32,7 +32,7 @@ pub fn retain_records(
     let compression = header.compression().map_err(RecordError::UnknownCodec)?;
     let mut builder = BatchBuilder::new(Codec::of(compression))
         .base_offset(header.base_offset())
-        .leader_epoch(kept_epoch(header))
+        .leader_epoch(retained_epoch(header))
         .producer(
             header.producer_id(),
             header.producer_epoch(),
@@ -62,17 +62,17 @@ pub fn retain_records(
                 builder = builder.base_offset(record.offset);
             }
             let delta = record.offset - *base.get_or_insert(record.offset);
-            copier.copy(&mut builder, delta).map_err(not_copied)?;
+            copier.copy(&mut builder, delta).map_err(from_copy_error)?;
         }
     }
     let span = header.last_offset() - base.unwrap_or(header.last_offset());
-    let span = i32::try_from(span).map_err(|_| unbuildable(BuildError::OffsetDelta(span)))?;
+    let span = i32::try_from(span).map_err(|_| from_build_error(BuildError::OffsetDelta(span)))?;
     builder = builder.last_offset_delta(span);
     Ok(builder.build().to_bytes())
 }
 
 /// Old messages have no leader epoch, and a batch of format 2 needs one: Apache Kafka's followers fail on −1.
-fn kept_epoch(header: &BatchHeader) -> Epoch {
+fn retained_epoch(header: &BatchHeader) -> Epoch {
     if header.is_old() {
         Epoch::ZERO
     } else {
@@ -80,17 +80,17 @@ fn kept_epoch(header: &BatchHeader) -> Epoch {
     }
 }
 
-fn not_copied(error: CopyError) -> BatchError {
+fn from_copy_error(error: CopyError) -> BatchError {
     match error {
         CopyError::Read(error) => error.into(),
-        CopyError::Build(error) => unbuildable(error),
+        CopyError::Build(error) => from_build_error(error),
         CopyError::TooLarge(_) => {
             RecordError::Malformed("contents that are too large when compressed again").into()
         }
     }
 }
 
-fn unbuildable(error: BuildError) -> BatchError {
+fn from_build_error(error: BuildError) -> BatchError {
     BatchError::Record(RecordError::Malformed(match error {
         BuildError::NegativeTimestamp(_) => "a negative timestamp",
         BuildError::OffsetDelta(_) => "an offset that does not follow",
@@ -99,11 +99,11 @@ fn unbuildable(error: BuildError) -> BatchError {
 }
 
 /// The batch without its records. Its header keeps the producer's last sequence number and the last offset.
-pub fn emptied(header: &BatchHeader) -> Bytes {
+pub fn emptied_batch(header: &BatchHeader) -> Bytes {
     let mut empty = BatchHeader::empty();
     empty.set_base_offset_raw(header.base_offset_raw());
     empty.set_last_offset_delta(header.last_offset_delta());
-    empty.set_leader_epoch_raw(kept_epoch(header).0);
+    empty.set_leader_epoch_raw(retained_epoch(header).0);
     empty.set_flags(
         crate::Compression::None,
         header.timestamp_type(),
@@ -165,26 +165,26 @@ mod tests {
             for horizon in [None, Some(Timestamp(9_000))] {
                 let batch = sample(compression);
                 let bytes = retain_records(&batch, &keep, horizon, Limits::default());
-                let left = Batch::parse(bytes.expect("it is built")).expect("a batch");
-                left.check_crc().expect("intact");
-                let (was, is) = (batch.header(), left.header());
-                assert_eq!(is.base_offset(), was.base_offset());
-                assert_eq!(is.last_offset(), was.last_offset());
-                assert_eq!(is.last_sequence(), was.last_sequence());
-                assert_eq!(is.leader_epoch(), was.leader_epoch());
-                assert_eq!(is.compression(), was.compression());
-                assert_eq!(is.delete_horizon(), horizon);
-                assert_eq!(is.max_timestamp(), Timestamp(1_003));
-                assert!(is.is_transactional() && !is.is_control());
-                let kept = records(&batch)
+                let retained = Batch::parse(bytes.expect("it is built")).expect("a batch");
+                retained.check_crc().expect("intact");
+                let (before, after) = (batch.header(), retained.header());
+                assert_eq!(after.base_offset(), before.base_offset());
+                assert_eq!(after.last_offset(), before.last_offset());
+                assert_eq!(after.last_sequence(), before.last_sequence());
+                assert_eq!(after.leader_epoch(), before.leader_epoch());
+                assert_eq!(after.compression(), before.compression());
+                assert_eq!(after.delete_horizon(), horizon);
+                assert_eq!(after.max_timestamp(), Timestamp(1_003));
+                assert!(after.is_transactional() && !after.is_control());
+                let expected = records(&batch)
                     .into_iter()
                     .zip(keep)
                     .filter(|(_, keep)| *keep)
                     .map(|(record, _)| (record.offset, record.timestamp, record.key, record.value));
-                let found = records(&left)
+                let found = records(&retained)
                     .into_iter()
                     .map(|record| (record.offset, record.timestamp, record.key, record.value));
-                assert!(kept.eq(found), "{compression:?}");
+                assert!(expected.eq(found), "{compression:?}");
             }
         }
     }
@@ -192,19 +192,19 @@ mod tests {
     #[test]
     fn an_emptied_batch_keeps_the_last_sequence_number_and_offset() {
         let batch = sample(Compression::Zstd);
-        let left = Batch::parse(emptied(batch.header())).expect("a batch");
-        left.check_crc().expect("intact");
-        assert_eq!(records(&left), []);
-        let (was, is) = (batch.header(), left.header());
-        assert_eq!(is.count(), 0);
-        assert_eq!(is.compression(), Ok(Compression::None));
-        assert_eq!(is.base_timestamp(), Timestamp::NONE);
-        assert_eq!(is.max_timestamp(), was.max_timestamp());
+        let retained = Batch::parse(emptied_batch(batch.header())).expect("a batch");
+        retained.check_crc().expect("intact");
+        assert_eq!(records(&retained), []);
+        let (before, after) = (batch.header(), retained.header());
+        assert_eq!(after.count(), 0);
+        assert_eq!(after.compression(), Ok(Compression::None));
+        assert_eq!(after.base_timestamp(), Timestamp::NONE);
+        assert_eq!(after.max_timestamp(), before.max_timestamp());
         assert_eq!(
-            (is.last_offset(), is.last_sequence()),
-            (was.last_offset(), was.last_sequence())
+            (after.last_offset(), after.last_sequence()),
+            (before.last_offset(), before.last_sequence())
         );
-        assert_eq!(is.producer_id(), 9);
-        assert!(is.is_transactional());
+        assert_eq!(after.producer_id(), 9);
+        assert!(after.is_transactional());
     }
 }

@@ -73,7 +73,7 @@ pub struct Scan<'a> {
     header: BatchHeader,
     source: Result<StreamSource<'a>, RecordError>,
     /// The number of items that are left. An error counts as one.
-    left: u32,
+    remaining: u32,
     record_bytes_max: u32,
     /// The base of the offsets in formats 0 and 1.
     old_base: i64,
@@ -93,7 +93,7 @@ impl<'a> Scan<'a> {
         } else {
             open(&header, batch, limits).map(|(source, count)| (source, 0, count))
         };
-        let (source, old_base, left) = match opened {
+        let (source, old_base, remaining) = match opened {
             Ok((source, base, count)) => (Ok(source), base, count),
             Err(error) => (Err(error), 0, u32::from(header.count() != 0)),
         };
@@ -104,7 +104,7 @@ impl<'a> Scan<'a> {
         Scan {
             header,
             source,
-            left,
+            remaining,
             record_bytes_max,
             old_base,
         }
@@ -115,10 +115,10 @@ impl<'a> Scan<'a> {
         &mut self,
         mut visit: impl FnMut(Piece<'_>),
     ) -> Option<Result<RecordOutline, RecordError>> {
-        self.left = self.left.checked_sub(1)?;
+        self.remaining = self.remaining.checked_sub(1)?;
         let outline = self.read(&mut visit);
         if outline.is_err() {
-            self.left = 0;
+            self.remaining = 0;
         }
         Some(outline)
     }
@@ -196,7 +196,7 @@ impl<'a> Scan<'a> {
             return read_old_fields(source, offset, &message, visit);
         }
         let outline = read_record(source, &self.header, self.record_bytes_max, visit)?;
-        if self.left == 0 && !source.at_end()? {
+        if self.remaining == 0 && !source.at_end()? {
             return Err(RecordError::Malformed(
                 "trailing bytes after the last record of the batch",
             ));

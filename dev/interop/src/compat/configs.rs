@@ -226,8 +226,8 @@ fn test_text(file: &TextFile) -> Option<TestText<'_>> {
     {
         return None;
     }
-    let whole = path_in_crate.starts_with("tests/");
-    let from = match whole {
+    let is_test_file = path_in_crate.starts_with("tests/");
+    let from = match is_test_file {
         true => 0,
         false if file.is_rust() => file.text.find("#[cfg(test)]")?,
         false => return None,
@@ -241,8 +241,8 @@ fn test_text(file: &TextFile) -> Option<TestText<'_>> {
 impl TestText<'_> {
     /// Returns the name of a test that sets this key: the nearest test above the match, or else the file.
     fn sets(&self, key: &str) -> Option<String> {
-        let mut places = self.text.match_indices(key).map(|(at, _)| at);
-        let at = places.find(|at| is_set(self.text, *at, key))?;
+        let mut positions = self.text.match_indices(key).map(|(at, _)| at);
+        let at = positions.find(|at| is_set(self.text, *at, key))?;
         let above = &self.text[..at];
         let name = above.rfind("#[test]").and_then(|test| {
             let (_, after) = above[test..].split_once("fn ")?;

@@ -128,13 +128,13 @@ fn apis() -> String {
         .iter()
         .map(|api| {
             let kafka = (api.min_version(), api.max_version());
-            let on = api.listeners();
+            let listeners = api.listeners();
             vec![
                 api.code().to_string(),
                 api.name().to_owned(),
                 range(kafka),
-                here(brokers.get(api), on.broker),
-                here(controllers.get(api), on.controller),
+                support_cell(brokers.get(api), listeners.broker),
+                support_cell(controllers.get(api), listeners.controller),
             ]
         })
         .collect();
@@ -164,7 +164,7 @@ fn range((min, max): (i16, i16)) -> String {
     }
 }
 
-fn here(served: Option<&(i16, i16)>, in_kafka: bool) -> String {
+fn support_cell(served: Option<&(i16, i16)>, in_kafka: bool) -> String {
     match (served, in_kafka) {
         (Some(versions), _) => range(*versions),
         (None, true) => "no".into(),
@@ -188,9 +188,9 @@ mod tests {
 
     #[test]
     fn a_missing_api_is_reported() {
-        assert_eq!(here(None, true), "no");
-        assert_eq!(here(None, false), "–");
-        assert_eq!(here(Some(&(0, 3)), true), "0–3");
+        assert_eq!(support_cell(None, true), "no");
+        assert_eq!(support_cell(None, false), "–");
+        assert_eq!(support_cell(Some(&(0, 3)), true), "0–3");
         assert_eq!(range((1, 1)), "1");
     }
 }

@@ -72,7 +72,7 @@ pub fn section() -> String {
         .iter()
         .map(|tool| vec![format!("`{tool}.sh`"), status(tool)])
         .collect();
-    let count = KAFKA.iter().filter(|tool| is_here(tool)).count();
+    let count = KAFKA.iter().filter(|tool| is_supported(tool)).count();
     format!(
         "## Tools\n\n{count} of {} are supported, with Kafka's flags, output tables and exit statuses.\n\n{}",
         KAFKA.len(),
@@ -82,20 +82,20 @@ pub fn section() -> String {
 
 /// The unsupported scripts.
 pub fn missing() -> Vec<String> {
-    let tools = KAFKA.iter().filter(|tool| !is_here(tool));
+    let tools = KAFKA.iter().filter(|tool| !is_supported(tool));
     tools.map(|tool| format!("`{tool}`")).collect()
 }
 
-fn is_here(tool: &str) -> bool {
+fn is_supported(tool: &str) -> bool {
     milena_tools::NAMES.contains(&tool) || SERVER.contains(&tool)
 }
 
 fn status(tool: &str) -> String {
     let partly = PARTLY.iter().find(|(name, _)| *name == tool);
-    match (is_here(tool), partly) {
+    match (is_supported(tool), partly) {
         (false, _) => "no".into(),
         (true, None) => "yes".into(),
-        (true, Some((_, what))) => format!("partly: {what}"),
+        (true, Some((_, limitation))) => format!("partly: {limitation}"),
     }
 }
 
@@ -107,7 +107,7 @@ mod tests {
     fn every_tool_of_ours_is_one_of_kafkas() {
         let unknown = milena_tools::NAMES
             .iter()
-            .find(|ours| !KAFKA.contains(ours));
+            .find(|name| !KAFKA.contains(name));
         assert_eq!(unknown, None);
     }
 }

@@ -14,7 +14,7 @@ use milena_connection::call;
 use milena_protocol::{Request, SaslAuthenticateRequest, SaslHandshakeRequest, Str};
 
 use super::java;
-use super::place::{NodeDir, Quorum};
+use super::node_dir::{NodeDir, Quorum};
 use super::server::{End, Vendor, Server};
 
 #[path = "../../../../crates/server/broker/tests/it/permission_table/mod.rs"]
@@ -27,42 +27,42 @@ const PASSWORD: &str = "pw";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run() -> Result<(), String> {
-    java::needed()?;
-    let place = NodeDir::new(Quorum::StaticVoters)?;
+    java::check_prerequisites()?;
+    let node_dir = NodeDir::new(Quorum::StaticVoters)?;
     let [clients] = milena_testkit::free_ports();
-    let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
-    let text = properties + &secured(&place, clients);
-    fs::write(place.properties(), text).map_err(|e| e.to_string())?;
-    place.format(Vendor::Kafka)?;
-    let log = place.root.path().join("broker.log");
-    let server = Server::start(Vendor::Kafka, &place.properties(), place.port, &log)?;
+    let properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
+    let text = properties + &secured(&node_dir, clients);
+    fs::write(node_dir.properties(), text).map_err(|e| e.to_string())?;
+    node_dir.format(Vendor::Kafka)?;
+    let log = node_dir.root.path().join("broker.log");
+    let server = Server::start(Vendor::Kafka, &node_dir.properties(), node_dir.port, &log)?;
     let mut node = Logins {
-        addresses: [format!("127.0.0.1:{clients}"), place.controller()],
+        addresses: [format!("127.0.0.1:{clients}"), node_dir.controller()],
         connections: BTreeMap::new(),
     };
-    let table = permission_table::of(&mut node);
+    let table = permission_table::build(&mut node);
     server.end(End::Clean)?;
-    keep(&table)
+    check_or_update(&table)
 }
 
 /// Stores the responses, or reports where they differ from the stored ones.
-fn keep(table: &str) -> Result<(), String> {
+fn check_or_update(table: &str) -> Result<(), String> {
     let text = format!(
         "What Apache Kafka {} tells clients by their rights. Written by `UPDATE=1 cargo xtask interop rights`.\n{table}",
         java::KAFKA
     );
     let path = java::root().join(FILE);
-    let kept = fs::read_to_string(&path).unwrap_or_default();
+    let stored = fs::read_to_string(&path).unwrap_or_default();
     if std::env::var_os("UPDATE").is_some() {
         return fs::write(&path, text).map_err(|e| format!("{FILE}: {e}"));
     }
     let differing = text
         .lines()
-        .zip(kept.lines())
-        .find(|(now, kept)| now != kept);
+        .zip(stored.lines())
+        .find(|(actual, stored)| actual != stored);
     match differing {
-        _ if text == kept => Ok(()),
-        Some((now, kept)) => Err(format!("{FILE} has {kept:?}, Apache Kafka says {now:?}")),
+        _ if text == stored => Ok(()),
+        Some((actual, stored)) => Err(format!("{FILE} has {stored:?}, Apache Kafka says {actual:?}")),
         None => Err(format!(
             "{FILE} has not as many lines as Apache Kafka's answers"
         )),
@@ -70,13 +70,13 @@ fn keep(table: &str) -> Result<(), String> {
 }
 
 /// Returns properties with authentication on both listener types, an authorizer, and all test users.
-fn secured(place: &NodeDir, clients: u16) -> String {
+fn secured(node_dir: &NodeDir, clients: u16) -> String {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let mut users = format!("{MODULE} username=\"root\" password=\"{PASSWORD}\"");
     for name in permission_table::user_names() {
         let _ = write!(users, " user_{name}=\"{PASSWORD}\"");
     }
-    let (port, controller) = (place.port, place.controller());
+    let (port, controller) = (node_dir.port, node_dir.controller());
     format!(
         "listeners=PLAINTEXT://127.0.0.1:{port},CLIENTS://127.0.0.1:{clients},CONTROLLER://{controller}\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
@@ -102,8 +102,8 @@ struct Logins {
 impl Node for Logins {
     fn request_as<R: Request>(&mut self, user: &str, on: Listener, version: i16, request: &R) -> R::Response {
         let address = &self.addresses[on as usize];
-        let place = self.connections.entry((user.to_owned(), on));
-        let connection = place.or_insert_with(|| Connection::log_in(address, user));
+        let entry = self.connections.entry((user.to_owned(), on));
+        let connection = entry.or_insert_with(|| Connection::log_in(address, user));
         connection.call(version, request)
     }
 

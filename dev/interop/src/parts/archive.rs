@@ -11,7 +11,7 @@ pub fn run() -> Result<(), String> {
         return Ok(());
     }
     let temp_dir = milena_testkit::temp_dir();
-    let binary = format!("linux/{}={}", Platform::own().arch, milena()?.display());
+    let binary = format!("linux/{}={}", Platform::host().arch, milena()?.display());
     let dir = temp_dir.path().display().to_string();
     dist::run(&["--only", "archive", "--binary", &binary, &dir].map(String::from))
 }

@@ -95,21 +95,21 @@ fn run_java(dir: &Path, pairs: &[[String; 2]]) -> Result<String, String> {
     fs::read_to_string(dir.join("results.tsv")).map_err(failed)
 }
 
-fn same(what: &str, ours: &str, javas: &str) -> Result<(), String> {
-    (ours == javas)
+fn check_equal(description: &str, actual: &str, expected: &str) -> Result<(), String> {
+    (actual == expected)
         .then_some(())
-        .ok_or_else(|| format!("{what} differs\n  ours:   {ours}\n  Java's: {javas}"))
+        .ok_or_else(|| format!("{description} differs\n  ours:   {actual}\n  Java's: {expected}"))
 }
 
 fn compare(pair: &[String; 2], row: &[&str]) -> Result<(), String> {
     let parsed = pair
         .each_ref()
         .map(|text| Schema::parse(Format::Avro, text, &[]));
-    for (schema, javas) in parsed.iter().zip(row) {
-        same(
+    for (schema, expected) in parsed.iter().zip(row) {
+        check_equal(
             "the text",
             schema.as_ref().map_or(FAILED, Schema::text),
-            javas,
+            expected,
         )?;
     }
     let [Ok(reader), Ok(writer)] = parsed else {
@@ -120,7 +120,7 @@ fn compare(pair: &[String; 2], row: &[&str]) -> Result<(), String> {
         .map_err(|it| it.to_string())?;
     if row[2] == FAILED {
         // Java throws for an ambiguous alias, and Confluent's registry reports that as incompatible.
-        same(
+        check_equal(
             "compatibility",
             if found.is_empty() {
                 "compatible"
@@ -131,8 +131,8 @@ fn compare(pair: &[String; 2], row: &[&str]) -> Result<(), String> {
         )?;
     } else {
         let sorted = |kinds: BTreeSet<&str>| Vec::from_iter(kinds).join(",");
-        let ours = sorted(found.iter().map(|it| it.kind.as_str()).collect());
-        same("compatibility", &ours, &sorted(row[2].split(',').collect()))?;
+        let actual = sorted(found.iter().map(|it| it.kind.as_str()).collect());
+        check_equal("compatibility", &actual, &sorted(row[2].split(',').collect()))?;
     }
     // Confluent's serializers frame a top-level `bytes` value differently from Avro itself.
     let is_bytes = writer.text() == "\"bytes\"" || writer.text().starts_with("{\"type\":\"bytes\"");
@@ -146,9 +146,9 @@ fn compare(pair: &[String; 2], row: &[&str]) -> Result<(), String> {
         .and_then(|json| writer.encode(&json, None))
     {
         Err(Error::Limit(_)) => Ok(()),
-        again => same(
+        recoded => check_equal(
             "the value",
-            &format!("{again:?}"),
+            &format!("{recoded:?}"),
             &format!("Ok({bytes:?})"),
         ),
     }
@@ -271,18 +271,18 @@ impl Generator {
         extra: &str,
     ) -> (String, &'static str) {
         let name = format!("{base}{}", self.pick(shared, &["", "", "", "X"]));
-        let space = self.pick(shared, &[None, None, Some("a"), Some("a.b"), Some("")]);
-        let mut head = match space {
-            Some(space) if !space.is_empty() && shared.chance(1, 2) => {
-                format!(r#""name": "{space}.{name}""#)
+        let namespace = self.pick(shared, &[None, None, Some("a"), Some("a.b"), Some("")]);
+        let mut head = match namespace {
+            Some(namespace) if !namespace.is_empty() && shared.chance(1, 2) => {
+                format!(r#""name": "{namespace}.{name}""#)
             }
-            Some(space) => format!(r#""namespace": "{space}", "name": "{name}""#),
+            Some(namespace) => format!(r#""namespace": "{namespace}", "name": "{name}""#),
             None => format!(r#""name": "{name}""#),
         };
         self.defined.extend(
-            space
+            namespace
                 .filter(|it| !it.is_empty())
-                .map(|space| format!("{space}.{name}")),
+                .map(|namespace| format!("{namespace}.{name}")),
         );
         if self.pick(shared, &[false, false, true]) {
             head += &format!(r#", "aliases": ["{base}X", "a.{base}", "{base}"]"#);

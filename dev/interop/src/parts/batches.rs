@@ -23,13 +23,13 @@ const LEADER_EPOCH: Epoch = Epoch(7);
 const RECORD_BYTES_MAX: u32 = 5000;
 
 pub fn run() -> Result<(), String> {
-    checked()?;
-    made()
+    compare_validation()?;
+    read_kafka_batches()
 }
 
 // ---- Validation, compared with Kafka's
 
-fn checked() -> Result<(), String> {
+fn compare_validation() -> Result<(), String> {
     java::compare("RecordBatches", &["check"], send, "Kafka's log disagrees")
 }
 
@@ -212,7 +212,7 @@ fn damaged_header(mut bytes: Vec<u8>, prng: &mut Prng) -> Bytes {
         let value = extremes[prng.below(extremes.len() as u64) as usize].to_be_bytes();
         bytes[at..at + width].copy_from_slice(&value[8 - width..]);
     }
-    sealed(bytes)
+    with_valid_crc(bytes)
 }
 
 /// Corrupts the records inside the compressed payload.
@@ -223,7 +223,7 @@ fn damaged_records(batch: &Bytes, prng: &mut Prng) -> Bytes {
     let mut records = records.expect("a right stream");
     mutate(&mut records, prng);
     let packed = compress(compression.into(), &records).expect("compression in memory");
-    sealed([&batch[..HEADER_BYTES], &packed].concat())
+    with_valid_crc([&batch[..HEADER_BYTES], &packed].concat())
 }
 
 fn damaged_anywhere(mut bytes: Vec<u8>, prng: &mut Prng) -> Bytes {
@@ -234,10 +234,10 @@ fn damaged_anywhere(mut bytes: Vec<u8>, prng: &mut Prng) -> Bytes {
         0 => bytes.into(),
         1 => {
             let tail = prng.below(bytes.len() as u64) as usize;
-            let sealed = sealed(bytes);
-            [&sealed[..], &sealed[..tail]].concat().into()
+            let batch = with_valid_crc(bytes);
+            [&batch[..], &batch[..tail]].concat().into()
         }
-        _ => sealed(bytes),
+        _ => with_valid_crc(bytes),
     }
 }
 
@@ -253,7 +253,7 @@ fn mutate(bytes: &mut Vec<u8>, prng: &mut Prng) {
 }
 
 /// Fixes the length and the CRC.
-fn sealed(mut bytes: Vec<u8>) -> Bytes {
+fn with_valid_crc(mut bytes: Vec<u8>) -> Bytes {
     let length = (bytes.len() - 12) as i32;
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
     let header = BatchHeader::parse(&bytes).expect("a header");
@@ -264,8 +264,8 @@ fn sealed(mut bytes: Vec<u8>) -> Bytes {
 
 // ---- Reading batches that Kafka created
 
-fn made() -> Result<(), String> {
-    let file = made_file()?;
+fn read_kafka_batches() -> Result<(), String> {
+    let file = batch_file()?;
     let mut child = java::start(
         "RecordBatches",
         java::KAFKA,
@@ -282,20 +282,20 @@ fn made() -> Result<(), String> {
     let mut bytes = Bytes::from(bytes);
     let mut count = 0;
     while bytes.get_u8() != 0 {
-        read_made(&mut bytes).map_err(|e| format!("batch {count} made by Kafka: {e}"))?;
+        read_batch(&mut bytes).map_err(|e| format!("batch {count} made by Kafka: {e}"))?;
         count += 1;
     }
     println!("read {count} batches made by Kafka");
     Ok(())
 }
 
-fn made_file() -> Result<PathBuf, String> {
+fn batch_file() -> Result<PathBuf, String> {
     let dir = std::env::temp_dir().join(format!("milena-interop-{}", std::process::id()));
     std::fs::create_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     Ok(Path::new(&dir).join("batches"))
 }
 
-fn read_made(bytes: &mut Bytes) -> Result<(), String> {
+fn read_batch(bytes: &mut Bytes) -> Result<(), String> {
     let batch = Batch::parse(take(bytes).ok_or("no bytes")?).map_err(|e| e.to_string())?;
     batch.check_crc().map_err(|e| e.to_string())?;
     if batch.header().last_sequence() != bytes.get_i32() {
@@ -314,8 +314,8 @@ fn read_made(bytes: &mut Bytes) -> Result<(), String> {
 }
 
 fn read_record(bytes: &mut Bytes, record: &Record) -> Result<(), String> {
-    let place = (bytes.get_i64(), bytes.get_i64(), bytes.get_i32());
-    let same = place == (record.offset.0, record.timestamp.0, record.sequence)
+    let position = (bytes.get_i64(), bytes.get_i64(), bytes.get_i32());
+    let same = position == (record.offset.0, record.timestamp.0, record.sequence)
         && take(bytes) == record.key
         && take(bytes) == record.value
         && bytes.get_i32() as usize == record.headers.len();

@@ -50,7 +50,7 @@ pub fn run() -> Result<(), String> {
     let status = child.wait().map_err(|e| e.to_string())?;
     match (sent, status.success()) {
         (Ok(counts), true) => {
-            let text = counts.iter().map(|(what, count)| format!("{count} {what}"));
+            let text = counts.iter().map(|(kind, count)| format!("{count} {kind}"));
             println!("sent {}", text.collect::<Vec<_>>().join(", "));
             Ok(())
         }
@@ -114,7 +114,7 @@ fn send<W: Write>(out: &mut Stream<W>) -> Result<Counts, String> {
         }
     }
     for refusal in refusals() {
-        refused(out, refusal, &mut prng, &mut counts)?;
+        error_responses(out, refusal, &mut prng, &mut counts)?;
     }
     apis(out)?;
     errors(out)?;
@@ -132,8 +132,8 @@ fn body<W: Write>(
     counts: &mut Counts,
 ) -> Result<(), String> {
     let value = codec.instance(version, shape, prng);
-    let made = codec.bytes(&value, version, false);
-    let bytes = in_version(codec, &made, version, version)
+    let encoded = codec.bytes(&value, version, false);
+    let bytes = in_version(codec, &encoded, version, version)
         .map_err(|e| format!("{} {version}: {e}", codec.name))?;
     let json = codec
         .json(bytes.clone(), version)
@@ -164,7 +164,7 @@ fn body<W: Write>(
 }
 
 /// Writes a request in every version, with the error response that is returned if it is not served.
-fn refused<W: Write>(
+fn error_responses<W: Write>(
     out: &mut Stream<W>,
     refusal: &Refusal,
     prng: &mut Prng,

@@ -119,7 +119,7 @@ const MILENA_ONLY: &[&str] = &[
     "metrics.password",
 ];
 
-fn is_own(key: &str) -> bool {
+fn is_milena_only(key: &str) -> bool {
     MILENA_ONLY.contains(&key)
 }
 
@@ -142,7 +142,7 @@ fn configs(pairs: &[(&str, &str)]) -> ConfigValues {
 /// Compares each key's type, default, importance, internal flag, update mode and synonyms.
 fn table(comparer: &mut Comparer) -> Result<(), String> {
     for (scope, name) in SCOPES {
-        for key in keys(scope).iter().filter(|key| !is_own(key.name)) {
+        for key in keys(scope).iter().filter(|key| !is_milena_only(key.name)) {
             comparer.compare(&["key", name, key.name], &row(key))?;
         }
     }
@@ -225,7 +225,7 @@ fn values(comparer: &mut Comparer) -> Result<(), String> {
         "read_committed",
     ];
     for (scope, name) in SCOPES {
-        let compared = |key: &&Key| key.kind != Type::Class && !is_own(key.name);
+        let compared = |key: &&Key| key.kind != Type::Class && !is_milena_only(key.name);
         for key in keys(scope).iter().filter(compared) {
             let special = key.name.starts_with("controller.quorum.") && key.kind == Type::List;
             let mut texts: Vec<String> = TEXTS.iter().map(|text| text.to_string()).collect();
@@ -253,17 +253,17 @@ fn values(comparer: &mut Comparer) -> Result<(), String> {
 /// Returns the numbers in a text and their neighbors.
 fn near_bounds(text: &str) -> Vec<String> {
     let number = |c: char| c.is_ascii_digit() || c == '-' || c == '.';
-    let words = text
+    let numbers = text
         .split(|c| !number(c))
         .filter_map(|word| word.parse::<i64>().ok());
-    words
+    numbers
         .flat_map(|n| [n.saturating_sub(1), n, n.saturating_add(1)])
         .map(|n| n.to_string())
         .collect()
 }
 
-fn node(more: &[(&str, &str)]) -> Result<NodeConfig, String> {
-    let all = NODE.iter().chain(more).map(|(key, value)| (*key, *value));
+fn node(overrides: &[(&str, &str)]) -> Result<NodeConfig, String> {
+    let all = NODE.iter().chain(overrides).map(|(key, value)| (*key, *value));
     let properties: Properties = all.collect();
     match NodeConfig::from_properties(&properties) {
         Ok((config, _)) => Ok(config),
@@ -431,13 +431,13 @@ fn checks(comparer: &mut Comparer) -> Result<(), String> {
     for (name, (kind, _, old, new)) in cases {
         let (old, new) = (configs(old), configs(new));
         // Kafka's validator receives the complete new configs, with the changes applied.
-        let whole = alter::apply(&old, &changes(&new));
+        let merged = alter::apply(&old, &changes(&new));
         let result = match alter::check(&context, *kind, name, &old, &changes(&new)) {
             Ok(()) => "ok".into(),
             Err(refused) => refused.to_string(),
         };
         comparer.compare(
-            &["check", kind.name(), name, &pairs(&old), &pairs(&whole)],
+            &["check", kind.name(), name, &pairs(&old), &pairs(&merged)],
             &result,
         )?;
     }
@@ -490,9 +490,9 @@ fn settings(comparer: &mut Comparer) -> Result<(), String> {
             &[("cleanup.policy", ""), ("min.cleanable.dirty.ratio", ".25")],
         ),
     ];
-    for (given, own) in cases {
-        let layers = Layers::new(node(given)?);
-        let entries = layers.describe_topic(&configs(own));
+    for (node_keys, topic_keys) in cases {
+        let layers = Layers::new(node(node_keys)?);
+        let entries = layers.describe_topic(&configs(topic_keys));
         let mut values: BTreeMap<String, String> = entries
             .into_iter()
             .map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".into())))
@@ -505,8 +505,8 @@ fn settings(comparer: &mut Comparer) -> Result<(), String> {
         comparer.compare(
             &[
                 "settings",
-                &pairs(given.iter().copied()),
-                &pairs(own.iter().copied()),
+                &pairs(node_keys.iter().copied()),
+                &pairs(topic_keys.iter().copied()),
             ],
             &lines.join("\n"),
         )?;

@@ -11,7 +11,7 @@ use milena_client::{Client, ClientConfig, Error, Target};
 use milena_protocol::CreateTopicsRequest;
 use milena_protocol::create_topics_request::CreatableTopic;
 
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{self, End, Vendor, Server};
 use super::{examples, java, python};
 
@@ -33,52 +33,52 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
     driver.map_err(|e| {
         format!("chromedriver is missing ({e}); it is Debian's package chromium-driver")
     })?;
-    let place = NodeDir::standalone()?;
+    let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let mut properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
+    let mut properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
     properties += &format!("console.listener=localhost:{port}\n");
-    fs::write(place.properties(), properties).map_err(|e| e.to_string())?;
-    place.format(Vendor::Milena)?;
-    let log = place.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
-    let pictures = std::env::temp_dir().join("milena-console");
-    fs::create_dir_all(&pictures).map_err(|e| e.to_string())?;
-    let visit = |what: &str| {
+    fs::write(node_dir.properties(), properties).map_err(|e| e.to_string())?;
+    node_dir.format(Vendor::Milena)?;
+    let log = node_dir.root.path().join("milena.log");
+    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    let screenshots = std::env::temp_dir().join("milena-console");
+    fs::create_dir_all(&screenshots).map_err(|e| e.to_string())?;
+    let visit = |scenario: &str| {
         let script = java::root().join("dev/interop/python/console.py");
         let mut visit = Command::new("python3");
         visit
             .arg(script)
-            .arg(what)
+            .arg(scenario)
             .arg(format!("http://localhost:{port}"));
-        python::run(visit.arg(&pictures))
+        python::run(visit.arg(&screenshots))
     };
     let mut visited = visit("pages");
     if with_many_topics {
         visited = visited
-            .and_then(|()| make_topics(&place.bootstrap()))
+            .and_then(|()| create_topics(&node_dir.bootstrap()))
             .and_then(|()| visit("many"));
     }
     visited.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
-    compare_figures(&pictures, with_many_topics)?;
-    println!("  pictures are in {}", pictures.display());
+    compare_numbers(&screenshots, with_many_topics)?;
+    println!("  pictures are in {}", screenshots.display());
     Ok(())
 }
 
 /// The script starts its own cluster of three nodes.
-fn compare_figures(pictures: &Path, with_many_topics: bool) -> Result<(), String> {
+fn compare_numbers(screenshots: &Path, with_many_topics: bool) -> Result<(), String> {
     let script = java::root().join("dev/interop/python/console_figures.py");
     let mut command = Command::new(examples::python()?);
     command
         .arg("-B")
         .arg(script)
         .arg(server::milena()?)
-        .arg(pictures);
+        .arg(screenshots);
     python::run(command.args(with_many_topics.then_some("5000")))
 }
 
-fn make_topics(bootstrap: &str) -> Result<(), String> {
-    let begun = Instant::now();
+fn create_topics(bootstrap: &str) -> Result<(), String> {
+    let started_at = Instant::now();
     let properties = [("bootstrap.servers".to_owned(), bootstrap.to_owned())];
     let config = ClientConfig::new(&properties.into()).map_err(|error| error.to_string())?;
     let topic = |number: usize| CreatableTopic {
@@ -87,7 +87,7 @@ fn make_topics(bootstrap: &str) -> Result<(), String> {
         replication_factor: 1,
         ..Default::default()
     };
-    let made = milena_client::run(async {
+    let created = milena_client::run(async {
         let mut client = Client::new(config, Prng::new(1));
         for first in (0..TOPICS).step_by(TOPICS_PER_REQUEST) {
             let request = CreateTopicsRequest {
@@ -102,10 +102,10 @@ fn make_topics(bootstrap: &str) -> Result<(), String> {
         }
         Ok::<(), Error>(())
     });
-    made.map_err(|error| error.to_string())?;
+    created.map_err(|error| error.to_string())?;
     println!(
         "  {TOPICS} topics were made in {:.1} s",
-        begun.elapsed().as_secs_f32()
+        started_at.elapsed().as_secs_f32()
     );
     Ok(())
 }

@@ -3,13 +3,13 @@
 //! writes more data and is stopped or killed, and `kafka-dump-log` reads every file.
 
 mod dump;
-mod life;
+mod scenario;
 
 use super::java;
-use super::place::{NodeDir, Quorum};
+use super::node_dir::{NodeDir, Quorum};
 use super::server::{End, Vendor};
 use super::tool_host::ToolHost;
-use life::Scenario;
+use scenario::Scenario;
 
 use End::{Clean, Killed};
 use Vendor::{Kafka, Milena};
@@ -49,8 +49,8 @@ const OLDER_RELEASE_RUNS: &[(Vendor, End)] = &[(Kafka, Clean), (Milena, Killed),
 
 pub fn run() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
-    for (quorum, lives) in SCENARIOS {
-        run_scenario(&NodeDir::new(*quorum)?, lives, &mut tools)?;
+    for (quorum, runs) in SCENARIOS {
+        run_scenario(&NodeDir::new(*quorum)?, runs, &mut tools)?;
     }
     println!("  {} tools ran", tools.invocations);
     Ok(())
@@ -60,24 +60,24 @@ pub fn run() -> Result<(), String> {
 pub fn run_older() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     for release in ["3.6.2", "3.7.2", "3.9.2"] {
-        let place = NodeDir::of_release(release, Quorum::StaticVoters)?;
-        run_scenario(&place, OLDER_RELEASE_RUNS, &mut tools)?;
+        let node_dir = NodeDir::of_release(release, Quorum::StaticVoters)?;
+        run_scenario(&node_dir, OLDER_RELEASE_RUNS, &mut tools)?;
     }
     Ok(())
 }
 
-fn run_scenario(place: &NodeDir, lives: &[(Vendor, End)], tools: &mut ToolHost) -> Result<(), String> {
-    let (quorum, release) = (place.quorum, place.release);
-    let (first, _) = lives[0];
+fn run_scenario(node_dir: &NodeDir, runs: &[(Vendor, End)], tools: &mut ToolHost) -> Result<(), String> {
+    let (quorum, release) = (node_dir.quorum, node_dir.release);
+    let (first, _) = runs[0];
     println!("  {quorum:?}, formatted by {first:?}; Apache Kafka {release}");
-    place.format(first)?;
-    let mut story = Scenario::new(place, tools);
-    for (maker, end) in lives {
-        let result = story.live(*maker, *end);
+    node_dir.format(first)?;
+    let mut scenario = Scenario::new(node_dir, tools);
+    for (vendor, end) in runs {
+        let result = scenario.run(*vendor, *end);
         result.map_err(|reason| {
             format!(
-                "{quorum:?} beside {release}, life {} ({maker:?}): {reason}",
-                story.life
+                "{quorum:?} beside {release}, life {} ({vendor:?}): {reason}",
+                scenario.run_number
             )
         })?;
     }

@@ -26,12 +26,12 @@ pub fn run() -> Result<(), String> {
         cluster.launch(id)?;
     }
     cluster.wait_alive(MILENA, &[KAFKA, MILENA])?;
-    let done = keys_of_ours(&cluster).and_then(|()| check_findings(&mut cluster));
-    done.map_err(|reason| cluster.report(&reason))?;
+    let result = check_milena_keys(&cluster).and_then(|()| check_findings(&mut cluster));
+    result.map_err(|reason| cluster.report(&reason))?;
     cluster.end(KAFKA, End::Killed)
 }
 
-fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
+fn check_milena_keys(cluster: &Cluster) -> Result<(), String> {
     let (kafka, milena) = (cluster.broker(KAFKA), cluster.broker(MILENA));
     let create = [
         "--bootstrap-server",
@@ -45,8 +45,8 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
         MILENA_CONFIG,
     ];
     tool("kafka-topics", &create)?;
-    let configs = |server: &str, words: &[&str]| {
-        let all = [&["--bootstrap-server", server, "--topic", "ring"], words].concat();
+    let configs = |server: &str, args: &[&str]| {
+        let all = [&["--bootstrap-server", server, "--topic", "ring"], args].concat();
         tool("kafka-configs", &all)
     };
     // Apache Kafka's controller alters the other keys, regardless of which broker receives the request.
@@ -61,16 +61,16 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
     )?;
     configs(&milena, &["--alter", "--add-config", MILENA_CONFIG])?;
     cluster.until("the topic has all its keys", || {
-        let shown = configs(&milena, &["--describe"])?;
+        let output = configs(&milena, &["--describe"])?;
         let all = [
             "retention.ms=77777 ",
             "segment.ms=66666 ",
             "retention.on.full=true ",
         ];
-        if all.iter().all(|key| shown.contains(key)) {
+        if all.iter().all(|key| output.contains(key)) {
             Ok(Some(()))
         } else {
-            Err(shown)
+            Err(output)
         }
     })?;
     println!("  {MILENA_CONFIG} at a topic, and Apache Kafka's controller changes its other keys");

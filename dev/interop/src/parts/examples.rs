@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server};
 use super::{java, python};
 
@@ -15,11 +15,11 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 pub fn run() -> Result<(), String> {
     let python = python()?;
-    let place = NodeDir::standalone()?;
-    place.format(Vendor::Milena)?;
+    let node_dir = NodeDir::standalone()?;
+    node_dir.format(Vendor::Milena)?;
     let mut examples = Examples {
-        server: Some(start(&place)?),
-        place,
+        server: Some(start(&node_dir)?),
+        node_dir,
         python,
     };
     let checked = examples
@@ -36,48 +36,48 @@ pub fn run() -> Result<(), String> {
 /// Returns a Python with the packages of `examples/requirements.txt`.
 pub fn python() -> Result<PathBuf, String> {
     let requirements = java::root().join("examples/requirements.txt");
-    python::with("examples-venv", &requirements, "confluent_kafka")
+    python::with_requirements("examples-venv", &requirements, "confluent_kafka")
 }
 
-fn start(place: &NodeDir) -> Result<Server, String> {
-    let log = place.root.path().join("milena.log");
-    Server::start(Vendor::Milena, &place.properties(), place.port, &log)
+fn start(node_dir: &NodeDir) -> Result<Server, String> {
+    let log = node_dir.root.path().join("milena.log");
+    Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)
 }
 
 struct Examples {
-    place: NodeDir,
+    node_dir: NodeDir,
     server: Option<Server>,
     python: PathBuf,
 }
 
 impl Examples {
     /// Appends the program and its arguments to `command`.
-    fn with(&self, mut command: Command, program: &str, words: &[&str]) -> Command {
+    fn with_program(&self, mut command: Command, program: &str, args: &[&str]) -> Command {
         command.arg(java::root().join("examples").join(program));
-        command.args(["--bootstrap-server", &self.place.bootstrap()]);
-        command.args(words);
+        command.args(["--bootstrap-server", &self.node_dir.bootstrap()]);
+        command.args(args);
         command
     }
 
-    fn background(&self, program: &str, words: &[&str]) -> Command {
-        self.with(Command::new(&self.python), program, words)
+    fn background(&self, program: &str, args: &[&str]) -> Command {
+        self.with_program(Command::new(&self.python), program, args)
     }
 
     /// Returns a command that runs the program with a timeout.
-    fn command(&self, program: &str, words: &[&str]) -> Command {
+    fn command(&self, program: &str, args: &[&str]) -> Command {
         let mut command = Command::new("timeout");
         command.args(["--kill-after=5", "120"]).arg(&self.python);
-        self.with(command, program, words)
+        self.with_program(command, program, args)
     }
 
-    fn expect_output(&self, program: &str, words: &[&str], expected: &str) -> Result<(), String> {
-        let output = self.command(program, words).output();
+    fn expect_output(&self, program: &str, args: &[&str], expected: &str) -> Result<(), String> {
+        let output = self.command(program, args).output();
         let printed = text(output.map_err(|e| e.to_string())?);
         if printed.contains(expected) {
             Ok(())
         } else {
             Err(format!(
-                "{program} {words:?} does not say {expected:?} but:\n{printed}"
+                "{program} {args:?} does not say {expected:?} but:\n{printed}"
             ))
         }
     }
@@ -98,7 +98,7 @@ impl Examples {
         for (name, expected) in patterns {
             let mut command = Command::new("timeout");
             command.args(["--kill-after=5", "120", "java", "-cp", &jars]);
-            command.arg(&source).args([name, &self.place.bootstrap()]);
+            command.arg(&source).args([name, &self.node_dir.bootstrap()]);
             let output = text(command.output().map_err(|e| e.to_string())?);
             if !output.contains(expected) {
                 return Err(format!(
@@ -123,22 +123,22 @@ impl Examples {
         for index in 0..2 {
             servers.push(Background::start(
                 self.background(program, &["serve"]),
-                &self.place.root.path().join(format!("serve-{index}")),
+                &self.node_dir.root.path().join(format!("serve-{index}")),
             )?);
         }
         for server in &servers {
             server.expect_output("serving")?;
         }
         let numbers: Vec<String> = (980..1020).map(|n| n.to_string()).collect();
-        let mut words = vec!["--timeout", "30", "ask"];
-        words.extend(numbers.iter().map(String::as_str));
+        let mut args = vec!["--timeout", "30", "ask"];
+        args.extend(numbers.iter().map(String::as_str));
         let granted = |n: &i32| if *n < 1000 { "granted" } else { "refused" };
         let lines = (980..1020).map(|n| format!("{n}: {}\n", granted(&n)));
         let expected: String = lines.collect();
-        self.expect_output(program, &words, &expected)?;
+        self.expect_output(program, &args, &expected)?;
         // After the session timeout, the other server handles the requests of the killed one.
         drop(servers.pop());
-        self.expect_output(program, &words, &expected)?;
+        self.expect_output(program, &args, &expected)?;
         println!(
             "  request_reply.py: 84 requests, 3 servers, 1 killed; 83 answers and 1 timeout as said"
         );
@@ -150,8 +150,8 @@ impl Examples {
         self.create("measurements", &[])?;
         let all_sent = "done=10000 refused=0 unsent=0";
         self.expect_output(program, &["send", "10000"], all_sent)?;
-        let all_there = "there=10000 missing=0 repeated=0";
-        self.expect_output(program, &["count", "10000"], all_there)?;
+        let all_present = "there=10000 missing=0 repeated=0";
+        self.expect_output(program, &["count", "10000"], all_present)?;
         // Rejected records are lost, and only a producer that requests acknowledgements sees the error.
         self.create("small", &["--config", "max.message.bytes=100"])?;
         let sent = |acks| {
@@ -163,11 +163,11 @@ impl Examples {
         self.expect_output(program, &sent("all"), "done=0 refused=20 unsent=0")?;
         let none = "there=0 missing=20 repeated=0";
         self.expect_output(program, &["--topic", "small", "count", "20"], none)?;
-        let lost = self.killed("0")?;
-        let kept = self.killed("all")?;
-        if lost == 0 || kept != 0 {
+        let lost = self.lost_after_kill("0")?;
+        let lost_with_acks = self.lost_after_kill("all")?;
+        if lost == 0 || lost_with_acks != 0 {
             return Err(format!(
-                "a broker that was killed lost {lost} with acks=0, {kept} with acks=all"
+                "a broker that was killed lost {lost} with acks=0, {lost_with_acks} with acks=all"
             ));
         }
         println!(
@@ -178,10 +178,10 @@ impl Examples {
 
     /// Kills the broker during a send and returns the number of records that the client considered sent but are
     /// missing. The broker is paused first, so that some records are certainly in flight.
-    fn killed(&mut self, acks: &str) -> Result<u64, String> {
+    fn lost_after_kill(&mut self, acks: &str) -> Result<u64, String> {
         let topic = format!("killed-{acks}");
         self.create(&topic, &[])?;
-        let words = [
+        let args = [
             "--topic",
             &topic,
             "--acks",
@@ -191,10 +191,10 @@ impl Examples {
             "send",
             "3000",
         ];
-        let output_path = self.place.root.path().join(format!("send-{acks}"));
-        let sender = Background::start(self.background("fire_and_forget.py", &words), &output_path)?;
+        let output_path = self.node_dir.root.path().join(format!("send-{acks}"));
+        let sender = Background::start(self.background("fire_and_forget.py", &args), &output_path)?;
         let log = format!("{topic}-0/00000000000000000000.log");
-        let log = self.place.data().join(log);
+        let log = self.node_dir.data().join(log);
         until("the first records", || {
             fs::metadata(&log).is_ok_and(|meta| meta.len() > 1_000)
         })?;
@@ -204,7 +204,7 @@ impl Examples {
         stopped.map_err(|e| format!("kill -STOP: {e}"))?;
         std::thread::sleep(Duration::from_millis(500));
         server.end(End::Killed)?;
-        self.server = Some(start(&self.place)?);
+        self.server = Some(start(&self.node_dir)?);
         sender.expect_output("done=3000 refused=0 unsent=0")?;
         let count = ["--topic", &topic, "count", "3000"];
         let output = self.command("fire_and_forget.py", &count).output();
@@ -216,12 +216,12 @@ impl Examples {
         missing.ok_or_else(|| format!("count says {output_path}"))
     }
 
-    fn create(&self, topic: &str, more: &[&str]) -> Result<(), String> {
-        let bootstrap = self.place.bootstrap();
+    fn create(&self, topic: &str, extra_args: &[&str]) -> Result<(), String> {
+        let bootstrap = self.node_dir.bootstrap();
         let mut command = Command::new(super::server::milena()?);
         command.args(["kafka-topics", "--bootstrap-server", &bootstrap]);
         command.args(["--create", "--partitions", "1", "--topic", topic]);
-        let output = command.args(more).output().map_err(|e| e.to_string())?;
+        let output = command.args(extra_args).output().map_err(|e| e.to_string())?;
         if output.status.success() {
             Ok(())
         } else {
@@ -238,11 +238,11 @@ fn text(output: Output) -> String {
     out + &err
 }
 
-fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
+fn until(description: &str, mut condition: impl FnMut() -> bool) -> Result<(), String> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !holds() {
+    while !condition() {
         if Instant::now() > deadline {
-            return Err(format!("{what}: not in time"));
+            return Err(format!("{description}: not in time"));
         }
         std::thread::sleep(PAUSE);
     }

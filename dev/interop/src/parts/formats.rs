@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::java;
-use super::quorum::cluster::{Cluster, Roles, Voters, tool, typed};
+use super::quorum::cluster::{Cluster, Roles, Voters, tool, tool_with_input};
 use super::server::{End, Vendor, Server, command_of};
 use super::tool_host::ToolHost;
 
@@ -36,8 +36,8 @@ const PROPERTIES: &str = "log.retention.ms=-1\nlog.cleaner.backoff.ms=500\n";
 pub fn run() -> Result<(), String> {
     let root = milena_testkit::temp_dir();
     let old = write_old(root.path())?;
-    let mut kafkas = ToolHost::start(java::KAFKA)?;
-    shown_alike(&old, &mut kafkas)?;
+    let mut kafka_tools = ToolHost::start(java::KAFKA)?;
+    compare_dumps(&old, &mut kafka_tools)?;
     let nodes = [
         (1, Vendor::Milena, Roles::Both),
         (2, Vendor::Kafka, Roles::Broker),
@@ -48,7 +48,7 @@ pub fn run() -> Result<(), String> {
         cluster.launch(id)?;
     }
     cluster.wait_alive(1, &[1, 2])?;
-    let copied = copies(&mut cluster, &old, &mut kafkas);
+    let copied = check_replication(&mut cluster, &old, &mut kafka_tools);
     copied.map_err(|reason| cluster.report(&reason))?;
     cluster.end(2, End::Clean)?;
     cluster.end(1, End::Clean)
@@ -76,8 +76,8 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
     let command = command_of(OLD, Vendor::Kafka, &properties)?;
     let broker = Server::spawn(Vendor::Kafka, command, port, &root.join("log"))?;
     let at = format!("127.0.0.1:{port}");
-    let words: Vec<&str> = [&at[..]].into_iter().chain(TOPICS).collect();
-    let writer = java::start("OldRecords", OLD_CLIENTS, &words)?.wait();
+    let args: Vec<&str> = [&at[..]].into_iter().chain(TOPICS).collect();
+    let writer = java::start("OldRecords", OLD_CLIENTS, &args)?.wait();
     if writer.map_err(|e| e.to_string())?.success() {
         broker.end(End::Clean)?;
     } else {
@@ -87,23 +87,23 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
 }
 
 /// Checks that both tools dump each log identically.
-fn shown_alike(old: &Path, kafkas: &mut ToolHost) -> Result<(), String> {
+fn compare_dumps(old: &Path, kafka_tools: &mut ToolHost) -> Result<(), String> {
     let files = TOPICS.map(|topic| {
         let dir = old.join(format!("{}-0", name(topic)));
         let segment = dir.join("00000000000000000000.log");
         segment.display().to_string()
     });
-    let words = ["--print-data-log", "--files", &files.join(",")];
-    let theirs = kafkas.ok("kafka-dump-log", &words, "")?.out;
-    let ours = tool("kafka-dump-log", &words)?;
-    if let Some((ours, theirs)) = ours.lines().zip(theirs.lines()).find(|(a, b)| a != b) {
-        return Err(format!("kafka-dump-log: {ours}\nApache Kafka's: {theirs}"));
+    let args = ["--print-data-log", "--files", &files.join(",")];
+    let expected = kafka_tools.ok("kafka-dump-log", &args, "")?.out;
+    let actual = tool("kafka-dump-log", &args)?;
+    if let Some((actual, expected)) = actual.lines().zip(expected.lines()).find(|(a, b)| a != b) {
+        return Err(format!("kafka-dump-log: {actual}\nApache Kafka's: {expected}"));
     }
-    println!("  {} lines of kafka-dump-log", theirs.lines().count());
+    println!("  {} lines of kafka-dump-log", expected.lines().count());
     Ok(())
 }
 
-fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<(), String> {
+fn check_replication(cluster: &mut Cluster, old: &Path, kafka_tools: &mut ToolHost) -> Result<(), String> {
     for topic in TOPICS {
         let config = ["--config", "segment.ms=1000", "--replica-assignment", "2"];
         topics(
@@ -125,7 +125,7 @@ fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<()
         for topic in TOPICS {
             cluster.wait_for_leader(1, name(topic), leader, leader)?;
         }
-        results.push(read_all(cluster, kafkas)?);
+        results.push(read_all(cluster, kafka_tools)?);
         assign(cluster, replicas)?;
         for topic in TOPICS {
             cluster.wait_for_leader(1, name(topic), leader, "1,2")?;
@@ -138,20 +138,20 @@ fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<()
         println!("  copied byte for byte, led by {leader}");
     }
     let differs = results[0].iter().zip(&results[1]).find(|(a, b)| a != b);
-    if let Some((theirs, ours)) = differs {
+    if let Some((expected, actual)) = differs {
         return Err(format!(
-            "Apache Kafka answers {theirs}\nMilena answers {ours}"
+            "Apache Kafka answers {expected}\nMilena answers {actual}"
         ));
     }
     println!("  {} answers alike, also by time", results[0].len());
-    compacted_alike(cluster)
+    compare_compaction(cluster)
 }
 
-fn topics(cluster: &Cluster, words: &[&str]) -> Result<String, String> {
+fn topics(cluster: &Cluster, args: &[&str]) -> Result<String, String> {
     let at = cluster.broker(1);
     tool(
         "kafka-topics",
-        &[&["--bootstrap-server", &at], words].concat(),
+        &[&["--bootstrap-server", &at], args].concat(),
     )
 }
 
@@ -171,38 +171,38 @@ fn replace_log(from: &Path, to: &Path) -> Result<(), String> {
 
 fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
     let replicas: Vec<u16> = replicas.split(',').flat_map(str::parse).collect();
-    let of = |topic: &str| json!({"topic": name(topic), "partition": 0, "replicas": replicas});
-    let partitions: Vec<_> = TOPICS.into_iter().map(of).collect();
+    let partition = |topic: &str| json!({"topic": name(topic), "partition": 0, "replicas": replicas});
+    let partitions: Vec<_> = TOPICS.into_iter().map(partition).collect();
     let file = cluster.properties(1).with_file_name("assignment.json");
     let text = json!({"version": 1, "partitions": partitions}).to_string();
     fs::write(&file, text).map_err(|e| e.to_string())?;
     let (at, file) = (cluster.broker(1), file.display().to_string());
-    let words = ["--bootstrap-server", &at, "--reassignment-json-file", &file];
-    let all = [&words[..], &["--execute"]].concat();
+    let args = ["--bootstrap-server", &at, "--reassignment-json-file", &file];
+    let all = [&args[..], &["--execute"]].concat();
     cluster.until("the replicas are reassigned", || {
         tool("kafka-reassign-partitions", &all).map(Some)
     })?;
-    let all = [&words[..], &["--verify"]].concat();
+    let all = [&args[..], &["--verify"]].concat();
     cluster.until("the reassignment is over", || {
         let output = tool("kafka-reassign-partitions", &all)?;
-        let over = !output.contains("in progress") && !output.contains("failed");
-        Ok(over.then_some(()))
+        let is_done = !output.contains("in progress") && !output.contains("failed");
+        Ok(is_done.then_some(()))
     })
 }
 
 /// Returns what both implementations' consumers read, and the offsets for several timestamps.
-fn read_all(cluster: &Cluster, kafkas: &mut ToolHost) -> Result<Vec<String>, String> {
+fn read_all(cluster: &Cluster, kafka_tools: &mut ToolHost) -> Result<Vec<String>, String> {
     let at = cluster.broker(1);
     let mut results = Vec::new();
     for topic in TOPICS {
         let topic = name(topic);
         for time in TIMES {
-            let words = ["--bootstrap-server", &at, "--topic", topic, "--time", time];
-            results.push(format!("{time}: {}", tool("kafka-get-offsets", &words)?));
+            let args = ["--bootstrap-server", &at, "--topic", topic, "--time", time];
+            results.push(format!("{time}: {}", tool("kafka-get-offsets", &args)?));
         }
         let count = results[results.len() - 3].trim().rsplit(':').next();
         let count = count.unwrap_or_default().to_owned();
-        let words = [
+        let args = [
             "--bootstrap-server",
             &at,
             "--topic",
@@ -219,44 +219,44 @@ fn read_all(cluster: &Cluster, kafkas: &mut ToolHost) -> Result<Vec<String>, Str
             "--formatter-property",
             "print.key=true",
         ];
-        let ours = tool("kafka-console-consumer", &words)?;
-        if ours != kafkas.ok("kafka-console-consumer", &words, "")?.out {
-            return Err(format!("the consumers read {topic} otherwise: {ours}"));
+        let actual = tool("kafka-console-consumer", &args)?;
+        if actual != kafka_tools.ok("kafka-console-consumer", &args, "")?.out {
+            return Err(format!("the consumers read {topic} otherwise: {actual}"));
         }
-        results.push(ours);
+        results.push(actual);
     }
     Ok(results)
 }
 
 /// A new record rolls the old segment if it is older than `segment.ms`. Both brokers then compact it and must keep the
 /// same records.
-fn compacted_alike(cluster: &Cluster) -> Result<(), String> {
+fn compare_compaction(cluster: &Cluster) -> Result<(), String> {
     let at = cluster.broker(1);
     let rules = "cleanup.policy=compact,min.cleanable.dirty.ratio=0.01";
     for key in ["first", "second"] {
         for topic in TOPICS.map(name) {
             let write = ["--bootstrap-server", &at, "--topic", topic];
-            let words = [&write[..], &["--reader-property", "parse.key=true"]].concat();
-            typed("kafka-console-producer", &words, &format!("{key}\tnew\n"))?;
+            let args = [&write[..], &["--reader-property", "parse.key=true"]].concat();
+            tool_with_input("kafka-console-producer", &args, &format!("{key}\tnew\n"))?;
         }
         std::thread::sleep(SEGMENT_AGE);
     }
     for topic in TOPICS.map(name) {
         let alter = ["--alter", "--add-config", rules, "--entity-type", "topics"];
-        let of = ["--bootstrap-server", &at, "--entity-name", topic];
-        tool("kafka-configs", &[&of[..], &alter].concat())?;
+        let entity = ["--bootstrap-server", &at, "--entity-name", topic];
+        tool("kafka-configs", &[&entity[..], &alter].concat())?;
     }
     cluster.until("both replicas are compacted alike", || {
         let mut differ = Vec::new();
         for topic in TOPICS {
             let dir = format!("{}-0", name(topic));
-            let [ours, theirs] = [1, 2].map(|id| records(&cluster.data(id).join(&dir)));
-            let (ours, theirs) = (ours?, theirs?);
+            let [actual, expected] = [1, 2].map(|id| records(&cluster.data(id).join(&dir)));
+            let (actual, expected) = (actual?, expected?);
             // 23 old keys, and two new ones.
-            if ours != theirs || ours.len() != 25 {
-                let first = ours.iter().zip(&theirs).find(|(one, other)| one != other);
-                let (ours, theirs) = (ours.len(), theirs.len());
-                differ.push(format!("{dir}: {ours} and {theirs} records, {first:?}"));
+            if actual != expected || actual.len() != 25 {
+                let first = actual.iter().zip(&expected).find(|(left, right)| left != right);
+                let (actual, expected) = (actual.len(), expected.len());
+                differ.push(format!("{dir}: {actual} and {expected} records, {first:?}"));
             }
         }
         if differ.is_empty() {
@@ -282,7 +282,7 @@ fn compacted_alike(cluster: &Cluster) -> Result<(), String> {
 fn segments(dir: &Path) -> Result<Vec<PathBuf>, String> {
     let entries = fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    files.retain(|path| path.extension().is_some_and(|ending| ending == "log"));
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     files.sort();
     Ok(files)
 }
@@ -297,7 +297,7 @@ fn log(dir: &Path) -> Result<Vec<u8>, String> {
 fn records(dir: &Path) -> Result<Vec<String>, String> {
     let files = segments(dir)?.into_iter().map(|f| f.display().to_string());
     let files = files.collect::<Vec<_>>().join(",");
-    let shown = tool("kafka-dump-log", &["--print-data-log", "--files", &files])?;
-    let records = shown.lines().filter(|line| line.starts_with("| offset"));
+    let output = tool("kafka-dump-log", &["--print-data-log", "--files", &files])?;
+    let records = output.lines().filter(|line| line.starts_with("| offset"));
     Ok(records.map(str::to_owned).collect())
 }

@@ -60,7 +60,7 @@ type Outputs = Vec<Option<CaseOutput>>;
 
 pub fn run() -> Result<(), String> {
     let cases = cases::read(&chosen())?;
-    let [kafka, milena, kafka_ours, milena_ours] = std::thread::scope(|scope| {
+    let [kafka, milena, kafka_with_milena_tools, milena_with_milena_tools] = std::thread::scope(|scope| {
         let start = |tools, broker| scope.spawn(move || World::start(tools, broker));
         let started = [
             start(Tools::Kafka, Vendor::Kafka),
@@ -70,22 +70,22 @@ pub fn run() -> Result<(), String> {
         ];
         started.map(|world| world.join().unwrap_or_else(|_| Err("a thread died".into())))
     });
-    let (theirs, ours) = ([kafka?, milena?], [kafka_ours?, milena_ours?]);
-    let (theirs, ours) = std::thread::scope(|scope| {
-        let theirs = scope.spawn(|| play(theirs, &cases));
-        let ours = scope.spawn(|| play(ours, &cases));
+    let (kafka_tools, milena_tools) = ([kafka?, milena?], [kafka_with_milena_tools?, milena_with_milena_tools?]);
+    let (kafka_tools, milena_tools) = std::thread::scope(|scope| {
+        let kafka_tools = scope.spawn(|| run_cases(kafka_tools, &cases));
+        let milena_tools = scope.spawn(|| run_cases(milena_tools, &cases));
         let end = || Err("a thread died".to_owned());
         (
-            theirs.join().unwrap_or_else(|_| end()),
-            ours.join().unwrap_or_else(|_| end()),
+            kafka_tools.join().unwrap_or_else(|_| end()),
+            milena_tools.join().unwrap_or_else(|_| end()),
         )
     });
-    let [reference, milena] = theirs?;
-    let [kafka_ours, milena_ours] = ours?;
+    let [reference, milena] = kafka_tools?;
+    let [kafka_with_milena_tools, milena_with_milena_tools] = milena_tools?;
     let others = [
         (Tools::Kafka, Vendor::Milena, milena),
-        (Tools::Milena, Vendor::Kafka, kafka_ours),
-        (Tools::Milena, Vendor::Milena, milena_ours),
+        (Tools::Milena, Vendor::Kafka, kafka_with_milena_tools),
+        (Tools::Milena, Vendor::Milena, milena_with_milena_tools),
     ];
     report(&cases, &reference, &others)
 }
@@ -100,7 +100,7 @@ fn chosen() -> Vec<&'static str> {
 }
 
 /// Runs every case in both worlds, one after the other.
-fn play(mut worlds: [World; 2], cases: &[Case]) -> Result<[Outputs; 2], String> {
+fn run_cases(mut worlds: [World; 2], cases: &[Case]) -> Result<[Outputs; 2], String> {
     let mut host = match worlds[0].tools {
         Tools::Kafka => Some(ToolHost::start(java::KAFKA)?),
         Tools::Milena => None,
@@ -108,7 +108,7 @@ fn play(mut worlds: [World; 2], cases: &[Case]) -> Result<[Outputs; 2], String> 
     let mut outputs = [Vec::new(), Vec::new()];
     for case in cases {
         for (world, outputs) in worlds.iter_mut().zip(&mut outputs) {
-            let output = world.play(case, host.as_mut())?;
+            let output = world.run_case(case, host.as_mut())?;
             if case.prefix == SETUP && output.as_ref().is_some_and(|output| output.status != 0) {
                 return Err(format!("{}: {}: {output:?}", world.name(), case.command));
             }
@@ -131,13 +131,13 @@ fn report(
     slowest(cases, reference, others);
     for (at, case) in cases.iter().enumerate() {
         let expected = reference[at].as_ref().ok_or("no reference")?;
-        let expected = case.seen(expected, &masks)?;
+        let expected = case.comparable(expected, &masks)?;
         for (tools, broker, outputs) in others {
             match &outputs[at] {
                 None => found.missing(case.tool()),
                 Some(output) => {
-                    let seen = case.seen(output, &masks)?;
-                    found.compare(case, (*tools, *broker), &expected, &seen);
+                    let actual = case.comparable(output, &masks)?;
+                    found.compare(case, (*tools, *broker), &expected, &actual);
                 }
             }
         }
@@ -155,17 +155,17 @@ fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Vendor, Output
     for (tools, broker, outputs) in all {
         for (case, output) in cases.iter().zip(outputs) {
             let elapsed = output.as_ref().map_or(Duration::ZERO, |output| output.elapsed);
-            times.push((elapsed, place(case, (tools, broker))));
+            times.push((elapsed, label(case, (tools, broker))));
         }
     }
     times.sort_unstable_by(|a, b| b.cmp(a));
-    for (elapsed, place) in times.iter().take(5) {
-        println!("  slow: {place}: {:.1} s", elapsed.as_secs_f64());
+    for (elapsed, label) in times.iter().take(5) {
+        println!("  slow: {label}: {:.1} s", elapsed.as_secs_f64());
     }
 }
 
 /// Describes a command, with the tools and the broker that ran it.
-fn place(case: &Case, (tools, broker): (Tools, Vendor)) -> String {
+fn label(case: &Case, (tools, broker): (Tools, Vendor)) -> String {
     format!("{}: {tools:?}'s tools on {broker:?}", case.name())
 }
 
@@ -173,9 +173,9 @@ fn place(case: &Case, (tools, broker): (Tools, Vendor)) -> String {
 #[derive(Default)]
 struct GoldenResults {
     equal: usize,
-    wrong: Vec<String>,
-    meant: Vec<String>,
-    not_yet: Vec<String>,
+    failures: Vec<String>,
+    intentional: Vec<String>,
+    pending: Vec<String>,
     missing: BTreeMap<String, usize>,
 }
 
@@ -184,23 +184,23 @@ impl GoldenResults {
         *self.missing.entry(tool.to_owned()).or_default() += 1;
     }
 
-    fn compare(&mut self, case: &Case, who: (Tools, Vendor), expected: &Comparable, seen: &Comparable) {
-        let (tools, broker) = who;
-        let name = place(case, who);
-        let meant = case.differs(tools, broker);
-        if seen == expected {
-            match meant {
+    fn compare(&mut self, case: &Case, world: (Tools, Vendor), expected: &Comparable, actual: &Comparable) {
+        let (tools, broker) = world;
+        let name = label(case, world);
+        let intentional = case.differs(tools, broker);
+        if actual == expected {
+            match intentional {
                 None => self.equal += 1,
-                Some(_) => self.wrong.push(format!("{name}: no longer differs")),
+                Some(_) => self.failures.push(format!("{name}: no longer differs")),
             }
-        } else if let Some(reason) = meant {
-            let status = cases::status(expected, seen);
-            self.meant.push(format!("{name}: {reason}{status}"));
-        } else if let Some(reason) = case.not_yet(tools, broker) {
-            self.not_yet.push(format!("{name}: {reason}"));
+        } else if let Some(reason) = intentional {
+            let status = cases::status(expected, actual);
+            self.intentional.push(format!("{name}: {reason}{status}"));
+        } else if let Some(reason) = case.pending(tools, broker) {
+            self.pending.push(format!("{name}: {reason}"));
         } else {
-            let difference = cases::difference(expected, seen);
-            self.wrong
+            let difference = cases::difference(expected, actual);
+            self.failures
                 .push(format!("{name}\n  {}\n{difference}", case.command));
         }
     }
@@ -211,17 +211,17 @@ impl GoldenResults {
         }
         let print =
             |mark, lines: &[String]| lines.iter().for_each(|line| println!("  {mark}: {line}"));
-        print("meant", &self.meant);
-        print("not yet", &self.not_yet);
+        print("meant", &self.intentional);
+        print("not yet", &self.pending);
         println!("  not yet: {}", NOT_COVERED.join(", "));
-        let (equal, meant, not_yet) = (self.equal, self.meant.len(), self.not_yet.len());
+        let (equal, intentional, pending) = (self.equal, self.intentional.len(), self.pending.len());
         println!(
-            "  {commands} commands; {equal} of {} answers are as Apache Kafka's by its own tools, {meant} differ and are meant to, {not_yet} differ still",
-            equal + meant + not_yet + self.wrong.len(),
+            "  {commands} commands; {equal} of {} answers are as Apache Kafka's by its own tools, {intentional} differ and are meant to, {pending} differ still",
+            equal + intentional + pending + self.failures.len(),
         );
-        match self.wrong.len() {
+        match self.failures.len() {
             0 => Ok(()),
-            count => Err(format!("{count} differences:\n{}", self.wrong.join("\n"))),
+            count => Err(format!("{count} differences:\n{}", self.failures.join("\n"))),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use milena_xtask::files;
-use milena_xtask::release::succeed;
+use milena_xtask::release::run_checked;
 
 use super::server::milena;
 use super::testcontainers;
@@ -223,35 +223,35 @@ pub fn run() -> Result<(), String> {
         return Ok(());
     }
     let temp_dir = milena_testkit::temp_dir();
-    let root = make_root(temp_dir.path())?;
+    let root = build_root(temp_dir.path())?;
     for (image, start, variables) in IMAGES {
-        forget_data(&root)?;
-        let output = contain(&root, start, CHECK_SCRIPT, variables)?;
-        let made =
+        clear_data(&root)?;
+        let output = run_container(&root, start, CHECK_SCRIPT, variables)?;
+        let has_topics =
             !variables.iter().any(|v| v.contains("CREATE_TOPICS")) || output.contains("\nmade\n");
-        let is_good = ["it-works\n", "used: 0\n", "ended: 0\n"].map(|text| output.contains(text));
-        if is_good != [true; 3] || !made {
+        let checks = ["it-works\n", "used: 0\n", "ended: 0\n"].map(|text| output.contains(text));
+        if checks != [true; 3] || !has_topics {
             return Err(format!("{image}: {output}"));
         }
         println!("  {image}: its variables start a node, and its names are there");
     }
-    for (shows, before, variables, script) in CASES {
-        forget_data(&root)?;
+    for (description, setup, variables, script) in CASES {
+        clear_data(&root)?;
         let prepared = Command::new("sh")
-            .args(["-c", before])
+            .args(["-c", setup])
             .current_dir(&root)
             .status();
-        prepared.map_err(|error| format!("{shows}: {error}"))?;
-        let output = contain(
+        prepared.map_err(|error| format!("{description}: {error}"))?;
+        let output = run_container(
             &root,
             "milena container",
             &format!("set -ex\n{script}"),
             variables,
         )?;
         if !output.contains("used: 0\n") {
-            return Err(format!("{shows}: {output}"));
+            return Err(format!("{description}: {output}"));
         }
-        println!("  {shows}");
+        println!("  {description}");
     }
     testcontainers::replay(&root, &testcontainers::GO)?;
     testcontainers::replay(&root, &testcontainers::RUST_CONFLUENT)?;
@@ -273,10 +273,10 @@ echo "took: $(($(date +%s%3N) - $(cat /tmp/begun))) ms"
 
 /// Prints the time to the first record, which is meaningful only if `MILENA_BIN` is a release build.
 fn time_first_record(root: &Path) -> Result<(), String> {
-    forget_data(root)?;
+    clear_data(root)?;
     let _ = fs::remove_dir_all(root.with_extension("zookeeper"));
     fs::write(root.join("timed-start"), TIMED_START).map_err(|error| error.to_string())?;
-    let output = contain(root, "bash /timed-start", FIRST_RECORD, IMAGES[0].2)?;
+    let output = run_container(root, "bash /timed-start", FIRST_RECORD, IMAGES[0].2)?;
     let elapsed = output.lines().find_map(|line| line.strip_prefix("took: "));
     let elapsed = elapsed.ok_or_else(|| format!("no first record: {output}"))?;
     println!("  from the entry point on an empty volume to the first record that is read: {elapsed}");
@@ -284,7 +284,7 @@ fn time_first_record(root: &Path) -> Result<(), String> {
 }
 
 /// Builds the image's root file system, in which the container's and ZooKeeper's host names resolve.
-pub fn make_root(temp_dir: &Path) -> Result<PathBuf, String> {
+pub fn build_root(temp_dir: &Path) -> Result<PathBuf, String> {
     let root = temp_dir.join("root");
     let binary = milena()?;
     let built = Command::new(files::root().join("docker/image"))
@@ -295,7 +295,7 @@ pub fn make_root(temp_dir: &Path) -> Result<PathBuf, String> {
         return Err(format!("docker/image: {built:?}"));
     }
     // Download it now, because a container has no network access.
-    succeed(Command::new(files::root().join("dev/interop/zookeeper")).args(["3.4.13", "fetch"]))?;
+    run_checked(Command::new(files::root().join("dev/interop/zookeeper")).args(["3.4.13", "fetch"]))?;
     let hosts = "127.0.0.1 localhost kafka zookeeper\n";
     let written = fs::write(root.join("etc/hosts"), hosts);
     written.map_err(|error| format!("etc/hosts: {error}"))?;
@@ -303,7 +303,7 @@ pub fn make_root(temp_dir: &Path) -> Result<PathBuf, String> {
 }
 
 /// Gives each container fresh volumes and files.
-pub fn forget_data(root: &Path) -> Result<(), String> {
+pub fn clear_data(root: &Path) -> Result<(), String> {
     for dir in [
         "kafka",
         "bitnami/kafka",
@@ -326,14 +326,14 @@ pub fn forget_data(root: &Path) -> Result<(), String> {
 }
 
 /// Runs a script in a container and returns the output. If ZooKeeper is used, its data is stored next to the root.
-pub fn contain(root: &Path, start: &str, used: &str, variables: &[&str]) -> Result<String, String> {
+pub fn run_container(root: &Path, start: &str, script: &str, variables: &[&str]) -> Result<String, String> {
     let run = Command::new("timeout")
         .args([
             "400", "unshare", "--mount", "--pid", "--fork", "--net", "--uts",
         ])
         .args(["bash", "-c", CONTAINER, "container"])
         .arg(root)
-        .args([start, used])
+        .args([start, script])
         .arg(files::root().join("dev/interop/zookeeper"))
         .args(variables)
         .output();

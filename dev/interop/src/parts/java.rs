@@ -18,7 +18,7 @@ pub fn root() -> PathBuf {
 }
 
 /// Fails if a program that every part needs is missing.
-pub fn needed() -> Result<(), String> {
+pub fn check_prerequisites() -> Result<(), String> {
     let runs = |program: &str, flag: &str| {
         let mut command = Command::new(program);
         command.arg(flag).stdin(Stdio::null());
@@ -27,7 +27,7 @@ pub fn needed() -> Result<(), String> {
     };
     let programs = [("javac", "-version", "a JDK 17"), ("mvn", "-v", "Maven")];
     let missing = programs.iter().filter(|(name, flag, _)| !runs(name, flag));
-    let missing: Vec<&str> = missing.map(|(_, _, what)| *what).collect();
+    let missing: Vec<&str> = missing.map(|(_, _, description)| *description).collect();
     if missing.is_empty() {
         Ok(())
     } else {
@@ -89,13 +89,13 @@ pub fn start(name: &str, version: &str, arguments: &[&str]) -> Result<Child, Str
     spawn(name, version, arguments, Stdio::inherit(), "")
 }
 
-/// Starts a class that compares its input with Kafka's results, sends the input, and waits for the verdict. `otherwise`
+/// Starts a class that compares its input with Kafka's results, sends the input, and waits for the verdict. `error`
 /// is the error for a difference, whose details the class prints.
 pub fn compare(
     name: &str,
     arguments: &[&str],
     send: impl FnOnce(BufWriter<ChildStdin>) -> io::Result<()>,
-    otherwise: &str,
+    error: &str,
 ) -> Result<(), String> {
     let mut child = start(name, KAFKA, arguments)?;
     let pipe = child.stdin.take().ok_or("no pipe to java")?;
@@ -104,7 +104,7 @@ pub fn compare(
     if status.success() {
         sent
     } else {
-        Err(format!("{otherwise}: see above"))
+        Err(format!("{error}: see above"))
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server};
 use super::{java, python};
 
@@ -22,23 +22,23 @@ const TIMEOUT_SECONDS: &str = "240";
 /// Returns a Python and the directory that contains kafka-python.
 pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
     let requirements = java::root().join("dev/interop/python/requirements.txt");
-    let python = python::with("kafka-python-venv", &requirements, "pytest_timeout")?;
+    let python = python::with_requirements("kafka-python-venv", &requirements, "pytest_timeout")?;
     let source = source(&python)?;
     Ok((python, source))
 }
 
 pub fn run() -> Result<(), String> {
     let (python, source) = installed()?;
-    let place = NodeDir::standalone()?;
-    let properties = fs::OpenOptions::new().append(true).open(place.properties());
-    let advertised = format!("advertised.listeners=PLAINTEXT://{}\n", place.bootstrap());
-    let more = PROPERTIES.to_owned() + &advertised;
-    let written = properties.and_then(|mut file| file.write_all(more.as_bytes()));
+    let node_dir = NodeDir::standalone()?;
+    let properties = fs::OpenOptions::new().append(true).open(node_dir.properties());
+    let advertised = format!("advertised.listeners=PLAINTEXT://{}\n", node_dir.bootstrap());
+    let extra_properties = PROPERTIES.to_owned() + &advertised;
+    let written = properties.and_then(|mut file| file.write_all(extra_properties.as_bytes()));
     written.map_err(|e| e.to_string())?;
-    place.format(Vendor::Milena)?;
-    let log = place.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
-    let left_out = format!("not {}", EXCLUDED.join(" and not "));
+    node_dir.format(Vendor::Milena)?;
+    let log = node_dir.root.path().join("milena.log");
+    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    let filter = format!("not {}", EXCLUDED.join(" and not "));
     let files = TESTS
         .iter()
         .map(|name| format!("test/integration/test_{name}_integration.py"));
@@ -53,12 +53,12 @@ pub fn run() -> Result<(), String> {
             "--tb=short",
             "--disable-warnings",
         ])
-        .args(["-p", "no:cacheprovider", "-o", "addopts=", "-k", &left_out])
+        .args(["-p", "no:cacheprovider", "-o", "addopts=", "-k", &filter])
         .args(files)
         .current_dir(source)
-        .env("KAFKA_URI", format!("kafka://{}", place.bootstrap()))
+        .env("KAFKA_URI", format!("kafka://{}", node_dir.bootstrap()))
         .env("KAFKA_VERSION", "4.3")
-        .env("KAFKA_ROOT", place.root.path())
+        .env("KAFKA_ROOT", node_dir.root.path())
         .output()
         .map_err(|e| e.to_string())?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -76,10 +76,10 @@ pub fn run() -> Result<(), String> {
 
 /// The unpacked source archive, fetched once.
 fn source(python: &Path) -> Result<PathBuf, String> {
-    let place = java::target_dir().join(format!("kafka-python-{VERSION}"));
-    let service = place.join("test/service.py");
+    let dir = java::target_dir().join(format!("kafka-python-{VERSION}"));
+    let service = dir.join("test/service.py");
     if !service.exists() {
-        fs::create_dir_all(&place).map_err(|e| e.to_string())?;
+        fs::create_dir_all(&dir).map_err(|e| e.to_string())?;
         let package = format!("kafka-python=={VERSION}");
         let download = [
             "-m",
@@ -94,20 +94,20 @@ fn source(python: &Path) -> Result<PathBuf, String> {
             Command::new(python)
                 .args(download)
                 .args([&package, "--dest"])
-                .arg(&place),
+                .arg(&dir),
         )?;
-        let archive = place.join(format!("kafka_python-{VERSION}.tar.gz"));
+        let archive = dir.join(format!("kafka_python-{VERSION}.tar.gz"));
         python::run(
             Command::new("tar")
                 .args(["--strip-components=1", "--extract", "--file"])
                 .arg(archive)
                 .arg("--directory")
-                .arg(&place),
+                .arg(&dir),
         )?;
         // Python has a built-in package `test`, which only a regular package can shadow.
-        let ours = fs::write(place.join("test/__init__.py"), "");
-        ours.and_then(|()| fs::copy(java::root().join("dev/interop/python/service.py"), service))
+        let written = fs::write(dir.join("test/__init__.py"), "");
+        written.and_then(|()| fs::copy(java::root().join("dev/interop/python/service.py"), service))
             .map_err(|e| e.to_string())?;
     }
-    Ok(place)
+    Ok(dir)
 }

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server};
 
 const LINES: usize = 100;
@@ -20,12 +20,12 @@ pub fn run() -> Result<(), String> {
         .unwrap_or_default()
         .trim()
         .to_owned();
-    let place = NodeDir::standalone()?;
-    place.format(Vendor::Milena)?;
-    let log = place.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
+    let node_dir = NodeDir::standalone()?;
+    node_dir.format(Vendor::Milena)?;
+    let log = node_dir.root.path().join("milena.log");
+    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
     let mut kcat = Kcat {
-        bootstrap: place.bootstrap(),
+        bootstrap: node_dir.bootstrap(),
         runs: 0,
     };
     let checked = kcat.check();
@@ -43,23 +43,23 @@ struct Kcat {
 impl Kcat {
     fn check(&mut self) -> Result<(), String> {
         let lines: Vec<String> = (1..=LINES).map(|n| n.to_string()).collect();
-        let typed = lines.join("\n") + "\n";
+        let input = lines.join("\n") + "\n";
         self.expect_output("brokers:", &["-L"], "")?;
         for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
             let topic = format!("codec-{codec}");
-            self.run(&["-P", "-t", &topic, "-p", "0", "-z", codec], &typed)?;
+            self.run(&["-P", "-t", &topic, "-p", "0", "-z", codec], &input)?;
             let read = self.run(
                 &["-C", "-t", &topic, "-p", "0", "-o", "beginning", "-e", "-q"],
                 "",
             )?;
-            if read != typed {
+            if read != input {
                 return Err(format!(
                     "kcat read other lines of {topic} than it wrote:\n{read}"
                 ));
             }
         }
         self.headers_and_offsets()?;
-        self.idempotent_and_group(&typed)
+        self.idempotent_and_group(&input)
     }
 
     fn headers_and_offsets(&mut self) -> Result<(), String> {
@@ -97,7 +97,7 @@ impl Kcat {
         Ok(())
     }
 
-    fn idempotent_and_group(&mut self, typed: &str) -> Result<(), String> {
+    fn idempotent_and_group(&mut self, input: &str) -> Result<(), String> {
         self.run(
             &[
                 "-P",
@@ -108,7 +108,7 @@ impl Kcat {
                 "-X",
                 "enable.idempotence=true",
             ],
-            typed,
+            input,
         )?;
         let committed = ["-X", "isolation.level=read_committed"];
         let read = [
@@ -125,11 +125,11 @@ impl Kcat {
             "auto.offset.reset=earliest",
             "safe",
         ];
-        for words in [&read[..], &earliest] {
-            let got = self.run(words, "")?;
-            if got != typed {
+        for args in [&read[..], &earliest] {
+            let output = self.run(args, "")?;
+            if output != input {
                 return Err(format!(
-                    "kcat {words:?} read other lines than were written:\n{got}"
+                    "kcat {args:?} read other lines than were written:\n{output}"
                 ));
             }
         }
@@ -139,23 +139,23 @@ impl Kcat {
         }
     }
 
-    fn expect_output(&mut self, expected: &str, words: &[&str], typed: &str) -> Result<(), String> {
-        let output = self.run(words, typed)?;
+    fn expect_output(&mut self, expected: &str, args: &[&str], input: &str) -> Result<(), String> {
+        let output = self.run(args, input)?;
         if output.contains(expected) {
             Ok(())
         } else {
             Err(format!(
-                "kcat {words:?} does not say {expected:?} but:\n{output}"
+                "kcat {args:?} does not say {expected:?} but:\n{output}"
             ))
         }
     }
 
-    fn run(&mut self, words: &[&str], typed: &str) -> Result<String, String> {
+    fn run(&mut self, args: &[&str], input: &str) -> Result<String, String> {
         self.runs += 1;
         let mut command = Command::new("timeout");
         command
             .args(["-k", "5", TIMEOUT_SECONDS, "kcat", "-b", &self.bootstrap])
-            .args(words);
+            .args(args);
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -163,14 +163,14 @@ impl Kcat {
         let mut child = command.spawn().map_err(|e| format!("timeout: {e}"))?;
         let mut pipe = child.stdin.take().ok_or("no pipe")?;
         // kcat may exit without reading all input. Its exit status then reports the error.
-        let _ = pipe.write_all(typed.as_bytes());
+        let _ = pipe.write_all(input.as_bytes());
         drop(pipe);
         let output = child.wait_with_output().map_err(|e| e.to_string())?;
         let err = String::from_utf8_lossy(&output.stderr);
         if output.status.success() {
             Ok(String::from_utf8_lossy(&output.stdout).into_owned())
         } else {
-            Err(format!("kcat {words:?}: {}: {err}", output.status))
+            Err(format!("kcat {args:?}: {}: {err}", output.status))
         }
     }
 }

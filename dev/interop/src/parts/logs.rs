@@ -2,7 +2,7 @@
 //! after a clean shutdown, leave the same bytes. Each then continues in the other's directory, sometimes after a crash.
 //! Some logs have keys and are compacted by both cleaners.
 
-mod ours;
+mod milena_log;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -16,7 +16,7 @@ use milena_records::{
 };
 
 use super::java;
-use ours::MilenaLog;
+use milena_log::MilenaLog;
 
 const SEEDS: u64 = 40;
 const STEPS: u64 = 150;
@@ -25,15 +25,15 @@ pub fn run() -> Result<(), String> {
     let mut kafka = Kafka::start()?;
     let (mut compared, mut cleaned, mut known) = (0, 0, 0);
     // `SEED` selects a single run.
-    let one: Option<u64> = std::env::var("SEED")
+    let only_seed: Option<u64> = std::env::var("SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());
-    for seed in one.map_or(0..SEEDS, |seed| seed..seed + 1) {
-        let lived = Run::new(seed)?.live(&mut kafka);
-        let life = lived.map_err(|what| format!("seed {seed}: {what}"))?;
-        compared += life.compared;
-        cleaned += life.cleanings.count;
-        known += life.known_to_us;
+    for seed in only_seed.map_or(0..SEEDS, |seed| seed..seed + 1) {
+        let result = Run::new(seed)?.execute(&mut kafka);
+        let run = result.map_err(|error| format!("seed {seed}: {error}"))?;
+        compared += run.compared;
+        cleaned += run.cleanings.count;
+        known += run.known_retries;
     }
     println!(
         "logs: {SEEDS} lives, {compared} answers and files are the same, {cleaned} compactions; {known} retries are known to us \
@@ -114,7 +114,7 @@ struct Cleanings {
 /// One run of random operations.
 struct Run {
     prng: Prng,
-    ours: MilenaLog,
+    milena: MilenaLog,
     /// The current directories of Milena's log and Kafka's.
     dirs: [PathBuf; 2],
     options: String,
@@ -127,7 +127,7 @@ struct Run {
     producers: BTreeMap<i64, Producer>,
     compared: usize,
     /// The number of retries that only Kafka rejects.
-    known_to_us: usize,
+    known_retries: usize,
     /// The last operations, for the report.
     recent: Vec<String>,
 }
@@ -144,7 +144,7 @@ impl Run {
         let keyed = seed % 4 == 3;
         let policy = if keyed { "compact,delete" } else { "delete" };
         Ok(Run {
-            ours: MilenaLog {
+            milena: MilenaLog {
                 log: None,
                 compacted: seed % 2 == 1,
             },
@@ -162,46 +162,46 @@ impl Run {
             clock: 100,
             producers: BTreeMap::new(),
             compared: 0,
-            known_to_us: 0,
+            known_retries: 0,
             recent: Vec::new(),
         })
     }
 
-    fn live(mut self, kafka: &mut Kafka) -> Result<Run, String> {
+    fn execute(mut self, kafka: &mut Kafka) -> Result<Run, String> {
         self.open(kafka, true, "0")?;
         for _ in 0..STEPS {
             self.step(kafka)?;
         }
         self.stop_and_swap(kafka)?;
-        self.both(kafka, "close")?;
+        self.run_on_both(kafka, "close")?;
         Ok(self)
     }
 
     fn open(&mut self, kafka: &mut Kafka, clean: bool, start: &str) -> Result<(), String> {
-        let [ours, theirs] = self.dirs.clone();
+        let [milena_dir, kafka_dir] = self.dirs.clone();
         let rest = format!("{clean} 0 {start} {}", self.options);
-        let expected = kafka.execute(&format!("open {} {rest}", theirs.display()))?;
+        let expected = kafka.execute(&format!("open {} {rest}", kafka_dir.display()))?;
         let actual = self
-            .ours
-            .execute(&format!("open {} {rest}", ours.display()), None)?;
-        self.same("open", &actual, &expected)
+            .milena
+            .execute(&format!("open {} {rest}", milena_dir.display()), None)?;
+        self.check_equal("open", &actual, &expected)
     }
 
-    fn both(&mut self, kafka: &mut Kafka, command: &str) -> Result<(), String> {
+    fn run_on_both(&mut self, kafka: &mut Kafka, command: &str) -> Result<(), String> {
         let expected = kafka.execute(command)?;
-        let actual = self.ours.execute(command, None)?;
-        self.same(command, &actual, &expected)
+        let actual = self.milena.execute(command, None)?;
+        self.check_equal(command, &actual, &expected)
     }
 
-    fn same(&mut self, command: &str, ours: &str, kafkas: &str) -> Result<(), String> {
+    fn check_equal(&mut self, command: &str, actual: &str, expected: &str) -> Result<(), String> {
         self.compared += 1;
         self.recent.push(command.to_string());
         let recent = self.recent.len().saturating_sub(20);
-        if ours.trim_end() == kafkas {
+        if actual.trim_end() == expected {
             Ok(())
         } else {
             Err(format!(
-                "after {:?}\n  ours:   {ours}\n  kafkas: {kafkas}",
+                "after {:?}\n  ours:   {actual}\n  kafkas: {expected}",
                 &self.recent[recent..]
             ))
         }
@@ -213,43 +213,43 @@ impl Run {
             15..22 => self.append_of_producer(kafka)?,
             22..25 => self.end_transaction(kafka)?,
             25..28 => self.replicate(kafka)?,
-            28 => self.both(kafka, "roll")?,
-            29 => self.both(kafka, "flush")?,
-            30 => self.both(kafka, "retain")?,
+            28 => self.run_on_both(kafka, "roll")?,
+            29 => self.run_on_both(kafka, "flush")?,
+            30 => self.run_on_both(kafka, "retain")?,
             31 => self.move_start(kafka)?,
             32 => self.truncate(kafka)?,
             33 => {
                 self.epoch += 1;
-                self.both(kafka, &format!("lead {}", self.epoch))?;
+                self.run_on_both(kafka, &format!("lead {}", self.epoch))?;
             }
             34 => self.stop_and_swap(kafka)?,
             35 => self.crash_and_swap(kafka)?,
             36..39 if self.keyed => self.clean(kafka)?,
             _ => self.repeat(kafka)?,
         }
-        self.look(kafka)
+        self.compare_queries(kafka)
     }
 
     /// Compares the results of every query on both logs.
-    fn look(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        self.both(kafka, "high")?;
-        self.both(kafka, "describe")?;
-        let (start, end) = self.ours.range();
+    fn compare_queries(&mut self, kafka: &mut Kafka) -> Result<(), String> {
+        self.run_on_both(kafka, "high")?;
+        self.run_on_both(kafka, "describe")?;
+        let (start, end) = self.milena.range();
         let from = start + self.prng.below((end - start) as u64 + 1) as i64;
         let bytes = self.prng.below(3_000);
-        self.both(kafka, &format!("read {from} {bytes}"))?;
+        self.run_on_both(kafka, &format!("read {from} {bytes}"))?;
         self.aborted(kafka, from, bytes)?;
         let epoch = self.prng.below(self.epoch as u64 + 2);
-        self.both(kafka, &format!("end {epoch}"))?;
-        self.both(kafka, "time -3")?;
+        self.run_on_both(kafka, &format!("end {epoch}"))?;
+        self.run_on_both(kafka, "time -3")?;
         let command = format!("time {}", self.prng.below(self.clock as u64 + 20));
         let expected = kafka.execute(&command)?;
-        let actual = self.ours.execute(&command, None)?;
+        let actual = self.milena.execute(&command, None)?;
         // Kafka finds nothing if the first matching record is below the log start offset.
-        if expected == "none" && self.ours.starts_inside_a_segment() {
+        if expected == "none" && self.milena.starts_inside_a_segment() {
             Ok(())
         } else {
-            self.same(&command, &actual, &expected)
+            self.check_equal(&command, &actual, &expected)
         }
     }
 
@@ -260,34 +260,34 @@ impl Run {
         batch: ValidBatch,
     ) -> Result<bool, String> {
         let bytes = batch.to_bytes();
-        let end = self.ours.range().1;
+        let end = self.milena.range().1;
         let command = format!("append {origin} {} {}", self.epoch, hex(&bytes));
         let expected = kafka.execute(&command)?;
-        let actual = self.ours.execute(&command, Some(vec![batch]))?;
+        let actual = self.milena.execute(&command, Some(vec![batch]))?;
         let is_known = self.is_known_to_us_alone(end, &actual, &expected);
         if !is_known {
-            self.same(&command[..command.len().min(60)], &actual, &expected)?;
+            self.check_equal(&command[..command.len().min(60)], &actual, &expected)?;
         }
         // Kafka rolls a full segment before it validates the append, and Milena afterwards.
         let rolled = kafka
             .execute("describe")?
-            .ends_with(&format!(",{}+0", self.ours.range().1));
-        if rolled && self.ours.range().1 > end {
+            .ends_with(&format!(",{}+0", self.milena.range().1));
+        if rolled && self.milena.range().1 > end {
             return Err("the active segment is empty after an append".into());
         }
         if rolled {
-            self.ours.execute("roll", None)?;
+            self.milena.execute("roll", None)?;
         }
         Ok(!expected.starts_with("refused"))
     }
 
     /// After a restart, Kafka retains only each producer's last batch and rejects a retry of an earlier one, whereas
     /// Milena finds it in the log. Neither appends anything.
-    fn is_known_to_us_alone(&mut self, end: i64, ours: &str, kafkas: &str) -> bool {
-        let last = ours.split(' ').nth(1).and_then(|word| word.parse().ok());
-        let is_known = kafkas == "refused OUT_OF_ORDER_SEQUENCE_NUMBER"
+    fn is_known_to_us_alone(&mut self, end: i64, actual: &str, expected: &str) -> bool {
+        let last = actual.split(' ').nth(1).and_then(|word| word.parse().ok());
+        let is_known = expected == "refused OUT_OF_ORDER_SEQUENCE_NUMBER"
             && last.is_some_and(|last: i64| last < end);
-        self.known_to_us += usize::from(is_known);
+        self.known_retries += usize::from(is_known);
         is_known
     }
 
@@ -295,27 +295,27 @@ impl Run {
     fn aborted(&mut self, kafka: &mut Kafka, from: i64, bytes: u64) -> Result<(), String> {
         let command = format!("aborted {from} {bytes}");
         let expected = kafka.execute(&command)?;
-        let actual = self.ours.execute(&command, None)?;
-        let (size, ours) = actual.split_once(' ').unwrap_or((&actual, ""));
-        let (their_size, theirs) = expected.split_once(' ').unwrap_or((&expected, ""));
-        let is_theirs = |txn: &str| txn.is_empty() || theirs.split(',').any(|other| txn == other);
-        if size == their_size && ours.split(',').all(is_theirs) {
+        let actual = self.milena.execute(&command, None)?;
+        let (size, milena_txns) = actual.split_once(' ').unwrap_or((&actual, ""));
+        let (kafka_size, kafka_txns) = expected.split_once(' ').unwrap_or((&expected, ""));
+        let is_in_kafka = |txn: &str| txn.is_empty() || kafka_txns.split(',').any(|other| txn == other);
+        if size == kafka_size && milena_txns.split(',').all(is_in_kafka) {
             Ok(())
         } else {
-            self.same(&command, &actual, &expected)
+            self.check_equal(&command, &actual, &expected)
         }
     }
 
     /// Runs both cleaners, with an offset map that may or may not fit all keys.
     fn clean(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        self.both(kafka, "high")?;
+        self.run_on_both(kafka, "high")?;
         self.cleanings.now += self.prng.below(400) as i64;
         let keys = 3 + self.prng.below(30);
         let Cleanings { to, now, .. } = self.cleanings;
         let command = format!("clean {to} {keys} {now}");
         let expected = kafka.execute(&command)?;
-        let actual = self.ours.execute(&command, None)?;
-        self.same(&command, &actual, &expected)?;
+        let actual = self.milena.execute(&command, None)?;
+        self.check_equal(&command, &actual, &expected)?;
         if let Some(to) = actual.split(' ').nth(2).and_then(|word| word.parse().ok()) {
             self.cleanings.to = to;
             self.cleanings.count += 1;
@@ -430,8 +430,8 @@ impl Run {
 
     /// Appends several batches as a follower, possibly with a compaction gap.
     fn replicate(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        let gap = self.prng.below(3) as i64 * i64::from(self.ours.compacted);
-        let mut next = self.ours.range().1 + gap;
+        let gap = self.prng.below(3) as i64 * i64::from(self.milena.compacted);
+        let mut next = self.milena.range().1 + gap;
         let mut batches = Vec::new();
         let mut bytes = Vec::new();
         for _ in 0..1 + self.prng.below(5) {
@@ -447,36 +447,36 @@ impl Run {
         }
         let command = format!("append REPLICATION {} {}", self.epoch, hex(&bytes));
         let expected = kafka.execute(&command)?;
-        let actual = self.ours.execute(&command, Some(batches))?;
-        self.same("append REPLICATION", &actual, &expected)
+        let actual = self.milena.execute(&command, Some(batches))?;
+        self.check_equal("append REPLICATION", &actual, &expected)
     }
 
     /// Moves the log start to a batch boundary. Inside a batch, Kafka's last stable offset would fall below the log
     /// start.
     fn move_start(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        let (start, end) = self.ours.range();
+        let (start, end) = self.milena.range();
         let target = start + self.prng.below((end - start) as u64 + 1) as i64;
-        let target = self.ours.batch_at(target)?.max(start);
-        self.both(kafka, &format!("start {target}"))
+        let target = self.milena.batch_at(target)?.max(start);
+        self.run_on_both(kafka, &format!("start {target}"))
     }
 
     /// Truncates inside a batch only if the log may have gaps.
     fn truncate(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        let (start, end) = self.ours.range();
+        let (start, end) = self.milena.range();
         let mut target = start + self.prng.below((end - start) as u64 + 1) as i64;
-        if !self.ours.compacted && target < end {
-            target = self.ours.batch_at(target)?.max(start);
+        if !self.milena.compacted && target < end {
+            target = self.milena.batch_at(target)?.max(start);
         }
         self.producers.clear();
         self.cleanings.to = self.cleanings.to.min(target);
-        self.both(kafka, &format!("truncate {target}"))
+        self.run_on_both(kafka, &format!("truncate {target}"))
     }
 
     /// Stops both logs cleanly, checks that the files are identical, and swaps the directories.
     fn stop_and_swap(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        let (start, end) = self.ours.range();
+        let (start, end) = self.milena.range();
         let start = start.to_string();
-        self.both(kafka, "close")?;
+        self.run_on_both(kafka, "close")?;
         self.compared += compare(&self.dirs[0], &self.dirs[1], end)?;
         self.dirs.swap(0, 1);
         self.open(kafka, true, &start)
@@ -484,12 +484,12 @@ impl Run {
 
     /// Crashes both logs. Each then recovers the other's directory.
     fn crash_and_swap(&mut self, kafka: &mut Kafka) -> Result<(), String> {
-        if self.ours.range().0 > 0 {
+        if self.milena.range().0 > 0 {
             // Kafka would drop producers and transactions below the log start offset, whereas Milena keeps them.
             return Ok(());
         }
-        let start = self.ours.range().0.to_string();
-        self.both(kafka, "abandon")?;
+        let start = self.milena.range().0.to_string();
+        self.run_on_both(kafka, "abandon")?;
         self.dirs.swap(0, 1);
         self.open(kafka, false, &start)
     }
@@ -500,23 +500,23 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Compares two partition directories whose logs end at `end`, byte by byte. Returns the number of files.
-fn compare(ours: &Path, kafkas: &Path, end: i64) -> Result<usize, String> {
-    let (mine, theirs) = (files(ours, end)?, files(kafkas, end)?);
+fn compare(milena_dir: &Path, kafka_dir: &Path, end: i64) -> Result<usize, String> {
+    let (milena_files, kafka_files) = (files(milena_dir, end)?, files(kafka_dir, end)?);
     let names = |files: &BTreeMap<String, Bytes>| files.keys().cloned().collect::<Vec<_>>();
-    if names(&mine) != names(&theirs) {
+    if names(&milena_files) != names(&kafka_files) {
         return Err(format!(
             "files\n  ours:   {:?}\n  kafkas: {:?}",
-            names(&mine),
-            names(&theirs)
+            names(&milena_files),
+            names(&kafka_files)
         ));
     }
-    for (name, bytes) in &mine {
-        if *bytes != theirs[name] {
-            let (ours, kafkas) = (ours.display(), kafkas.display());
-            return Err(format!("{name} differs between {ours} and {kafkas}"));
+    for (name, bytes) in &milena_files {
+        if *bytes != kafka_files[name] {
+            let (milena_dir, kafka_dir) = (milena_dir.display(), kafka_dir.display());
+            return Err(format!("{name} differs between {milena_dir} and {kafka_dir}"));
         }
     }
-    Ok(mine.len())
+    Ok(milena_files.len())
 }
 
 fn files(dir: &Path, end: i64) -> Result<BTreeMap<String, Bytes>, String> {

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server, command, milena, with_options};
 
 const EXPORTER: &str = "io.prometheus.jmx:jmx_prometheus_javaagent:1.0.1";
@@ -79,45 +79,45 @@ const EQUAL: &[&str] = &[
 ];
 
 pub fn run() -> Result<(), String> {
-    let kafka = page_of(Vendor::Kafka)?;
-    let milena = page_of(Vendor::Milena)?;
-    let (theirs, ours) = (families(&kafka), families(&milena));
-    let mut wrong = Vec::new();
-    for (name, labels) in &theirs {
-        match ours.get(name) {
-            None if !is_absent(name) => wrong.push(format!("{name} is missing")),
-            Some(own) if own != labels => {
-                wrong.push(format!("{name} has the labels {own:?} and not {labels:?}"));
+    let kafka = scrape(Vendor::Kafka)?;
+    let milena = scrape(Vendor::Milena)?;
+    let (kafka_families, milena_families) = (families(&kafka), families(&milena));
+    let mut differences = Vec::new();
+    for (name, labels) in &kafka_families {
+        match milena_families.get(name) {
+            None if !is_absent(name) => differences.push(format!("{name} is missing")),
+            Some(actual) if actual != labels => {
+                differences.push(format!("{name} has the labels {actual:?} and not {labels:?}"));
             }
             _ => {}
         }
     }
-    let only_ours = ours
+    let milena_only = milena_families
         .keys()
-        .filter(|name| !theirs.contains_key(*name) && !LAZY.contains(&name.as_str()));
-    wrong.extend(only_ours.map(|name| format!("{name} is unknown to Apache Kafka")));
+        .filter(|name| !kafka_families.contains_key(*name) && !LAZY.contains(&name.as_str()));
+    differences.extend(milena_only.map(|name| format!("{name} is unknown to Apache Kafka")));
     let is_same = |series: &str| {
-        let of_topic = !series.contains("topic=") || series.contains("topic=\"t\"");
-        of_topic && EQUAL.iter().any(|prefix| series.starts_with(prefix))
+        let is_test_topic = !series.contains("topic=") || series.contains("topic=\"t\"");
+        is_test_topic && EQUAL.iter().any(|prefix| series.starts_with(prefix))
     };
     let mut same = 0;
     for (series, value) in kafka.iter().filter(|(series, _)| is_same(series)) {
         match milena.get(series) {
-            Some(own) if own == value => same += 1,
-            own if !is_absent(name_of(series)) => {
-                wrong.push(format!("{series} is {own:?} and not {value}"));
+            Some(actual) if actual == value => same += 1,
+            actual if !is_absent(name_of(series)) => {
+                differences.push(format!("{series} is {actual:?} and not {value}"));
             }
             _ => {}
         }
     }
-    if !wrong.is_empty() {
+    if !differences.is_empty() {
         return Err(format!(
             "{} differences:\n{}",
-            wrong.len(),
-            wrong.join("\n")
+            differences.len(),
+            differences.join("\n")
         ));
     }
-    println!("  {} names and {same} numbers are the same", ours.len());
+    println!("  {} names and {same} numbers are the same", milena_families.len());
     Ok(())
 }
 
@@ -159,15 +159,15 @@ fn labels_of(series: &str) -> Vec<(String, String)> {
 }
 
 /// Starts a node, applies the load, and scrapes its metrics.
-fn page_of(maker: Vendor) -> Result<Page, String> {
-    let place = NodeDir::standalone()?;
-    place.format(maker)?;
+fn scrape(vendor: Vendor) -> Result<Page, String> {
+    let node_dir = NodeDir::standalone()?;
+    node_dir.format(vendor)?;
     let [port, _] = milena_testkit::free_ports();
-    let log = place.root.path().join("log");
-    let mut started = command(maker, &place.properties())?;
-    match maker {
+    let log = node_dir.root.path().join("log");
+    let mut started = command(vendor, &node_dir.properties())?;
+    match vendor {
         Vendor::Kafka => {
-            let (agent, rules) = (exporter(place.root.path())?, rules());
+            let (agent, rules) = (exporter(node_dir.root.path())?, rules());
             let options = format!("-javaagent:{}={port}:{}", agent.display(), rules.display());
             started = with_options(started, &options);
         }
@@ -176,8 +176,8 @@ fn page_of(maker: Vendor) -> Result<Page, String> {
             started.arg(format!("metrics.listener=127.0.0.1:{port}"));
         }
     }
-    let server = Server::spawn(maker, started, place.port, &log)?;
-    let page = load(&place.bootstrap()).and_then(|()| read(port));
+    let server = Server::spawn(vendor, started, node_dir.port, &log)?;
+    let page = load(&node_dir.bootstrap()).and_then(|()| read(port));
     let page = page.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(page)
@@ -266,13 +266,13 @@ fn read(port: u16) -> Result<Page, String> {
     let lines = body.lines().filter(|line| !line.starts_with('#'));
     let numbers = lines.filter_map(|line| {
         let (series, value) = line.rsplit_once(' ')?;
-        Some((in_order(series), value.parse().ok()?))
+        Some((sort_labels(series), value.parse().ok()?))
     });
     Ok(numbers.collect())
 }
 
 /// Sorts the labels of a series by name.
-fn in_order(series: &str) -> String {
+fn sort_labels(series: &str) -> String {
     let mut labels = labels_of(series);
     labels.sort();
     let labels = labels

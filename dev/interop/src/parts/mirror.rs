@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::place::NodeDir;
-use super::quorum::cluster::{tool, typed};
+use super::node_dir::NodeDir;
+use super::quorum::cluster::{tool, tool_with_input};
 use super::server::{End, Vendor, Server};
 
 /// The newest release of Apache Kafka whose MirrorMaker is published.
@@ -27,18 +27,18 @@ pub fn run() -> Result<(), String> {
     let returns = new.write("returns", "return", 0)?;
     old.read("orders", &["--group", "billing"], READ)?;
 
-    let log = new.place.root.path().join("mirror.log");
+    let log = new.node_dir.root.path().join("mirror.log");
     let mut mirror = java::tool("connect-mirror-maker", TOOLS)?;
-    mirror.arg(new.mirrored_with(&old)?);
+    mirror.arg(new.write_mirror_properties(&old)?);
     let mirror = Server::launch(Vendor::Kafka, mirror, &log)?;
-    let moved = moved(&old, new, orders, &returns);
-    let new = moved.map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.log_tail()))?;
+    let result = migrate(&old, new, orders, &returns);
+    let new = result.map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.log_tail()))?;
     mirror.end(End::Clean)?;
     old.server.end(End::Clean)?;
     new.server.end(End::Clean)
 }
 
-fn moved(
+fn migrate(
     old: &Node,
     mut new: Node,
     mut orders: Vec<String>,
@@ -48,12 +48,12 @@ fn moved(
     for round in 1..ROUNDS {
         orders.extend(old.write("orders", "order", round)?);
         if round == ROUNDS / 2 {
-            new = new.killed_and_started()?;
+            new = new.kill_and_restart()?;
         }
     }
-    let there = new.wait_for("old.orders", orders.len())?;
-    same("orders", &there, &orders)?;
-    same(
+    let mirrored = new.wait_for("old.orders", orders.len())?;
+    check_equal("orders", &mirrored, &orders)?;
+    check_equal(
         "returns",
         &old.wait_for("new.returns", returns.len())?,
         returns,
@@ -68,58 +68,58 @@ fn moved(
     Ok(new)
 }
 
-fn same(topic: &str, there: &[String], written: &[String]) -> Result<(), String> {
-    if there == written {
+fn check_equal(topic: &str, mirrored: &[String], written: &[String]) -> Result<(), String> {
+    if mirrored == written {
         Ok(())
     } else {
         Err(format!(
             "{topic}: {} lines were written, {} others are there",
             written.len(),
-            there.len()
+            mirrored.len()
         ))
     }
 }
 
 struct Node {
-    place: NodeDir,
-    maker: Vendor,
+    node_dir: NodeDir,
+    vendor: Vendor,
     server: Server,
 }
 
 impl Node {
-    fn start(maker: Vendor) -> Result<Node, String> {
-        let place = NodeDir::standalone()?;
-        let alone = "num.partitions=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
-        let file = OpenOptions::new().append(true).open(place.properties());
-        file.and_then(|mut file| file.write_all(alone.as_bytes()))
+    fn start(vendor: Vendor) -> Result<Node, String> {
+        let node_dir = NodeDir::standalone()?;
+        let single_node = "num.partitions=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
+        let file = OpenOptions::new().append(true).open(node_dir.properties());
+        file.and_then(|mut file| file.write_all(single_node.as_bytes()))
             .map_err(|e| e.to_string())?;
-        place.format(maker)?;
-        let server = serve(maker, &place)?;
+        node_dir.format(vendor)?;
+        let server = serve(vendor, &node_dir)?;
         Ok(Node {
-            place,
-            maker,
+            node_dir,
+            vendor,
             server,
         })
     }
 
-    fn killed_and_started(self) -> Result<Node, String> {
+    fn kill_and_restart(self) -> Result<Node, String> {
         let Node {
-            place,
-            maker,
+            node_dir,
+            vendor,
             server,
         } = self;
         server.end(End::Killed)?;
-        let server = serve(maker, &place)?;
+        let server = serve(vendor, &node_dir)?;
         Ok(Node {
-            place,
-            maker,
+            node_dir,
+            vendor,
             server,
         })
     }
 
     /// Writes MirrorMaker's properties with this cluster as the target.
-    fn mirrored_with(&self, old: &Node) -> Result<PathBuf, String> {
-        let (old, new) = (old.place.bootstrap(), self.place.bootstrap());
+    fn write_mirror_properties(&self, old: &Node) -> Result<PathBuf, String> {
+        let (old, new) = (old.node_dir.bootstrap(), self.node_dir.bootstrap());
         let [rest] = milena_testkit::free_ports();
         let mut text = format!(
             "clusters=old,new\nold.bootstrap.servers={old}\nnew.bootstrap.servers={new}\n\
@@ -128,7 +128,7 @@ impl Node {
             dedicated.mode.enable.internal.rest=true\nlisteners=http://127.0.0.1:{rest}\n\
             plugin.discovery=service_load\nsync.group.offsets.enabled=true\n"
         );
-        for what in [
+        for prefix in [
             "",
             "checkpoints.topic.",
             "heartbeats.topic.",
@@ -137,54 +137,54 @@ impl Node {
             "status.storage.",
             "config.storage.",
         ] {
-            text += &format!("{what}replication.factor=1\n");
+            text += &format!("{prefix}replication.factor=1\n");
         }
-        for what in [
+        for prefix in [
             "sync.group.offsets",
             "emit.checkpoints",
             "refresh.topics",
             "refresh.groups",
         ] {
-            text += &format!("{what}.interval.seconds=2\n");
+            text += &format!("{prefix}.interval.seconds=2\n");
         }
-        let path = self.place.root.path().join("mirror.properties");
+        let path = self.node_dir.root.path().join("mirror.properties");
         fs::write(&path, text).map_err(|e| e.to_string())?;
         Ok(path)
     }
 
     /// Appends one round's lines to a topic and returns them.
-    fn write(&self, topic: &str, what: &str, round: usize) -> Result<Vec<String>, String> {
+    fn write(&self, topic: &str, prefix: &str, round: usize) -> Result<Vec<String>, String> {
         let numbers = round * LINES_PER_ROUND..(round + 1) * LINES_PER_ROUND;
-        let lines: Vec<String> = numbers.map(|n| format!("{what} {n}")).collect();
-        let words = [
+        let lines: Vec<String> = numbers.map(|n| format!("{prefix} {n}")).collect();
+        let args = [
             "--bootstrap-server",
-            &self.place.bootstrap(),
+            &self.node_dir.bootstrap(),
             "--topic",
             topic,
         ];
-        typed("kafka-console-producer", &words, &(lines.join("\n") + "\n"))?;
+        tool_with_input("kafka-console-producer", &args, &(lines.join("\n") + "\n"))?;
         Ok(lines)
     }
 
     /// Reads at most `count` committed lines from the start of a topic.
-    fn read(&self, topic: &str, more: &[&str], count: usize) -> Result<Vec<String>, String> {
-        let (at, count) = (self.place.bootstrap(), count.to_string());
-        let mut words = vec![
+    fn read(&self, topic: &str, extra_args: &[&str], count: usize) -> Result<Vec<String>, String> {
+        let (at, count) = (self.node_dir.bootstrap(), count.to_string());
+        let mut args = vec![
             "--bootstrap-server",
             &at,
             "--topic",
             topic,
             "--from-beginning",
         ];
-        words.extend([
+        args.extend([
             "--isolation-level",
             "read_committed",
             "--timeout-ms",
             "5000",
         ]);
-        words.extend(["--max-messages", &count]);
-        words.extend(more);
-        let output = tool("kafka-console-consumer", &words)?;
+        args.extend(["--max-messages", &count]);
+        args.extend(extra_args);
+        let output = tool("kafka-console-consumer", &args)?;
         Ok(output.lines().map(str::to_owned).collect())
     }
 
@@ -192,12 +192,12 @@ impl Node {
     fn wait_for(&self, topic: &str, count: usize) -> Result<Vec<String>, String> {
         let end = Instant::now() + TIMEOUT;
         loop {
-            let there = self.read(topic, &[], count + 1)?;
-            if there.len() >= count {
-                return Ok(there);
+            let mirrored = self.read(topic, &[], count + 1)?;
+            if mirrored.len() >= count {
+                return Ok(mirrored);
             }
             if Instant::now() > end {
-                return Err(format!("{topic} has {} lines of {count}", there.len()));
+                return Err(format!("{topic} has {} lines of {count}", mirrored.len()));
             }
             std::thread::sleep(PAUSE);
         }
@@ -205,9 +205,9 @@ impl Node {
 
     /// Waits for a group's committed offset in a single-partition topic and returns it.
     fn committed(&self, group: &str, topic: &str) -> Result<i64, String> {
-        let words = [
+        let args = [
             "--bootstrap-server",
-            &self.place.bootstrap(),
+            &self.node_dir.bootstrap(),
             "--describe",
             "--group",
             group,
@@ -215,7 +215,7 @@ impl Node {
         let end = Instant::now() + TIMEOUT;
         loop {
             // This fails until the group has been mirrored.
-            let output = tool("kafka-consumer-groups", &words).unwrap_or_default();
+            let output = tool("kafka-consumer-groups", &args).unwrap_or_default();
             let rows = output
                 .lines()
                 .map(|row| row.split_whitespace().collect::<Vec<_>>());
@@ -233,7 +233,7 @@ impl Node {
     }
 }
 
-fn serve(maker: Vendor, place: &NodeDir) -> Result<Server, String> {
-    let log = place.root.path().join("server.log");
-    Server::start(maker, &place.properties(), place.port, &log)
+fn serve(vendor: Vendor, node_dir: &NodeDir) -> Result<Server, String> {
+    let log = node_dir.root.path().join("server.log");
+    Server::start(vendor, &node_dir.properties(), node_dir.port, &log)
 }

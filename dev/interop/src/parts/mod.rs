@@ -29,7 +29,7 @@ mod moves;
 mod oauth;
 mod operations;
 mod package;
-mod place;
+mod node_dir;
 mod python;
 mod quorum;
 mod quotas;
@@ -56,7 +56,7 @@ mod tool_host;
 mod tools;
 mod txn;
 mod usage;
-mod way_back;
+mod rollback;
 mod zookeeper;
 mod zookeeper_login;
 
@@ -177,7 +177,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     (
         "way-back",
         "rollback of migrated 1.0.2, 2.5.0 and 3.9.2 clusters to their old brokers, keeping newer writes",
-        way_back::run,
+        rollback::run,
     ),
     (
         "takeover",
@@ -357,7 +357,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     (
         "takeover-kafka",
         "Apache Kafka 4 on the directories of a ZooKeeper-mode broker, prepared by Milena's tool",
-        takeover::by_hand::run,
+        takeover::manual::run,
     ),
     (
         "takeover-login",
@@ -372,12 +372,12 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     (
         "exactly-once",
         "the copies of the part `txn` with 100,000 records and 4 kills of the node and the copier per client",
-        txn::copy::whole,
+        txn::copy::run_long,
     ),
     (
         "zookeeper-cluster",
         "three nodes with ZooKeeper: founders are killed, ZooKeeper restarts under load, all addresses change",
-        zookeeper::whole,
+        zookeeper::run_long,
     ),
     (
         "share-groups",
@@ -430,7 +430,7 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
 ];
 
 fn missing_program(part: &str) -> Option<&'static str> {
-    let is_there = |program: &str| {
+    let is_installed = |program: &str| {
         let path = std::env::var("PATH").unwrap_or_default();
         let dirs = path.split(':').chain(["/usr/sbin", "/sbin"]);
         dirs.map(|dir| std::path::Path::new(dir).join(program))
@@ -439,7 +439,7 @@ fn missing_program(part: &str) -> Option<&'static str> {
     let needed = REQUIRED_PROGRAMS.iter().find(|(name, _)| *name == part);
     needed
         .map(|(_, program)| *program)
-        .filter(|program| !is_there(program))
+        .filter(|program| !is_installed(program))
 }
 
 /// Runs the named parts, or those of CI if none is named. `--jobs N` sets how many run at once.
@@ -458,7 +458,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     if parts.is_empty() {
         parts.extend(PARTS.iter().map(|part| part.0).filter(|name| can_run(name)));
     }
-    java::needed()?;
+    java::check_prerequisites()?;
     runner::run_all(&parts, jobs)
 }
 

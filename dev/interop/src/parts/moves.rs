@@ -44,50 +44,50 @@ pub fn run() -> Result<(), String> {
 }
 
 fn moves(cluster: &Cluster) -> Result<(), String> {
-    let begun = Instant::now();
-    let mut kafkas = ToolHost::start(java::KAFKA)?;
+    let started_at = Instant::now();
+    let mut kafka_tools = ToolHost::start(java::KAFKA)?;
     cluster.create(1, TOPIC, ASSIGNMENT)?;
     fill(cluster)?;
     let writer = Writer::start(cluster)?;
-    let first = places(&described(cluster)?)?;
+    let first = replica_dirs(&described(cluster)?)?;
     let second: ReplicaDirs = first
         .iter()
-        .map(|(replica, dir)| (*replica, other(cluster, replica.0, dir)))
+        .map(|(replica, dir)| (*replica, other_dir(cluster, replica.0, dir)))
         .collect();
-    for (target, by) in [(&second, Some(&mut kafkas)), (&first, None)] {
-        let whose = if by.is_some() {
+    for (target, host) in [(&second, Some(&mut kafka_tools)), (&first, None)] {
+        let tool_name = if host.is_some() {
             "Apache Kafka's"
         } else {
             "our"
         };
-        reassign(cluster, target, by)?;
+        reassign(cluster, target, host)?;
         println!(
-            "    {:>3} s  {} replicas moved by {whose} tool",
-            begun.elapsed().as_secs(),
+            "    {:>3} s  {} replicas moved by {tool_name} tool",
+            started_at.elapsed().as_secs(),
             target.len()
         );
     }
     let acked = writer.end()?;
     cluster.wait_for_leader(1, TOPIC, "", "1,2")?;
-    described_alike(cluster, &mut kafkas, &first)?;
-    let bytes = replicas_are_alike(&first)?;
-    all_is_there(cluster, &acked)?;
+    compare_descriptions(cluster, &mut kafka_tools, &first)?;
+    let bytes = compare_replicas(&first)?;
+    check_records(cluster, &acked)?;
     println!(
         "    {:>3} s  {} records written meanwhile and {OLD_RECORDS} before are there, {bytes} bytes on each broker",
-        begun.elapsed().as_secs(),
+        started_at.elapsed().as_secs(),
         acked.len(),
     );
     Ok(())
 }
 
-fn other(cluster: &Cluster, broker: u16, dir: &Path) -> PathBuf {
-    let dirs = [cluster.data(broker), cluster.second(broker)];
-    dirs.into_iter().find(|one| one != dir).expect("two differ")
+fn other_dir(cluster: &Cluster, broker: u16, dir: &Path) -> PathBuf {
+    let dirs = [cluster.data(broker), cluster.second_dir(broker)];
+    dirs.into_iter().find(|candidate| candidate != dir).expect("two differ")
 }
 
 fn fill(cluster: &Cluster) -> Result<(), String> {
     let (to, records) = (cluster.broker(1), OLD_RECORDS.to_string());
-    let words = [
+    let args = [
         "--bootstrap-server",
         &to,
         "--topic",
@@ -99,16 +99,16 @@ fn fill(cluster: &Cluster) -> Result<(), String> {
         "--throughput",
         "-1",
     ];
-    let written = tool_output("kafka-producer-perf-test", &words, "")?;
-    let words = ["--bootstrap-server", &to, "--topic", TOPIC];
-    let end_offsets = tool("kafka-get-offsets", &words)?;
+    let written = tool_output("kafka-producer-perf-test", &args, "")?;
+    let args = ["--bootstrap-server", &to, "--topic", TOPIC];
+    let end_offsets = tool("kafka-get-offsets", &args)?;
     let end_offsets = end_offsets.lines().filter_map(|line| line.rsplit(':').next());
-    let there: usize = end_offsets.filter_map(|end| end.parse::<usize>().ok()).sum();
-    if there == OLD_RECORDS {
+    let total: usize = end_offsets.filter_map(|end| end.parse::<usize>().ok()).sum();
+    if total == OLD_RECORDS {
         Ok(())
     } else {
         Err(format!(
-            "{there} of {OLD_RECORDS} records are there before the first move: {}{}",
+            "{total} of {OLD_RECORDS} records are there before the first move: {}{}",
             written.err, written.out
         ))
     }
@@ -151,9 +151,9 @@ fn sort(value: &mut Value) {
 }
 
 /// Fails if a replica is moving or lagging.
-fn places(described: &Value) -> Result<ReplicaDirs, String> {
+fn replica_dirs(described: &Value) -> Result<ReplicaDirs, String> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let mut places = ReplicaDirs::new();
+    let mut locations = ReplicaDirs::new();
     for broker in list(&described["brokers"]) {
         let id = broker["broker"].as_u64().ok_or("a broker without id")? as u16;
         for dir in list(&broker["logDirs"]) {
@@ -162,92 +162,92 @@ fn places(described: &Value) -> Result<ReplicaDirs, String> {
                 let name = replica["partition"].as_str().unwrap_or_default();
                 let number = name.rsplit('-').next().and_then(|n| n.parse().ok());
                 let at = (id, number.ok_or("a partition without a number")?);
-                if replica["isFuture"] != false || places.insert(at, path.clone()).is_some() {
+                if replica["isFuture"] != false || locations.insert(at, path.clone()).is_some() {
                     return Err(format!("{name} of {id} is on its way: {described}"));
                 }
             }
         }
     }
-    Ok(places)
+    Ok(locations)
 }
 
 /// Assigns each replica to its directory and waits for the moves to complete.
 fn reassign(
     cluster: &Cluster,
     target: &ReplicaDirs,
-    mut by: Option<&mut ToolHost>,
+    mut host: Option<&mut ToolHost>,
 ) -> Result<(), String> {
     let file = cluster.properties(1).with_file_name("moves.json");
-    let of_partition = |partition: i64| {
+    let partition_plan = |partition: i64| {
         // The preferred replica comes first, as in `ASSIGNMENT`.
         let replicas = if partition % 2 == 0 { [1, 2] } else { [2, 1] };
         let dirs = replicas.map(|id| target[&(id, partition)].clone());
         json!({"topic": TOPIC, "partition": partition, "replicas": replicas, "log_dirs": dirs})
     };
-    let partitions: Vec<Value> = (0..target.len() as i64 / 2).map(of_partition).collect();
+    let partitions: Vec<Value> = (0..target.len() as i64 / 2).map(partition_plan).collect();
     let text = json!({"version": 1, "partitions": partitions}).to_string();
     fs::write(&file, text).map_err(|e| e.to_string())?;
     let (at, file) = (cluster.broker(1), file.display().to_string());
-    let mut run = |what: &str| {
+    let mut run = |action: &str| {
         let name = "kafka-reassign-partitions";
-        let words = [
+        let args = [
             "--bootstrap-server",
             &at,
             "--reassignment-json-file",
             &file,
-            what,
+            action,
         ];
-        match &mut by {
-            Some(kafkas) => kafkas.ok(name, &words, "").map(|output| output.out),
-            None => tool(name, &words),
+        match &mut host {
+            Some(kafka_tools) => kafka_tools.ok(name, &args, "").map(|output| output.out),
+            None => tool(name, &args),
         }
     };
     run("--execute")?;
     cluster.until("every replica is in its directory", || {
         let output = run("--verify")?;
-        let here = places(&described(cluster)?)?;
+        let current = replica_dirs(&described(cluster)?)?;
         let done = output.matches("completed successfully").count() == target.len();
-        if done && here == *target {
+        if done && current == *target {
             Ok(Some(()))
         } else {
-            Err(format!("{output}\n{here:?}"))
+            Err(format!("{output}\n{current:?}"))
         }
     })
 }
 
 /// Checks that both tools report the same from either broker: all replicas are in place and none lags.
-fn described_alike(
+fn compare_descriptions(
     cluster: &Cluster,
-    kafkas: &mut ToolHost,
+    kafka_tools: &mut ToolHost,
     expected: &ReplicaDirs,
 ) -> Result<(), String> {
-    let ours = described(cluster)?;
+    let actual = described(cluster)?;
     for id in BROKERS {
         let at = cluster.broker(id);
-        let theirs = json_of(&kafkas.ok("kafka-log-dirs", &describe(&at), "")?.out)?;
-        if theirs != ours {
+        let kafka_output = json_of(&kafka_tools.ok("kafka-log-dirs", &describe(&at), "")?.out)?;
+        if kafka_output != actual {
             return Err(format!(
-                "kafka-log-dirs: ours {ours}\nApache Kafka's {theirs}"
+                "kafka-log-dirs: ours {actual}\nApache Kafka's {kafka_output}"
             ));
         }
     }
-    if places(&ours)? == *expected {
+    if replica_dirs(&actual)? == *expected {
         Ok(())
     } else {
-        Err(format!("replicas are elsewhere: {ours}"))
+        Err(format!("replicas are elsewhere: {actual}"))
     }
 }
 
 /// Checks that each partition's log is identical on both brokers, and returns the total length.
-fn replicas_are_alike(places: &ReplicaDirs) -> Result<usize, String> {
+fn compare_replicas(locations: &ReplicaDirs) -> Result<usize, String> {
     let mut total = 0;
-    for ((id, partition), dir) in places.iter().filter(|((id, _), _)| *id == 1) {
+    for ((id, partition), dir) in locations.iter().filter(|((id, _), _)| *id == 1) {
         let name = format!("{TOPIC}-{partition}");
-        let here = log(&dir.join(&name))?;
-        if here != log(&places[&(2, *partition)].join(&name))? {
+        let bytes = log(&dir.join(&name))?;
+        if bytes != log(&locations[&(2, *partition)].join(&name))? {
             return Err(format!("{name} is another on broker 2 than on {id}"));
         }
-        total += here.len();
+        total += bytes.len();
     }
     Ok(total)
 }
@@ -257,15 +257,15 @@ fn log(dir: &Path) -> Result<Vec<u8>, String> {
     let failed = |e: std::io::Error| format!("{}: {e}", dir.display());
     let entries = fs::read_dir(dir).map_err(failed)?;
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    files.retain(|path| path.extension().is_some_and(|ending| ending == "log"));
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     files.sort();
     let read = files.iter().map(|file| fs::read(file).map_err(failed));
     read.collect::<Result<Vec<_>, _>>().map(|all| all.concat())
 }
 
-fn all_is_there(cluster: &Cluster, acked: &[u64]) -> Result<(), String> {
+fn check_records(cluster: &Cluster, acked: &[u64]) -> Result<(), String> {
     let (at, count) = (cluster.broker(1), (OLD_RECORDS + acked.len()).to_string());
-    let words = [
+    let args = [
         "--bootstrap-server",
         &at,
         "--topic",
@@ -276,7 +276,7 @@ fn all_is_there(cluster: &Cluster, acked: &[u64]) -> Result<(), String> {
         "--timeout-ms",
         "20000",
     ];
-    let out = tool("kafka-console-consumer", &words)?;
+    let out = tool("kafka-console-consumer", &args)?;
     let mut read: Vec<u64> = out.lines().filter_map(|line| line.parse().ok()).collect();
     read.sort_unstable();
     if read == acked && out.lines().count() == OLD_RECORDS + acked.len() {

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Vendor, Server, command, milena, with_options};
 use super::tool_host::ToolHost;
@@ -33,8 +33,8 @@ pub fn run() -> Result<(), String> {
         issuer: &issuer,
         tools: &mut tools,
     };
-    let expected = clients.at(Vendor::Kafka)?;
-    let actual = clients.at(Vendor::Milena)?;
+    let expected = clients.results_on(Vendor::Kafka)?;
+    let actual = clients.results_on(Vendor::Milena)?;
     if actual != expected {
         return Err(format!(
             "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
@@ -42,7 +42,7 @@ pub fn run() -> Result<(), String> {
     }
     println!("  both programs tell clients the same:");
     actual.lines().for_each(|line| println!("    {line}"));
-    one_cluster(&mut clients)
+    mixed_cluster(&mut clients)
 }
 
 /// Runs `dev/interop/python/issuer.py` until it is dropped.
@@ -93,7 +93,7 @@ impl Issuer {
     }
 
     /// Returns a listener's token validation properties, with these login module options.
-    fn checks(&self, listener: &str, options: &str) -> String {
+    fn validator_properties(&self, listener: &str, options: &str) -> String {
         let key = format!("listener.name.{listener}.oauthbearer.sasl");
         format!(
             "{key}.jaas.config={PACKAGE}.OAuthBearerLoginModule required {options};\n\
@@ -102,7 +102,7 @@ impl Issuer {
     }
 
     /// Returns the properties for all listeners, including the issuer's address.
-    fn expects(address: &str) -> String {
+    fn issuer_properties(address: &str) -> String {
         format!(
             "sasl.oauthbearer.jwks.endpoint.url={address}/keys\nsasl.oauthbearer.expected.issuer=https://issuer.test\n\
              sasl.oauthbearer.expected.audience=kafka,more\n"
@@ -124,22 +124,22 @@ struct Clients<'a> {
 
 impl Clients<'_> {
     /// Returns the login results of all clients against a node of this implementation.
-    fn at(&mut self, maker: Vendor) -> Result<String, String> {
-        let place = NodeDir::standalone()?;
+    fn results_on(&mut self, vendor: Vendor) -> Result<String, String> {
+        let node_dir = NodeDir::standalone()?;
         let [port, moved] = milena_testkit::free_ports();
-        let path = place.properties();
+        let path = node_dir.properties();
         let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
         let mut listeners = format!(
             "PLAINTEXT://{},CONTROLLER://{},SASL://127.0.0.1:{port}",
-            place.bootstrap(),
-            place.controller()
+            node_dir.bootstrap(),
+            node_dir.controller()
         );
-        text += &Issuer::expects(&self.issuer.plain);
-        text += &self.issuer.checks("sasl", "");
-        if maker == Vendor::Milena {
+        text += &Issuer::issuer_properties(&self.issuer.plain);
+        text += &self.issuer.validator_properties("sasl", "");
+        if vendor == Vendor::Milena {
             // Apache Kafka follows redirects to any address.
             listeners += &format!(",MOVED://127.0.0.1:{moved}");
-            text += &self.issuer.checks("moved", "");
+            text += &self.issuer.validator_properties("moved", "");
             let plain = &self.issuer.plain;
             text +=
                 &format!("listener.name.moved.sasl.oauthbearer.jwks.endpoint.url={plain}/moved\n");
@@ -149,15 +149,15 @@ impl Clients<'_> {
              listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT,MOVED:SASL_PLAINTEXT\n"
         );
         fs::write(&path, text).map_err(|e| e.to_string())?;
-        place.format(maker)?;
-        let log = place.root.path().join("log");
-        let start = with_options(command(maker, &path)?, &self.issuer.options());
-        let server = Server::spawn(maker, start, place.port, &log)?;
+        node_dir.format(vendor)?;
+        let log = node_dir.root.path().join("log");
+        let start = with_options(command(vendor, &path)?, &self.issuer.options());
+        let server = Server::spawn(vendor, start, node_dir.port, &log)?;
         let result = self.login_results(&format!("127.0.0.1:{port}"));
-        let result = result.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
-        if maker == Vendor::Milena {
-            let alice = self.file(&self.by_secret("alice"))?;
-            let refused = !self.ours(&format!("127.0.0.1:{moved}"), &alice)?.0;
+        let result = result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
+        if vendor == Vendor::Milena {
+            let alice = self.file(&self.secret_properties("alice"))?;
+            let refused = !self.run_milena_tool(&format!("127.0.0.1:{moved}"), &alice)?.0;
             if !refused || !server.log_tail().contains("which is not allowed") {
                 return Err(format!(
                     "keys came from an address that is not allowed:\n{}",
@@ -171,23 +171,23 @@ impl Clients<'_> {
 
     fn login_results(&mut self, address: &str) -> Result<String, String> {
         let mut all = String::new();
-        let ways = CLIENTS.map(|name| (name, self.by_secret(name)));
-        for (name, lines) in ways.into_iter().chain(self.other_ways()?) {
+        let sources = CLIENTS.map(|name| (name, self.secret_properties(name)));
+        for (name, lines) in sources.into_iter().chain(self.other_token_sources()?) {
             let file = self.file(&lines)?;
-            let by_java = match self.java(address, &file)? {
+            let java_result = match self.run_java_tool(address, &file)? {
                 None => "let in".to_owned(),
                 Some(reason) => reason,
             };
-            let by_ours = match self.ours(address, &file)? {
+            let milena_result = match self.run_milena_tool(address, &file)? {
                 (true, _) => "let in",
                 (false, _) => "refused",
             };
-            all += &format!("{name}: Java {by_java}, Milena's tools {by_ours}\n");
+            all += &format!("{name}: Java {java_result}, Milena's tools {milena_result}\n");
         }
         Ok(all)
     }
 
-    fn by_secret(&self, name: &str) -> String {
+    fn secret_properties(&self, name: &str) -> String {
         let plain = &self.issuer.plain;
         let secret = match name {
             "nobody" => "wrong".to_owned(),
@@ -201,7 +201,7 @@ impl Clients<'_> {
     }
 
     /// The other token sources that Kafka's clients support.
-    fn other_ways(&self) -> Result<Vec<(&'static str, String)>, String> {
+    fn other_token_sources(&self) -> Result<Vec<(&'static str, String)>, String> {
         let (plain, key) = (&self.issuer.plain, self.issuer.file("client.key"));
         let address = format!("sasl.oauthbearer.token.endpoint.url={plain}/token\n");
         let assertion = format!(
@@ -263,15 +263,15 @@ impl Clients<'_> {
     }
 
     /// Runs a Java tool and returns its error if authentication fails.
-    fn java(&mut self, address: &str, client: &str) -> Result<Option<String>, String> {
-        let words = [
+    fn run_java_tool(&mut self, address: &str, client: &str) -> Result<Option<String>, String> {
+        let args = [
             "--bootstrap-server",
             address,
             "--command-config",
             client,
             "--list",
         ];
-        let output = self.tools.run("kafka-topics", &words, "")?;
+        let output = self.tools.run("kafka-topics", &args, "")?;
         if output.status == 0 {
             return Ok(None);
         }
@@ -284,7 +284,7 @@ impl Clients<'_> {
     }
 
     /// Runs a Milena tool and returns whether it authenticated, and its output.
-    fn ours(&self, address: &str, client: &str) -> Result<(bool, String), String> {
+    fn run_milena_tool(&self, address: &str, client: &str) -> Result<(bool, String), String> {
         let tool = Command::new(milena()?);
         let mut tool = with_options(tool, &self.issuer.options());
         tool.args(["kafka-topics", "--bootstrap-server", address]);
@@ -296,7 +296,7 @@ impl Clients<'_> {
 }
 
 /// Uses two voters, so that both are required, and a topic that each replicates from the other.
-fn one_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
+fn mixed_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
     let nodes = [
         (1, Vendor::Milena, Roles::Both),
         (2, Vendor::Kafka, Roles::Both),
@@ -307,38 +307,38 @@ fn one_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
     let options = format!(
         "clientId=node clientSecret=\"node-secret\" ssl.truststore.type=PEM ssl.truststore.location=\"{trust}\""
     );
-    let mut more = format!(
+    let mut extra = format!(
         "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT\n\
          sasl.enabled.mechanisms=OAUTHBEARER\nsasl.mechanism.inter.broker.protocol=OAUTHBEARER\n\
          sasl.mechanism.controller.protocol=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={}/token\n{}",
         issuer.plain,
-        Issuer::expects(&issuer.secure)
+        Issuer::issuer_properties(&issuer.secure)
     );
     for listener in ["plaintext", "controller"] {
-        more += &issuer.checks(listener, &options);
-        more += &format!(
+        extra += &issuer.validator_properties(listener, &options);
+        extra += &format!(
             "listener.name.{listener}.oauthbearer.sasl.login.callback.handler.class={PACKAGE}.OAuthBearerLoginCallbackHandler\n"
         );
     }
-    let cluster = Cluster::new(true, &nodes).with(more);
+    let cluster = Cluster::new(true, &nodes).with(extra);
     let mut cluster = cluster.with_options(&issuer.options());
     for (id, ..) in nodes {
         cluster.format(id, Voters::Static)?;
         cluster.launch(id)?;
     }
-    let client = clients.file(&clients.by_secret("alice"))?;
+    let client = clients.file(&clients.secret_properties("alice"))?;
     let addresses = format!("{},{}", cluster.broker(1), cluster.broker(2));
-    let mut topics = |words: &[&str]| {
+    let mut topics = |args: &[&str]| {
         let server = [
             "--bootstrap-server",
             &addresses,
             "--command-config",
             &client,
         ];
-        let words = [&server[..], words].concat();
+        let args = [&server[..], args].concat();
         clients
             .tools
-            .ok("kafka-topics", &words, "")
+            .ok("kafka-topics", &args, "")
             .map(|output| output.out)
     };
     cluster.until("both brokers take a topic", || {

@@ -246,7 +246,7 @@ impl Cluster {
     }
 
     fn write_properties(&self, id: usize) -> Result<(), String> {
-        let own = block(SETUP, "process.roles")?
+        let properties = block(SETUP, "process.roles")?
             .replace("node.id=1", &format!("node.id={id}"))
             .replace("://kafka1:", "://:")
             .replace("://:", &format!("://kafka{id}:"))
@@ -254,7 +254,7 @@ impl Cluster {
         fs::create_dir_all(self.node_dir(id)).map_err(text)?;
         fs::write(
             self.node_dir(id).join("server.properties"),
-            self.localized(id, &own),
+            self.localized(id, &properties),
         )
         .map_err(text)
     }

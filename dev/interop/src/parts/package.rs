@@ -61,7 +61,7 @@ pub fn run() -> Result<(), String> {
         return Ok(());
     }
     let temp_dir = milena_testkit::temp_dir();
-    let package = make(temp_dir.path())?;
+    let package = build(temp_dir.path())?;
     let output = package::boot(&package, CHECK_SCRIPT, temp_dir.path())?;
     if !output.contains("\nall-is-well\n") {
         return Err(format!("the package: {output}"));
@@ -70,7 +70,7 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn make(temp_dir: &Path) -> Result<PathBuf, String> {
+fn build(temp_dir: &Path) -> Result<PathBuf, String> {
     let tools = milena()?;
     let binary = temp_dir.join("milena");
     let strip = Command::new("strip")

@@ -6,14 +6,14 @@ use std::process::Command;
 use super::java;
 
 /// Returns a Python with the given requirements. `module` is used to detect whether they are installed.
-pub fn with(name: &str, requirements: &Path, module: &str) -> Result<PathBuf, String> {
+pub fn with_requirements(name: &str, requirements: &Path, module: &str) -> Result<PathBuf, String> {
     let venv = java::target_dir().join(name);
     let _lock = java::lock(name)?;
     let python = venv.join("bin/python3");
-    let has_it = Command::new(&python)
+    let probe = Command::new(&python)
         .args(["-c", &format!("import {module}")])
         .output();
-    if has_it.is_ok_and(|output| output.status.success()) {
+    if probe.is_ok_and(|output| output.status.success()) {
         return Ok(python);
     }
     run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{Vendor, Server};
 use super::{java, python};
 
@@ -17,14 +17,14 @@ const NPM_PACKAGES: [&str; 2] = [
 
 /// Confluent's Python client, and the example that uses it.
 pub fn run() -> Result<(), String> {
-    let python = python::with("registry-venv", &file("requirements.txt"), "grpc_tools")?;
+    let python = python::with_requirements("registry-venv", &file("requirements.txt"), "grpc_tools")?;
     with_registry(|bootstrap, url| {
         python::run(
-            limited(&python)
+            with_timeout(&python)
                 .arg(file("confluent.py"))
                 .args([bootstrap, url]),
         )?;
-        let mut example = limited(&python);
+        let mut example = with_timeout(&python);
         example.arg(java::root().join("examples/avro_orders.py"));
         python::run(example.args(["--bootstrap-server", bootstrap, "--schema-registry", url]))
     })
@@ -51,10 +51,10 @@ pub fn run_all() -> Result<(), String> {
     go.current_dir(file("franz")).args(["build", "-o"]);
     python::run(go.arg(&program).arg("."))?;
     with_registry(|_, url| {
-        let mut node = limited("node");
+        let mut node = with_timeout("node");
         node.env("NODE_PATH", packages.join("node_modules"));
         python::run(node.arg(file("clients.js")).arg(url))?;
-        python::run(limited(&program).arg(url))
+        python::run(with_timeout(&program).arg(url))
     })
 }
 
@@ -62,7 +62,7 @@ fn file(name: &str) -> PathBuf {
     java::root().join("dev/interop/registry").join(name)
 }
 
-fn limited(program: impl AsRef<std::ffi::OsStr>) -> Command {
+fn with_timeout(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new("timeout");
     command.args(["--kill-after=5", "120"]).arg(program);
     command
@@ -70,20 +70,20 @@ fn limited(program: impl AsRef<std::ffi::OsStr>) -> Command {
 
 /// Calls `check` with the addresses of a new broker and of its registry.
 fn with_registry(check: impl FnOnce(&str, &str) -> Result<(), String>) -> Result<(), String> {
-    let place = NodeDir::standalone()?;
-    place.format(Vendor::Milena)?;
+    let node_dir = NodeDir::standalone()?;
+    node_dir.format(Vendor::Milena)?;
     let [port] = milena_testkit::free_ports();
     let properties = std::fs::File::options()
         .append(true)
-        .open(place.properties());
+        .open(node_dir.properties());
     properties
         .and_then(|mut file| writeln!(file, "schema.registry.listener=127.0.0.1:{port}"))
         .map_err(|error| error.to_string())?;
-    let log = place.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
+    let log = node_dir.root.path().join("milena.log");
+    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
     for _ in (0..200).take_while(|_| TcpStream::connect(("127.0.0.1", port)).is_err()) {
         std::thread::sleep(Duration::from_millis(50));
     }
-    let checked = check(&place.bootstrap(), &format!("http://127.0.0.1:{port}"));
+    let checked = check(&node_dir.bootstrap(), &format!("http://127.0.0.1:{port}"));
     checked.map_err(|reason| format!("{reason}\n-- the broker's log:\n{}", server.log_tail()))
 }

@@ -62,7 +62,7 @@ pub fn run() -> Result<(), String> {
 
 /// `cargo xtask replace`: runs this part with a configurable load and release.
 pub fn command(arguments: &[String]) -> Result<(), String> {
-    java::needed()?;
+    java::check_prerequisites()?;
     let mut load = Load::small();
     for pair in arguments.chunks(2) {
         let [flag, value] = pair else {
@@ -95,8 +95,8 @@ impl Workload {
         let bootstrap: Vec<String> = brokers.iter().map(|id| cluster.broker(*id)).collect();
         let bootstrap = bootstrap.join(",");
         let rate = load.records_per_second.to_string();
-        let words = [&*bootstrap, PLAIN, TRANSACTIONAL, &rate];
-        let mut child = java::start_piped("Workload", java::KAFKA, &words)?;
+        let args = [&*bootstrap, PLAIN, TRANSACTIONAL, &rate];
+        let mut child = java::start_piped("Workload", java::KAFKA, &args)?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (stdin, stdout) = stdin.zip(stdout).ok_or("no pipes")?;
         Ok(Workload {
@@ -135,15 +135,15 @@ impl Workload {
     }
 
     /// Waits until all clients have made progress.
-    pub(super) fn goes_on(&mut self, by: u64) -> Result<(), String> {
+    pub(super) fn wait_for_progress(&mut self, count: u64) -> Result<(), String> {
         let before = self.progress()?;
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let now = self.progress()?;
-            if now.iter().zip(before).all(|(now, earlier)| *now >= earlier + by) {
+            if now.iter().zip(before).all(|(now, earlier)| *now >= earlier + count) {
                 return Ok(());
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 return Err(format!("the clients are stuck: {before:?}, later {now:?}"));
             }
             std::thread::sleep(Duration::from_millis(100));
@@ -166,10 +166,10 @@ fn number(line: &str, name: &str) -> Result<u64, String> {
 }
 
 fn replace(load: &Load) -> Result<(), String> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let all = NODES.map(|id| (id, Kafka, Roles::Both));
     let cluster = Cluster::new(true, &all);
-    let mut cluster = cluster.with(PROPERTIES).of_release(&load.kafka);
+    let mut cluster = cluster.with(PROPERTIES).with_release(&load.kafka);
     for id in NODES {
         cluster.format(id, Voters::Static)?;
     }
@@ -179,28 +179,28 @@ fn replace(load: &Load) -> Result<(), String> {
     cluster.wait_alive(1, &NODES)?;
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
     cluster.create(1, TRANSACTIONAL, "3:2:1,1:3:2")?;
-    let mut work = Workload::start(&cluster, &NODES, load)?;
-    let result = under_work(&mut cluster, &mut work, load, begun);
+    let mut workload = Workload::start(&cluster, &NODES, load)?;
+    let result = replace_under_load(&mut cluster, &mut workload, load, started_at);
     result.map_err(|reason| cluster.report(&reason))
 }
 
-fn under_work(
+fn replace_under_load(
     cluster: &mut Cluster,
-    work: &mut Workload,
+    workload: &mut Workload,
     load: &Load,
-    begun: Instant,
+    started_at: Instant,
 ) -> Result<(), String> {
-    work.goes_on(load.between)?;
-    for maker in [Milena, Kafka] {
+    workload.wait_for_progress(load.between)?;
+    for vendor in [Milena, Kafka] {
         for id in NODES {
-            exchange(cluster, work, id, maker, load)?;
-            let at = begun.elapsed().as_secs();
-            let line = work.request("progress")?;
-            println!("    {at:>3} s  node {id} is {maker:?} now: {line}");
+            exchange(cluster, workload, id, vendor, load)?;
+            let at = started_at.elapsed().as_secs();
+            let line = workload.request("progress")?;
+            println!("    {at:>3} s  node {id} is {vendor:?} now: {line}");
         }
     }
-    let line = work.end()?;
-    println!("    {:>3} s  {line}", begun.elapsed().as_secs());
+    let line = workload.end()?;
+    println!("    {:>3} s  {line}", started_at.elapsed().as_secs());
     for topic in TOPICS {
         cluster.wait_for_leader(1, topic, "", ALL)?;
     }
@@ -213,9 +213,9 @@ fn under_work(
 /// Shuts the node down cleanly and starts the other implementation on its directories and properties file.
 fn exchange(
     cluster: &mut Cluster,
-    work: &mut Workload,
+    workload: &mut Workload,
     id: u16,
-    maker: Vendor,
+    vendor: Vendor,
     load: &Load,
 ) -> Result<(), String> {
     let other = id % 3 + 1;
@@ -223,7 +223,7 @@ fn exchange(
         cluster.wait_for_leader(other, topic, "", ALL)?;
     }
     cluster.end(id, End::Clean)?;
-    cluster.become_of(id, maker);
+    cluster.set_vendor(id, vendor);
     cluster.launch(id)?;
     cluster.wait_alive(other, &NODES)?;
     for topic in TOPICS {
@@ -231,5 +231,5 @@ fn exchange(
     }
     // Restore preferred leaders, so that every node leads under both implementations.
     cluster.elect_preferred(other)?;
-    work.goes_on(load.between)
+    workload.wait_for_progress(load.between)
 }

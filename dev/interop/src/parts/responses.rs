@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server};
 
 /// The files in execution order. Each uses the topics and groups that earlier files created.
@@ -51,25 +51,25 @@ fn path(name: &str) -> PathBuf {
 
 struct Node {
     server: Server,
-    place: NodeDir,
+    node_dir: NodeDir,
 }
 
 impl Node {
-    fn start(maker: Vendor) -> Result<Node, String> {
-        let place = NodeDir::standalone()?;
-        let file = File::options().append(true).open(place.properties());
+    fn start(vendor: Vendor) -> Result<Node, String> {
+        let node_dir = NodeDir::standalone()?;
+        let file = File::options().append(true).open(node_dir.properties());
         let written = file.and_then(|mut file| file.write_all(TRANSACTIONS.as_bytes()));
         written.map_err(|e| e.to_string())?;
-        place.format(maker)?;
-        let log = place.root.path().join("broker.log");
-        let server = Server::start(maker, &place.properties(), place.port, &log)?;
-        Ok(Node { server, place })
+        node_dir.format(vendor)?;
+        let log = node_dir.root.path().join("broker.log");
+        let server = Server::start(vendor, &node_dir.properties(), node_dir.port, &log)?;
+        Ok(Node { server, node_dir })
     }
 
     /// The ports in the format that the comparison expects.
     fn ports(&self) -> String {
-        let controller = self.place.controller();
+        let controller = self.node_dir.controller();
         let port = controller.rsplit(':').next().unwrap_or_default();
-        format!("{}:{port}", self.place.port)
+        format!("{}:{port}", self.node_dir.port)
     }
 }

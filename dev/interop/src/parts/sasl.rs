@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Vendor, Server};
 use super::tool_host::ToolHost;
@@ -36,7 +36,7 @@ listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security
 pub fn run() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     let requirements = java::root().join("dev/interop/usage/requirements.txt");
-    let python = python::with("usage-venv", &requirements, "aiokafka")?;
+    let python = python::with_requirements("usage-venv", &requirements, "aiokafka")?;
     let expected = results_on(Vendor::Kafka, &mut tools, &python)?;
     let actual = results_on(Vendor::Milena, &mut tools, &python)?;
     if actual != expected {
@@ -46,16 +46,16 @@ pub fn run() -> Result<(), String> {
     }
     println!("  both programs tell clients the same:");
     actual.lines().for_each(|line| println!("    {line}"));
-    one_cluster(&mut tools)
+    mixed_cluster(&mut tools)
 }
 
 /// Returns the login results of all clients against a node of this implementation.
-fn results_on(maker: Vendor, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
-    let place = NodeDir::standalone()?;
+fn results_on(vendor: Vendor, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+    let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let path = place.properties();
+    let path = node_dir.properties();
     let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
-    let (plain, controller) = (place.bootstrap(), place.controller());
+    let (plain, controller) = (node_dir.bootstrap(), node_dir.controller());
     let key = "listener.name.sasl";
     text += &format!(
         "listeners=PLAINTEXT://{plain},SASL://127.0.0.1:{port},CONTROLLER://{controller}\n\
@@ -65,17 +65,17 @@ fn results_on(maker: Vendor, tools: &mut ToolHost, python: &Path) -> Result<Stri
          {key}.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} required;\n"
     );
     fs::write(&path, text).map_err(|e| e.to_string())?;
-    place.format(maker)?;
-    let log = place.root.path().join("log");
-    let server = Server::start(maker, &path, place.port, &log)?;
-    let result = login_results(&place, port, tools, python);
-    let result = result.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
+    node_dir.format(vendor)?;
+    let log = node_dir.root.path().join("log");
+    let server = Server::start(vendor, &path, node_dir.port, &log)?;
+    let result = login_results(&node_dir, port, tools, python);
+    let result = result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(result)
 }
 
-fn login_results(place: &NodeDir, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
-    let (plain, address) = (place.bootstrap(), format!("127.0.0.1:{port}"));
+fn login_results(node_dir: &NodeDir, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+    let (plain, address) = (node_dir.bootstrap(), format!("127.0.0.1:{port}"));
     let credential = format!("{SCRAM}=[password=bob-pw]");
     let add = [
         "--bootstrap-server",
@@ -91,7 +91,7 @@ fn login_results(place: &NodeDir, port: u16, tools: &mut ToolHost, python: &Path
     tools.ok("kafka-configs", &add, "")?;
     let mut all = String::new();
     for [mechanism, user, password] in LOGINS {
-        let client = client_file(place.root.path(), mechanism, user, password)?;
+        let client = client_file(node_dir.root.path(), mechanism, user, password)?;
         let client = client.display().to_string();
         let list = ["--bootstrap-server", &address, "--command-config", &client];
         let list = [&list[..], &["--list"]].concat();
@@ -130,7 +130,7 @@ fn client_file(dir: &Path, mechanism: &str, user: &str, password: &str) -> Resul
 }
 
 /// Uses two voters, so that both are required, and a topic that each replicates from the other.
-fn one_cluster(tools: &mut ToolHost) -> Result<(), String> {
+fn mixed_cluster(tools: &mut ToolHost) -> Result<(), String> {
     let nodes = [
         (1, Vendor::Milena, Roles::Both),
         (2, Vendor::Kafka, Roles::Both),
@@ -144,15 +144,15 @@ fn one_cluster(tools: &mut ToolHost) -> Result<(), String> {
     let client = client_file(dir.path(), "PLAIN", "alice", "alice-pw")?;
     let client = client.display().to_string();
     let addresses = format!("{},{}", cluster.broker(1), cluster.broker(2));
-    let mut topics = |words: &[&str]| {
+    let mut topics = |args: &[&str]| {
         let server = [
             "--bootstrap-server",
             &addresses,
             "--command-config",
             &client,
         ];
-        let words = [&server[..], words].concat();
-        tools.ok("kafka-topics", &words, "").map(|output| output.out)
+        let args = [&server[..], args].concat();
+        tools.ok("kafka-topics", &args, "").map(|output| output.out)
     };
     cluster.until("both brokers take a topic", || {
         let create = [

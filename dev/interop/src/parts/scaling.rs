@@ -22,7 +22,7 @@ fn grow_and_shrink() -> Result<(), String> {
         cluster.format(id, Voters::Static)?;
         cluster.launch(id)?;
     }
-    let mut work = start_work(&cluster, &FIRST)?;
+    let mut workload = start_workload(&cluster, &FIRST)?;
     for id in [4, 5] {
         cluster.format(id, Voters::Static)?;
         cluster.launch(id)?;
@@ -31,16 +31,16 @@ fn grow_and_shrink() -> Result<(), String> {
     print!("{}", command(&cluster, 1, "balance --execute")?);
     expect(&command(&cluster, 1, "balance")?, "Nothing needs to move")?;
     for id in [4, 5] {
-        work.goes_on(PROGRESS_RECORDS)?;
+        workload.wait_for_progress(PROGRESS_RECORDS)?;
         decommission(&mut cluster, 1, id)?;
     }
-    finish(&cluster, &mut work, 1, "1,2,3")
+    finish(&cluster, &mut workload, 1, "1,2,3")
 }
 
 /// Apache Kafka's controller and brokers carry out the moves, and store the marks in the throttle configs.
 fn replace_kafka() -> Result<(), String> {
-    let maker = |id| if id <= 3 { Vendor::Kafka } else { Vendor::Milena };
-    let nodes = [1, 2, 3, 4, 5, 6].map(|id| (id, maker(id), Roles::Both));
+    let vendor = |id| if id <= 3 { Vendor::Kafka } else { Vendor::Milena };
+    let nodes = [1, 2, 3, 4, 5, 6].map(|id| (id, vendor(id), Roles::Both));
     let mut cluster = Cluster::new(false, &nodes).with([PROPERTIES, TIMEOUTS].concat());
     for id in FIRST {
         cluster.format(
@@ -57,7 +57,7 @@ fn replace_kafka() -> Result<(), String> {
     for id in [2, 3] {
         add_controller(&cluster, id)?;
     }
-    let mut work = start_work(&cluster, &[1, 2, 3, 4])?;
+    let mut workload = start_workload(&cluster, &[1, 2, 3, 4])?;
     for id in [4, 5, 6] {
         cluster.format(id, Voters::Discovered)?;
         cluster.launch(id)?;
@@ -69,10 +69,10 @@ fn replace_kafka() -> Result<(), String> {
     check_marks(&cluster)?;
     for id in [3, 2, 1] {
         decommission(&mut cluster, if id == 1 { 4 } else { 1 }, id)?;
-        work.goes_on(PROGRESS_RECORDS)?;
+        workload.wait_for_progress(PROGRESS_RECORDS)?;
     }
     cluster.wait_voters(&[4, 5, 6])?;
-    finish(&cluster, &mut work, 4, "4,5,6")
+    finish(&cluster, &mut workload, 4, "4,5,6")
 }
 
 /// Apache Kafka must return the spelling of a throttle, or `--status` and `--cancel` could not recognize ours.
@@ -101,11 +101,11 @@ fn check_marks(cluster: &Cluster) -> Result<(), String> {
 
 fn command(cluster: &Cluster, broker: u16, line: &str) -> Result<String, String> {
     let bootstrap = cluster.broker(broker);
-    let words: Vec<&str> = line
+    let args: Vec<&str> = line
         .split(' ')
         .chain(["--bootstrap-server", &bootstrap])
         .collect();
-    tool(words[0], &words[1..]).map_err(|reason| cluster.report(&reason))
+    tool(args[0], &args[1..]).map_err(|reason| cluster.report(&reason))
 }
 
 fn expect(output: &str, text: &str) -> Result<(), String> {
@@ -117,13 +117,13 @@ fn expect(output: &str, text: &str) -> Result<(), String> {
 }
 
 /// The clients that check the records at the end need a bootstrap server that is still there.
-fn start_work(cluster: &Cluster, bootstrap: &[u16]) -> Result<Workload, String> {
+fn start_workload(cluster: &Cluster, bootstrap: &[u16]) -> Result<Workload, String> {
     cluster.wait_alive(1, &FIRST)?;
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
     cluster.create(1, TRANSACTIONAL, "3:2:1,1:3:2")?;
-    let mut work = Workload::start(cluster, bootstrap, &Load::small())?;
-    work.goes_on(PROGRESS_RECORDS)?;
-    Ok(work)
+    let mut workload = Workload::start(cluster, bootstrap, &Load::small())?;
+    workload.wait_for_progress(PROGRESS_RECORDS)?;
+    Ok(workload)
 }
 
 fn add_controller(cluster: &Cluster, id: u16) -> Result<(), String> {
@@ -147,9 +147,9 @@ fn decommission(cluster: &mut Cluster, bootstrap: u16, id: u16) -> Result<(), St
     expect(&command(cluster, bootstrap, &line)?, "is unregistered")
 }
 
-fn finish(cluster: &Cluster, work: &mut Workload, broker: u16, isr: &str) -> Result<(), String> {
-    work.goes_on(PROGRESS_RECORDS)?;
-    println!("    {}", work.end()?);
+fn finish(cluster: &Cluster, workload: &mut Workload, broker: u16, isr: &str) -> Result<(), String> {
+    workload.wait_for_progress(PROGRESS_RECORDS)?;
+    println!("    {}", workload.end()?);
     cluster.wait_for_leader(broker, PLAIN, "", isr)?;
     expect(
         &command(cluster, broker, "balance --status --json")?,

@@ -23,14 +23,14 @@ super.users=User:node;User:CN=node1,O=Example
 
 /// The short case for CI: one cluster, under a Milena controller.
 pub fn run_short() -> Result<(), String> {
-    one_cluster(java::KAFKA, Vendor::Milena, tls::certificates()?.path())
+    mixed_cluster(java::KAFKA, Vendor::Milena, tls::certificates()?.path())
 }
 
 pub fn run() -> Result<(), String> {
     let dir = tls::certificates()?;
     for release in ["4.3.1", java::KAFKA] {
         for controller in [Vendor::Milena, Vendor::Kafka] {
-            one_cluster(release, controller, dir.path())?;
+            mixed_cluster(release, controller, dir.path())?;
             println!(
                 "  {release}, controller {controller:?}: rights hold at both brokers, and each copies from the other"
             );
@@ -39,14 +39,14 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn one_cluster(release: &str, controller: Vendor, dir: &Path) -> Result<(), String> {
+fn mixed_cluster(release: &str, controller: Vendor, dir: &Path) -> Result<(), String> {
     let mut nodes = vec![(CONTROLLER, controller, Roles::Controller)];
-    nodes.extend(BROKERS.map(|(id, maker)| (id, maker, Roles::Broker)));
+    nodes.extend(BROKERS.map(|(id, vendor)| (id, vendor, Roles::Broker)));
     let keys = format!(
         "{KEYS}{}listener.name.plaintext.plain.sasl.jaas.config={MODULE} username=node password=pw user_node=pw user_alice=pw;\n",
         tls::stores(dir, "node1")
     );
-    let mut cluster = Cluster::new(true, &nodes).of_release(release).with(keys);
+    let mut cluster = Cluster::new(true, &nodes).with_release(release).with(keys);
     for (id, ..) in &nodes {
         cluster.format(*id, Voters::Static)?;
         cluster.launch(*id)?;

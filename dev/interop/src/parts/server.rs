@@ -48,24 +48,24 @@ pub struct Server {
     child: Child,
     /// The file that receives its output.
     log: PathBuf,
-    maker: Vendor,
+    vendor: Vendor,
 }
 
 impl Server {
     /// Starts the server and waits until its metadata lists a broker.
-    pub fn start(maker: Vendor, properties: &Path, port: u16, log: &Path) -> Result<Server, String> {
-        Server::spawn(maker, command(maker, properties)?, port, log)
+    pub fn start(vendor: Vendor, properties: &Path, port: u16, log: &Path) -> Result<Server, String> {
+        Server::spawn(vendor, command(vendor, properties)?, port, log)
     }
 
     /// Like [`Server::start`], with a custom command.
-    pub fn spawn(maker: Vendor, command: Command, port: u16, log: &Path) -> Result<Server, String> {
-        let mut server = Server::launch(maker, command, log)?;
+    pub fn spawn(vendor: Vendor, command: Command, port: u16, log: &Path) -> Result<Server, String> {
+        let mut server = Server::launch(vendor, command, log)?;
         server.wait_until_it_serves(port)?;
         Ok(server)
     }
 
     /// Starts the server without waiting for it.
-    pub fn launch(maker: Vendor, mut command: Command, log: &Path) -> Result<Server, String> {
+    pub fn launch(vendor: Vendor, mut command: Command, log: &Path) -> Result<Server, String> {
         let out = File::options().create(true).append(true).open(log);
         let out = out.map_err(|e| format!("{}: {e}", log.display()))?;
         let err = out.try_clone().map_err(|e| e.to_string())?;
@@ -73,7 +73,7 @@ impl Server {
         Ok(Server {
             child: child.map_err(|e| format!("{command:?}: {e}"))?,
             log: log.to_owned(),
-            maker,
+            vendor,
         })
     }
 
@@ -88,12 +88,12 @@ impl Server {
             if let Some(status) = exited {
                 return Err(format!(
                     "{:?} ended with {status}:\n{}",
-                    self.maker,
+                    self.vendor,
                     self.log_tail()
                 ));
             }
             if Instant::now() > end {
-                return Err(format!("{:?} does not serve:\n{}", self.maker, self.log_tail()));
+                return Err(format!("{:?} does not serve:\n{}", self.vendor, self.log_tail()));
             }
             std::thread::sleep(PAUSE);
         }
@@ -122,11 +122,11 @@ impl Server {
         if !signalled.is_ok_and(|status| status.success()) {
             return Err(format!(
                 "{:?} is gone already:\n{}",
-                self.maker,
+                self.vendor,
                 self.log_tail()
             ));
         }
-        let limit = Instant::now() + STOP_TIMEOUT;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         loop {
             match self.child.try_wait().map_err(|e| e.to_string())? {
                 // After SIGTERM, a JVM exits with status 128 + 15.
@@ -134,12 +134,12 @@ impl Server {
                 Some(status) => {
                     return Err(format!(
                         "{:?} stopped with {status}:\n{}",
-                        self.maker,
+                        self.vendor,
                         self.log_tail()
                     ));
                 }
-                None if Instant::now() > limit => {
-                    return Err(format!("{:?} does not stop:\n{}", self.maker, self.log_tail()));
+                None if Instant::now() > deadline => {
+                    return Err(format!("{:?} does not stop:\n{}", self.vendor, self.log_tail()));
                 }
                 None => std::thread::sleep(PAUSE),
             }
@@ -155,13 +155,13 @@ impl Drop for Server {
 }
 
 /// Returns the command that starts a node with a properties file.
-pub fn command(maker: Vendor, properties: &Path) -> Result<Command, String> {
-    command_of(java::KAFKA, maker, properties)
+pub fn command(vendor: Vendor, properties: &Path) -> Result<Command, String> {
+    command_of(java::KAFKA, vendor, properties)
 }
 
 /// Like [`command`], for a specific Apache Kafka release.
-pub fn command_of(release: &str, maker: Vendor, properties: &Path) -> Result<Command, String> {
-    let mut command = match maker {
+pub fn command_of(release: &str, vendor: Vendor, properties: &Path) -> Result<Command, String> {
+    let mut command = match vendor {
         Vendor::Milena => {
             let mut command = Command::new(milena()?);
             command.arg("kafka-server-start");

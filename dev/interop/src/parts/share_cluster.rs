@@ -28,22 +28,22 @@ const INTERNAL: [&str; 2] = ["__share_group_state", "__consumer_offsets"];
 
 pub fn run() -> Result<(), String> {
     let mut nodes = vec![(CONTROLLER, Milena, Roles::Controller)];
-    nodes.extend(BROKERS.map(|(id, maker)| (id, maker, Roles::Broker)));
+    nodes.extend(BROKERS.map(|(id, vendor)| (id, vendor, Roles::Broker)));
     let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
     for (id, ..) in &nodes {
         cluster.format(*id, Voters::Static)?;
         cluster.launch(*id)?;
     }
     cluster.wait_alive(1, &[1, 2, 3])?;
-    let mut storms = storms(&cluster)?;
-    let moved = storms
+    let mut workloads = workloads(&cluster)?;
+    let moved = workloads
         .iter()
-        .try_for_each(|storm| cluster.wait_for_leader(1, storm.topic, "", "1,2,3"))
-        .and_then(|()| changes(&mut cluster, &mut storms));
-    let ended = moved.and_then(|()| storms.iter_mut().try_for_each(Workload::end));
-    for storm in &mut storms {
+        .try_for_each(|workload| cluster.wait_for_leader(1, workload.topic, "", "1,2,3"))
+        .and_then(|()| move_leaders(&mut cluster, &mut workloads));
+    let ended = moved.and_then(|()| workloads.iter_mut().try_for_each(Workload::end));
+    for workload in &mut workloads {
         // It is still running if the test failed.
-        let _ended = storm.child.kill();
+        let _ended = workload.child.kill();
     }
     ended.map_err(|reason| cluster.report(&reason))?;
     println!(
@@ -61,11 +61,11 @@ struct Workload {
     child: Child,
 }
 
-fn storms(cluster: &Cluster) -> Result<Vec<Workload>, String> {
+fn workloads(cluster: &Cluster) -> Result<Vec<Workload>, String> {
     let bootstrap = BROKERS.map(|(id, _)| cluster.broker(id)).join(",");
     let java = |topic, release| {
-        let words = [bootstrap.as_str(), "storm", topic, RECORDS];
-        let child = java::start_piped("ShareFacts", release, &words)?;
+        let args = [bootstrap.as_str(), "storm", topic, RECORDS];
+        let child = java::start_piped("ShareFacts", release, &args)?;
         Ok::<_, String>(Workload { topic, child })
     };
     let program = java::root().join("dev/interop/python/shares.py");
@@ -103,29 +103,29 @@ impl Workload {
 }
 
 /// Moves all leadership to Apache Kafka, to Milena, back to Apache Kafka, and finally to both.
-fn changes(cluster: &mut Cluster, storms: &mut [Workload]) -> Result<(), String> {
-    for maker in [Kafka, Milena, Kafka] {
-        let (stays, goes): (Vec<_>, Vec<_>) = BROKERS.iter().partition(|(_, of)| *of == maker);
-        for (id, _) in &goes {
+fn move_leaders(cluster: &mut Cluster, workloads: &mut [Workload]) -> Result<(), String> {
+    for vendor in [Kafka, Milena, Kafka] {
+        let (remaining, stopped): (Vec<_>, Vec<_>) = BROKERS.iter().partition(|(_, broker_vendor)| *broker_vendor == vendor);
+        for (id, _) in &stopped {
             cluster.end(*id, End::Clean)?;
         }
-        let left: Vec<String> = stays.iter().map(|(id, _)| id.to_string()).collect();
-        let topics = storms.iter().map(|storm| storm.topic).chain(INTERNAL);
+        let isr: Vec<String> = remaining.iter().map(|(id, _)| id.to_string()).collect();
+        let topics = workloads.iter().map(|workload| workload.topic).chain(INTERNAL);
         let topics: Vec<&str> = topics.collect();
         for topic in &topics {
-            cluster.wait_for_leader(stays[0].0, topic, "", &left.join(","))?;
+            cluster.wait_for_leader(remaining[0].0, topic, "", &isr.join(","))?;
         }
-        for storm in &mut *storms {
-            if let Ok(Some(status)) = storm.child.try_wait() {
-                return Err(format!("{} ended too early: {status}", storm.topic));
+        for workload in &mut *workloads {
+            if let Ok(Some(status)) = workload.child.try_wait() {
+                return Err(format!("{} ended too early: {status}", workload.topic));
             }
         }
         std::thread::sleep(std::time::Duration::from_secs(3));
-        for (id, _) in &goes {
+        for (id, _) in &stopped {
             cluster.launch(*id)?;
         }
         for topic in &topics {
-            cluster.wait_for_leader(stays[0].0, topic, "", "1,2,3")?;
+            cluster.wait_for_leader(remaining[0].0, topic, "", "1,2,3")?;
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::thread;
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server, milena};
 
 const RECORDS: &str = "200";
@@ -19,8 +19,8 @@ pub fn run() -> Result<(), String> {
         (Vendor::Milena, OLDER_CLIENTS),
     ];
     milena()?;
-    let all = nodes.map(|(maker, release)| thread::spawn(move || facts(maker, release)));
-    let mut output = all.map(|one| one.join().unwrap_or_else(|_| Err("a panic".to_owned())));
+    let all = nodes.map(|(vendor, release)| thread::spawn(move || observe(vendor, release)));
+    let mut output = all.map(|handle| handle.join().unwrap_or_else(|_| Err("a panic".to_owned())));
     let kafka = std::mem::replace(&mut output[0], Ok(String::new()))?;
     for ((_, release), milena) in nodes.iter().zip(output).skip(1) {
         let milena = milena?;
@@ -31,59 +31,59 @@ pub fn run() -> Result<(), String> {
         }
     }
     println!("  {} facts are alike", kafka.lines().count());
-    killed()
+    check_after_kill()
 }
 
-fn place() -> Result<NodeDir, String> {
-    let place = NodeDir::standalone()?;
-    let properties = fs::File::options().append(true).open(place.properties());
-    let more = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
+fn configured_dir() -> Result<NodeDir, String> {
+    let node_dir = NodeDir::standalone()?;
+    let properties = fs::File::options().append(true).open(node_dir.properties());
+    let extra = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
                 share.coordinator.state.topic.num.partitions=4\ntransaction.state.log.replication.factor=1\n\
                 transaction.state.log.min.isr=1\ngroup.share.min.record.lock.duration.ms=1000\n";
-    let written = properties.and_then(|mut file| file.write_all(more.as_bytes()));
-    written.map_err(|e| e.to_string()).map(|()| place)
+    let written = properties.and_then(|mut file| file.write_all(extra.as_bytes()));
+    written.map_err(|e| e.to_string()).map(|()| node_dir)
 }
 
-fn begin(maker: Vendor) -> Result<(NodeDir, Server), String> {
-    let place = place()?;
-    place.format(maker)?;
-    let server = start(maker, &place)?;
-    Ok((place, server))
+fn start_new(vendor: Vendor) -> Result<(NodeDir, Server), String> {
+    let node_dir = configured_dir()?;
+    node_dir.format(vendor)?;
+    let server = start(vendor, &node_dir)?;
+    Ok((node_dir, server))
 }
 
-fn start(maker: Vendor, place: &NodeDir) -> Result<Server, String> {
-    let log = place.root.path().join("server.log");
-    Server::start(maker, &place.properties(), place.port, &log)
+fn start(vendor: Vendor, node_dir: &NodeDir) -> Result<Server, String> {
+    let log = node_dir.root.path().join("server.log");
+    Server::start(vendor, &node_dir.properties(), node_dir.port, &log)
 }
 
 /// Runs the consumers and returns their output.
-fn consumers(place: &NodeDir, release: &str, words: &[&str]) -> Result<String, String> {
-    let bootstrap = place.bootstrap();
-    let words = [&[bootstrap.as_str()], words].concat();
-    let child = java::start_piped("ShareFacts", release, &words)?;
+fn consumers(node_dir: &NodeDir, release: &str, args: &[&str]) -> Result<String, String> {
+    let bootstrap = node_dir.bootstrap();
+    let args = [&[bootstrap.as_str()], args].concat();
+    let child = java::start_piped("ShareFacts", release, &args)?;
     let output = child.wait_with_output().map_err(|e| e.to_string())?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         Ok(stdout)
     } else {
-        Err(format!("ShareFacts {}: {stdout}", words.join(" ")))
+        Err(format!("ShareFacts {}: {stdout}", args.join(" ")))
     }
 }
 
-fn facts(maker: Vendor, release: &str) -> Result<String, String> {
-    let (place, server) = begin(maker)?;
-    let output = consumers(&place, release, &["all"]);
-    let output = output.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.log_tail()))?;
+fn observe(vendor: Vendor, release: &str) -> Result<String, String> {
+    let (node_dir, server) = start_new(vendor)?;
+    let output = consumers(&node_dir, release, &["all"]);
+    let output = output.map_err(|reason| format!("{vendor:?}: {reason}\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(output)
 }
 
-fn killed() -> Result<(), String> {
-    let (place, server) = begin(Vendor::Milena)?;
-    consumers(&place, java::KAFKA, &["fill", "g", "t", RECORDS])?;
+fn check_after_kill() -> Result<(), String> {
+    let (node_dir, server) = start_new(Vendor::Milena)?;
+    consumers(&node_dir, java::KAFKA, &["fill", "g", "t", RECORDS])?;
     server.end(End::Killed)?;
-    let server = start(Vendor::Milena, &place)?;
-    let output = consumers(&place, java::KAFKA, &["drain", "g", "t", "100"])?;
+    let server = start(Vendor::Milena, &node_dir)?;
+    let output = consumers(&node_dir, java::KAFKA, &["drain", "g", "t", "100"])?;
     let expected = "drained: 100 0";
     if output.trim() != expected {
         return Err(format!(

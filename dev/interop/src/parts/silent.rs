@@ -5,15 +5,15 @@ use std::fs;
 use std::process::Command;
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server};
 use super::tls::{certificates, run_program, stores};
 
 pub fn run() -> Result<(), String> {
-    let (place, certificates) = (NodeDir::standalone()?, certificates()?);
+    let (node_dir, certificates) = (NodeDir::standalone()?, certificates()?);
     let [clients] = milena_testkit::free_ports();
-    let (port, controller) = (place.port, place.controller());
-    let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
+    let (port, controller) = (node_dir.port, node_dir.controller());
+    let properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
     let properties = format!(
         "{properties}listeners=PLAINTEXT://127.0.0.1:{port},SASL_SSL://127.0.0.1:{clients},CONTROLLER://{controller}\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT\n\
@@ -21,10 +21,10 @@ pub fn run() -> Result<(), String> {
          listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_alice=sesame;\n{}",
         stores(certificates.path(), "node1")
     );
-    fs::write(place.properties(), properties).map_err(|e| e.to_string())?;
-    place.format(Vendor::Milena)?;
-    let log = place.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &place.properties(), port, &log)?;
+    fs::write(node_dir.properties(), properties).map_err(|e| e.to_string())?;
+    node_dir.format(Vendor::Milena)?;
+    let log = node_dir.root.path().join("milena.log");
+    let server = Server::start(Vendor::Milena, &node_dir.properties(), port, &log)?;
     let mut python = Command::new("python3");
     python.arg(java::root().join("dev/interop/python/silent.py"));
     python.args([clients.to_string(), server.pid().to_string()]);

@@ -34,7 +34,7 @@ pub fn run() -> Result<(), String> {
         ("a dynamic quorum of one", InitialControllers::Standalone),
     ] {
         println!("  {name}");
-        to_and_fro(initial)?;
+        alternate(initial)?;
     }
     Ok(())
 }
@@ -84,37 +84,37 @@ impl NodeDir {
     }
 }
 
-fn to_and_fro(initial: InitialControllers) -> Result<(), String> {
+fn alternate(initial: InitialControllers) -> Result<(), String> {
     let [port, controller_port] = milena_testkit::free_ports();
-    let place = NodeDir {
+    let node_dir = NodeDir {
         root: milena_testkit::temp_dir(),
         port,
         controller_port,
         is_static: initial == InitialControllers::Unspecified,
     };
-    format_place(&place, initial)?;
-    kafka_lives(&place, 1)?;
-    check_first_records(&place)?;
-    we_live(&place, 2, false)?;
-    dump(&place)?;
-    kafka_lives(&place, 3)?;
-    we_live(&place, 4, true)?;
-    dump(&place)?;
-    kafka_lives(&place, 5)?;
+    format_dir(&node_dir, initial)?;
+    run_kafka(&node_dir, 1)?;
+    check_first_records(&node_dir)?;
+    run_milena(&node_dir, 2, false)?;
+    dump(&node_dir)?;
+    run_kafka(&node_dir, 3)?;
+    run_milena(&node_dir, 4, true)?;
+    dump(&node_dir)?;
+    run_kafka(&node_dir, 5)?;
     println!("    5 lives in turn, each in the next epoch");
     Ok(())
 }
 
-fn format_place(place: &NodeDir, initial: InitialControllers) -> Result<(), String> {
+fn format_dir(node_dir: &NodeDir, initial: InitialControllers) -> Result<(), String> {
     let request = FormatRequest {
         node: BrokerId(1),
         cluster_id: "AAAAAAAAAAAAAAAAAAABzg".to_owned(),
-        log_dirs: vec![place.data(), place.root.path().join("data2")],
-        metadata_dir: place.data(),
+        log_dirs: vec![node_dir.data(), node_dir.root.path().join("data2")],
+        metadata_dir: node_dir.data(),
         is_controller: true,
-        has_static_voters: place.is_static,
+        has_static_voters: node_dir.is_static,
         controller_listener: "CONTROLLER".to_owned(),
-        controller_endpoint: Some(("127.0.0.1".to_owned(), place.controller_port)),
+        controller_endpoint: Some(("127.0.0.1".to_owned(), node_dir.controller_port)),
         initial_controllers: initial,
         release_version: None,
         features: Vec::new(),
@@ -163,21 +163,21 @@ impl Drop for Node {
 }
 
 /// Starts Apache Kafka, waits until its broker is unfenced in this epoch, and stops it.
-fn kafka_lives(place: &NodeDir, epoch: i32) -> Result<(), String> {
-    let log = place.root.path().join(format!("node{epoch}.log"));
+fn run_kafka(node_dir: &NodeDir, epoch: i32) -> Result<(), String> {
+    let log = node_dir.root.path().join(format!("node{epoch}.log"));
     let pid = java::script(&[
         java::KAFKA,
         "node",
-        &place.properties()?.display().to_string(),
+        &node_dir.properties()?.display().to_string(),
         &log.display().to_string(),
     ])?;
     let node = Node(pid.trim().parse().map_err(|_| format!("no pid: {pid}"))?);
     let end = Instant::now() + START_TIMEOUT;
     loop {
-        let leads = batches(place)?
+        let is_leader = batches(node_dir)?
             .iter()
             .any(|batch| batch.epoch.0 == epoch && unfences(batch));
-        if leads {
+        if is_leader {
             return node.stop();
         }
         let has_exited = !Path::new(&format!("/proc/{}", node.0)).exists();
@@ -202,8 +202,8 @@ fn unfences(batch: &MetadataBatch) -> bool {
 }
 
 /// Returns every batch of the log in order, except one that is still being written.
-fn batches(place: &NodeDir) -> Result<Vec<MetadataBatch>, String> {
-    let mut segments: Vec<PathBuf> = fs::read_dir(place.partition())
+fn batches(node_dir: &NodeDir) -> Result<Vec<MetadataBatch>, String> {
+    let mut segments: Vec<PathBuf> = fs::read_dir(node_dir.partition())
         .map_err(|e| e.to_string())?
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.extension().is_some_and(|e| e == "log"))
@@ -218,10 +218,10 @@ fn batches(place: &NodeDir) -> Result<Vec<MetadataBatch>, String> {
 }
 
 /// Checks that Apache Kafka's log starts with the records of Milena's bootstrap snapshot, in order.
-fn check_first_records(place: &NodeDir) -> Result<(), String> {
-    let batches = batches(place)?;
+fn check_first_records(node_dir: &NodeDir) -> Result<(), String> {
+    let batches = batches(node_dir)?;
     let first = batches.first().ok_or("Apache Kafka wrote nothing")?;
-    let expected = if place.is_static { 1 } else { 3 };
+    let expected = if node_dir.is_static { 1 } else { 3 };
     if first.control.len() != expected
         || !matches!(first.control[0], ControlRecord::LeaderChange(_))
     {
@@ -229,19 +229,19 @@ fn check_first_records(place: &NodeDir) -> Result<(), String> {
     }
     let values: Vec<&Bytes> = batches.iter().flat_map(|batch| &batch.values).collect();
     let disk = OsDisk;
-    let ours = milena_node_dirs::metadata_log::bootstrap_records(&disk, &place.data());
-    let ours = ours.map_err(|e| e.to_string())?;
+    let expected_records = milena_node_dirs::metadata_log::bootstrap_records(&disk, &node_dir.data());
+    let expected_records = expected_records.map_err(|e| e.to_string())?;
     // The first record only begins the transaction.
-    let taken = values.get(1..=ours.len()).unwrap_or_default();
-    if taken.iter().copied().ne(&ours) {
+    let actual = values.get(1..=expected_records.len()).unwrap_or_default();
+    if actual.iter().copied().ne(&expected_records) {
         return Err("Apache Kafka's first records are not those of our bootstrap snapshot".into());
     }
     Ok(())
 }
 
 /// `kafka-dump-log` on segments, snapshots and indexes.
-fn dump(place: &NodeDir) -> Result<(), String> {
-    let entries = fs::read_dir(place.partition()).map_err(|e| e.to_string())?;
+fn dump(node_dir: &NodeDir) -> Result<(), String> {
+    let entries = fs::read_dir(node_dir.partition()).map_err(|e| e.to_string())?;
     let paths: Vec<PathBuf> = entries
         .filter_map(|entry| Some(entry.ok()?.path()))
         .collect();
@@ -301,8 +301,8 @@ struct Replica {
 }
 
 /// Opens Apache Kafka's log, wins `epoch` and appends. With `trim`, it deletes the log before the snapshot.
-fn we_live(place: &NodeDir, epoch: i32, trim: bool) -> Result<(), String> {
-    let mut replica = Replica::open(place)?;
+fn run_milena(node_dir: &NodeDir, epoch: i32, trim: bool) -> Result<(), String> {
+    let mut replica = Replica::open(node_dir)?;
     let active = replica.active.ok_or("we did not win an epoch")?;
     if active.0 != epoch {
         return Err(format!("we lead epoch {active}, not {epoch}"));
@@ -318,7 +318,7 @@ fn we_live(place: &NodeDir, epoch: i32, trim: bool) -> Result<(), String> {
                 .append(active, std::slice::from_ref(&value), now(), &mut effects);
         appended.map_err(|e| format!("{e:?}"))?;
     }
-    replica.carry_out(effects)?;
+    replica.execute(effects)?;
     replica.snapshot()?;
     if trim {
         let all = Retention {
@@ -334,9 +334,9 @@ fn we_live(place: &NodeDir, epoch: i32, trim: bool) -> Result<(), String> {
 }
 
 impl Replica {
-    fn open(place: &NodeDir) -> Result<Replica, String> {
+    fn open(node_dir: &NodeDir) -> Result<Replica, String> {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-        let (data, partition) = (place.data(), place.partition());
+        let (data, partition) = (node_dir.data(), node_dir.partition());
         let options = MetadataLogOptions::default();
         let (log, _) = MetadataLog::open(Arc::clone(&disk), &data, options, now())
             .map_err(|e| e.to_string())?;
@@ -348,9 +348,9 @@ impl Replica {
         config.endpoints = vec![Endpoint {
             name: "CONTROLLER".into(),
             host: "127.0.0.1".into(),
-            port: place.controller_port,
+            port: node_dir.controller_port,
         }];
-        if place.is_static {
+        if node_dir.is_static {
             config.static_voters = VoterSet::new([Voter {
                 key: ReplicaKey {
                     id: BrokerId(1),
@@ -377,11 +377,11 @@ impl Replica {
             active: None,
             loader: Loader::default(),
         };
-        replica.carry_out(effects)?;
+        replica.execute(effects)?;
         Ok(replica)
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) -> Result<(), String> {
+    fn execute(&mut self, effects: Vec<Effect>) -> Result<(), String> {
         let mut flush = false;
         for effect in effects {
             match effect {
@@ -400,7 +400,7 @@ impl Replica {
             self.raft
                 .flush(now(), &mut effects)
                 .map_err(|e| e.to_string())?;
-            self.carry_out(effects)?;
+            self.execute(effects)?;
         }
         Ok(())
     }

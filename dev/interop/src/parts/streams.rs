@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server, milena};
 use super::tool_host::ToolHost;
 
@@ -58,20 +58,20 @@ const RUNS: &[[Vendor; 3]] = &[
 
 pub fn run() -> Result<(), String> {
     let mut groups = Vec::new();
-    for makers in RUNS {
-        let group = work(&WORDS, makers).map_err(|reason| format!("{makers:?}: {reason}"))?;
+    for vendors in RUNS {
+        let group = run_application(&WORDS, vendors).map_err(|reason| format!("{vendors:?}: {reason}"))?;
         groups.push(group);
     }
     if groups.iter().any(|group| *group != groups[0]) {
         return Err(format!("the runs {RUNS:?} end with {groups:?}"));
     }
-    let older = [WORDS, JOINS].map(|of| Application {
+    let older = [WORDS, JOINS].map(|app| Application {
         release: OLDER_CLIENTS,
-        ..of
+        ..app
     });
     for application in [JOINS].iter().chain(&older) {
-        let worked = work(application, &[Vendor::Milena; 3]);
-        worked.map_err(|reason| {
+        let result = run_application(application, &[Vendor::Milena; 3]);
+        result.map_err(|reason| {
             let Application {
                 program, release, ..
             } = application;
@@ -82,20 +82,20 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Runs the application and returns its final view of the group.
-fn work(of: &Application, makers: &[Vendor; 3]) -> Result<String, String> {
-    let place = NodeDir::standalone()?;
-    let file = OpenOptions::new().append(true).open(place.properties());
+fn run_application(app: &Application, vendors: &[Vendor; 3]) -> Result<String, String> {
+    let node_dir = NodeDir::standalone()?;
+    let file = OpenOptions::new().append(true).open(node_dir.properties());
     file.and_then(|mut file| file.write_all(SETTINGS.as_bytes()))
         .map_err(|e| e.to_string())?;
-    place.format(makers[0])?;
-    let log = place.root.path().join("server.log");
-    let start = |maker: Vendor| Server::start(maker, &place.properties(), place.port, &log);
-    let mut server = start(makers[0])?;
-    let began = Instant::now();
-    let state = place.root.path().join("state").display().to_string();
-    let words = [&place.bootstrap(), &of.records.to_string(), &state];
-    let words = words.map(String::as_str);
-    let mut application = java::start_piped(of.program, of.release, &words)?;
+    node_dir.format(vendors[0])?;
+    let log = node_dir.root.path().join("server.log");
+    let start = |vendor: Vendor| Server::start(vendor, &node_dir.properties(), node_dir.port, &log);
+    let mut server = start(vendors[0])?;
+    let started_at = Instant::now();
+    let state = node_dir.root.path().join("state").display().to_string();
+    let args = [&node_dir.bootstrap(), &app.records.to_string(), &state];
+    let args = args.map(String::as_str);
+    let mut application = java::start_piped(app.program, app.release, &args)?;
     let stdout = application.stdout.take().ok_or("no pipe from java")?;
     let (mut at, mut group, mut done) = (0, String::new(), false);
     for line in BufReader::new(stdout).lines() {
@@ -103,28 +103,28 @@ fn work(of: &Application, makers: &[Vendor; 3]) -> Result<String, String> {
         let counted = line.strip_prefix("copied ").map(str::parse::<u64>);
         match counted {
             Some(counted) => {
-                let next = of.results * (at as u64 + 1) / 4;
-                if at + 1 < makers.len() && counted.is_ok_and(|counted| counted > next) {
-                    server.end(if makers[at] == makers[at + 1] {
+                let next = app.results * (at as u64 + 1) / 4;
+                if at + 1 < vendors.len() && counted.is_ok_and(|counted| counted > next) {
+                    server.end(if vendors[at] == vendors[at + 1] {
                         End::Killed
                     } else {
                         End::Clean
                     })?;
                     at += 1;
-                    server = start(makers[at])?;
+                    server = start(vendors[at])?;
                 }
             }
             None if line.starts_with("group ") => {
                 group = line;
-                if makers[at] == Vendor::Milena && of.release == java::KAFKA {
-                    compare_tools(&place)?;
+                if vendors[at] == Vendor::Milena && app.release == java::KAFKA {
+                    compare_tools(&node_dir)?;
                 }
                 drop(application.stdin.take());
             }
             None if line == "done" => done = true,
             None => return Err(format!("{line}\n-- the broker said:\n{}", server.log_tail())),
         }
-        if began.elapsed() > WAIT_TIMEOUT {
+        if started_at.elapsed() > WAIT_TIMEOUT {
             // It may already have exited.
             let _ended = application.kill();
             return Err(format!(
@@ -134,24 +134,24 @@ fn work(of: &Application, makers: &[Vendor; 3]) -> Result<String, String> {
         }
     }
     let status = application.wait().map_err(|e| e.to_string())?;
-    if !done || at + 1 < makers.len() {
+    if !done || at + 1 < vendors.len() {
         return Err(format!("it ended with {status}, done: {done}, at {at}"));
     }
     println!(
-        "  {} {} on {makers:?}: {} results, each exactly once, in {:.0} s; {group}",
-        of.program,
-        of.release,
-        of.results,
-        began.elapsed().as_secs_f32()
+        "  {} {} on {vendors:?}: {} results, each exactly once, in {:.0} s; {group}",
+        app.program,
+        app.release,
+        app.results,
+        started_at.elapsed().as_secs_f32()
     );
     server.end(End::Clean)?;
     Ok(group)
 }
 
 /// Checks that Kafka's and Milena's tools print the same for a group on Milena.
-fn compare_tools(place: &NodeDir) -> Result<(), String> {
+fn compare_tools(node_dir: &NodeDir) -> Result<(), String> {
     let mut kafka = ToolHost::start(java::KAFKA)?;
-    let (tool, bootstrap) = ("kafka-streams-groups", place.bootstrap());
+    let (tool, bootstrap) = ("kafka-streams-groups", node_dir.bootstrap());
     // Kafka prints in hash order.
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -159,18 +159,18 @@ fn compare_tools(place: &NodeDir) -> Result<(), String> {
         lines
     };
     for command in COMMANDS {
-        let words = ["--bootstrap-server", &bootstrap].into_iter();
-        let words: Vec<&str> = words.chain(command.split(' ')).collect();
-        let theirs = kafka.run(tool, &words, "")?;
-        let ours = Command::new(milena()?).arg(tool).args(&words).output();
-        let ours = ours.map_err(|e| e.to_string())?;
-        let stdout = String::from_utf8_lossy(&ours.stdout);
-        if sorted(&theirs.out) != sorted(&stdout) {
+        let args = ["--bootstrap-server", &bootstrap].into_iter();
+        let args: Vec<&str> = args.chain(command.split(' ')).collect();
+        let expected = kafka.run(tool, &args, "")?;
+        let actual = Command::new(milena()?).arg(tool).args(&args).output();
+        let actual = actual.map_err(|e| e.to_string())?;
+        let stdout = String::from_utf8_lossy(&actual.stdout);
+        if sorted(&expected.out) != sorted(&stdout) {
             return Err(format!(
                 "{tool} {command}: Kafka's tool says\n{}{}\nours\n{stdout}{}",
-                theirs.out,
-                theirs.err,
-                String::from_utf8_lossy(&ours.stderr)
+                expected.out,
+                expected.err,
+                String::from_utf8_lossy(&actual.stderr)
             ));
         }
     }

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::image::{contain, make_root};
+use super::image::{run_container, build_root};
 use super::java;
 use super::server::{End, Vendor, Server, command, with_options};
 use super::tool_host::ToolHost;
 use super::zookeeper::{NEW, OLD, ZooKeeper, tool, wait};
 
-pub mod by_hand;
+pub mod manual;
 pub mod killed;
 pub mod secured;
 
@@ -41,21 +41,21 @@ impl OldBroker {
         dir: &Path,
         id: i32,
         connect: &str,
-        more: &str,
+        extra: &str,
     ) -> Result<OldBroker, String> {
-        let mut broker = OldBroker::prepare(dir, id, connect, more)?;
-        broker.start_again(version)?;
+        let mut broker = OldBroker::prepare(dir, id, connect, extra)?;
+        broker.restart(version)?;
         Ok(broker)
     }
 
     /// Writes the properties file without starting the broker.
-    pub fn prepare(dir: &Path, id: i32, connect: &str, more: &str) -> Result<OldBroker, String> {
+    pub fn prepare(dir: &Path, id: i32, connect: &str, extra: &str) -> Result<OldBroker, String> {
         let [port] = milena_testkit::free_ports();
         fs::create_dir_all(dir).map_err(|e| e.to_string())?;
         let text = format!(
             "broker.id={id}\nzookeeper.connect={connect}\nlisteners=PLAINTEXT://127.0.0.1:{port}\n\
              offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\ntransaction.state.log.min.isr=1\n\
-             group.initial.rebalance.delay.ms=0\n{more}\n"
+             group.initial.rebalance.delay.ms=0\n{extra}\n"
         );
         let file = dir.join("server.properties");
         fs::write(&file, text).map_err(|e| e.to_string())?;
@@ -74,13 +74,13 @@ impl OldBroker {
     /// Adds a listener after the client listener.
     pub fn listen(&self, listener: &str) -> Result<(), String> {
         let text = fs::read_to_string(self.file()).map_err(|e| e.to_string())?;
-        let own = self.address();
-        let text = text.replacen(&own, &format!("{own},{listener}"), 1);
+        let address = self.address();
+        let text = text.replacen(&address, &format!("{address},{listener}"), 1);
         fs::write(self.file(), text).map_err(|e| e.to_string())
     }
 
     /// Restarts the broker on its existing data.
-    pub fn start_again(&mut self, version: &str) -> Result<(), String> {
+    pub fn restart(&mut self, version: &str) -> Result<(), String> {
         let mut command = Command::new(java::root().join("dev/interop/apache-kafka"));
         command
             .args([version, "class", "kafka.Kafka"])
@@ -111,7 +111,7 @@ impl OldBroker {
         Ok(())
     }
 
-    pub fn serves(&self) -> Result<(), String> {
+    pub fn wait_until_serving(&self) -> Result<(), String> {
         let output = || self.running.as_ref().map(Server::log_tail).unwrap_or_default();
         wait("Milena serves", || output().contains("Milena serves on "))
             .map_err(|reason| format!("{reason}\n{}", output()))
@@ -122,16 +122,16 @@ impl OldBroker {
 pub fn start_all(version: &str, nodes: &mut [OldBroker]) -> Result<(), String> {
     std::thread::scope(|scope| {
         let nodes = nodes.iter_mut();
-        let started = nodes.map(|node| scope.spawn(move || node.start_again(version)));
+        let started = nodes.map(|node| scope.spawn(move || node.restart(version)));
         let started: Vec<_> = started.collect();
-        let mut ended = started.into_iter().map(|one| one.join());
-        ended.try_for_each(|one| one.unwrap_or_else(|_| Err("a thread has panicked".into())))
+        let mut ended = started.into_iter().map(|handle| handle.join());
+        ended.try_for_each(|handle| handle.unwrap_or_else(|_| Err("a thread has panicked".into())))
     })
 }
 
 pub fn run() -> Result<(), String> {
-    classic()?;
-    three()
+    compose_volume()?;
+    three_nodes()
 }
 
 pub fn produce(at: &str, topic: &str, numbers: std::ops::Range<u32>) -> Result<(), String> {
@@ -152,7 +152,7 @@ pub fn produce(at: &str, topic: &str, numbers: std::ops::Range<u32>) -> Result<(
 }
 
 /// Writes records, a committed offset and a transaction.
-fn use_old(at: &str) -> Result<(), String> {
+fn populate(at: &str) -> Result<(), String> {
     let create = [
         "kafka-topics",
         "--create",
@@ -164,14 +164,14 @@ fn use_old(at: &str) -> Result<(), String> {
     tool(&[&create[..], &["--bootstrap-server", at]].concat())?;
     produce(at, "plain", 0..300)?;
     let read = ["kafka-console-consumer", "--topic", "plain", "--group", "g"];
-    let some = [
+    let limit_args = [
         "--from-beginning",
         "--max-messages",
         "100",
         "--bootstrap-server",
         at,
     ];
-    tool(&[&read[..], &some].concat())?;
+    tool(&[&read[..], &limit_args].concat())?;
     let bootstrap = format!("bootstrap.servers={at}");
     let perf = [
         "kafka-producer-perf-test",
@@ -193,32 +193,32 @@ fn use_old(at: &str) -> Result<(), String> {
 }
 
 /// Migrates a wurstmeister volume written by 2.5.0. Only the image and the container name change.
-fn classic() -> Result<(), String> {
+fn compose_volume() -> Result<(), String> {
     let is_root = Command::new("id").arg("-u").output();
     if is_root.is_ok_and(|id| id.stdout != b"0\n") {
         println!("  the classic file is left out: only root can make namespaces");
         return Ok(());
     }
     let temp_dir = milena_testkit::temp_dir();
-    let root = make_root(temp_dir.path())?;
-    let beside = PathBuf::from(format!("{}.zookeeper", root.display()));
-    let mut zookeeper = ZooKeeper::start_in(OLD, beside)?;
+    let root = build_root(temp_dir.path())?;
+    let zookeeper_dir = PathBuf::from(format!("{}.zookeeper", root.display()));
+    let mut zookeeper = ZooKeeper::start_in(OLD, zookeeper_dir)?;
     let data = root.join("kafka/kafka-logs-9a8b7c6d5e4f");
-    let more = format!(
+    let extra = format!(
         "log.dirs={}\noffsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1",
         data.display()
     );
     let connect = format!("127.0.0.1:{}", zookeeper.port);
-    let mut old = OldBroker::start("2.5.0", &temp_dir.path().join("old"), -1, &connect, &more)?;
+    let mut old = OldBroker::start("2.5.0", &temp_dir.path().join("old"), -1, &connect, &extra)?;
     let at = old.address();
-    use_old(&at)?;
+    populate(&at)?;
     old.stop()?;
-    zookeeper.go()?;
+    zookeeper.kill()?;
     let variables = [
         "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
         "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
     ];
-    let output = contain(&root, "start-kafka.sh", CHECK_SCRIPT, &variables)?;
+    let output = run_container(&root, "start-kafka.sh", CHECK_SCRIPT, &variables)?;
     for expected in [
         "kafka-logs-9a8b7c6d5e4f",
         "found an Apache Kafka cluster",
@@ -238,11 +238,11 @@ fn classic() -> Result<(), String> {
     println!(
         "  2.5.0's volume: another image and host name, and every record, offset and transaction is there"
     );
-    back_in_a_container(&root, &variables)
+    roll_back_in_container(&root, &variables)
 }
 
 /// The same service rolls the volume back, and can then report what it would migrate.
-fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
+fn roll_back_in_container(root: &Path, variables: &[&str]) -> Result<(), String> {
     let wait =
         "timeout 90 bash -c 'sleep 2; while pgrep -x milena > /dev/null; do sleep 0.2; done'";
     for (task, expected) in [
@@ -252,7 +252,7 @@ fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
         ),
         ("dry-run", "Nothing was changed.\n"),
     ] {
-        let output = contain(root, &format!("milena container {task}"), wait, variables)?;
+        let output = run_container(root, &format!("milena container {task}"), wait, variables)?;
         if !output.contains(expected) || !output.contains("ended: 0\n") {
             return Err(format!("{task}: {output}"));
         }
@@ -261,45 +261,45 @@ fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
 }
 
 /// Migrates three 3.9.2 nodes. The one that stopped last has the most records and restarts last.
-fn three() -> Result<(), String> {
+fn three_nodes() -> Result<(), String> {
     let temp_dir = milena_testkit::temp_dir();
     let zookeeper = ZooKeeper::start_in(NEW, temp_dir.path().join("zookeeper"))?;
     let connect = format!("127.0.0.1:{}", zookeeper.port);
     let mut nodes: Vec<OldBroker> = Vec::new();
     for id in 1..=3 {
         let dir = temp_dir.path().join(id.to_string());
-        let more = format!(
+        let extra = format!(
             "log.dirs={0}/a,{0}/b\nsuper.users=User:ANONYMOUS\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer",
             dir.display()
         );
-        nodes.push(OldBroker::start("3.9.2", &dir, id, &connect, &more)?);
+        nodes.push(OldBroker::start("3.9.2", &dir, id, &connect, &extra)?);
     }
     // The first one is the controller.
     let first = nodes[0].address();
     let mut tools = ToolHost::start("3.9.2")?;
-    let mut kafka = |words: &[&str]| {
+    let mut kafka = |args: &[&str]| {
         let at = ["--bootstrap-server", &*first];
-        tools.ok(words[0], &[&words[1..], &at].concat(), "")
+        tools.ok(args[0], &[&args[1..], &at].concat(), "")
     };
-    let copies = ["--partitions", "3", "--replication-factor", "3"];
+    let replication = ["--partitions", "3", "--replication-factor", "3"];
     let create = ["kafka-topics", "--create", "--topic"];
-    kafka(&[&create[..], &["orders"], &copies].concat())?;
-    kafka(&[&create[..], &["doomed"], &copies].concat())?;
+    kafka(&[&create[..], &["orders"], &replication].concat())?;
+    kafka(&[&create[..], &["doomed"], &replication].concat())?;
     let compact = ["--config", "cleanup.policy=compact"];
-    kafka(&[&create[..], &["latest"], &copies, &compact].concat())?;
+    kafka(&[&create[..], &["latest"], &replication, &compact].concat())?;
     let alice = ["--entity-type", "users", "--entity-name", "alice"];
     let alter = ["kafka-configs", "--alter", "--add-config"];
     kafka(&[&alter[..], &["SCRAM-SHA-256=[password=wonder]"], &alice].concat())?;
     kafka(&[&alter[..], &["producer_byte_rate=1048576"], &alice].concat())?;
-    let right = [
+    let acl = [
         "--add",
         "--allow-principal",
         "User:alice",
         "--operation",
         "Read",
     ];
-    let there = ["--topic", "orders", "--bootstrap-server", &first];
-    tool(&[&["kafka-acls"], &right[..], &there].concat())?;
+    let target_args = ["--topic", "orders", "--bootstrap-server", &first];
+    tool(&[&["kafka-acls"], &acl[..], &target_args].concat())?;
     produce(&first, "orders", 0..300)?;
     nodes[2].stop()?;
     produce(&first, "orders", 300..400)?;
@@ -311,7 +311,7 @@ fn three() -> Result<(), String> {
     for node in [2, 1, 0] {
         nodes[node].start_milena()?;
     }
-    nodes.iter().try_for_each(OldBroker::serves)?;
+    nodes.iter().try_for_each(OldBroker::wait_until_serving)?;
     check_three(&nodes)?;
     println!("  three nodes of 3.9.2: the last in-sync replica leads, and all come together");
     nodes.iter_mut().try_for_each(OldBroker::stop)
@@ -328,9 +328,9 @@ fn check_records(read: &str) -> Result<(), String> {
 
 fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
     let at = nodes[0].address();
-    let run_tool = |words: &[&str]| {
-        let there = ["--bootstrap-server", &*at];
-        tool(&[&words[..1], &there, &words[1..]].concat())
+    let run_tool = |args: &[&str]| {
+        let target_args = ["--bootstrap-server", &*at];
+        tool(&[&args[..1], &target_args, &args[1..]].concat())
     };
     wait("all replicas are in sync", || {
         let topics = run_tool(&[
@@ -358,7 +358,7 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
         let line = lines.find(|line| line.contains("eligible.leader.replicas.version"));
         line.is_some_and(|line| line.contains("FinalizedVersionLevel: 1"))
     })?;
-    for (words, expected) in [
+    for (args, expected) in [
         (&["kafka-topics", "--list"][..], "latest"),
         (&["kafka-acls", "--list"], "User:alice"),
         (
@@ -374,9 +374,9 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
             "CurrentVoters",
         ),
     ] {
-        let output = run_tool(words)?;
+        let output = run_tool(args)?;
         if !output.contains(expected) || output.contains("doomed") {
-            return Err(format!("{words:?}: {output}"));
+            return Err(format!("{args:?}: {output}"));
         }
     }
     let logs = nodes

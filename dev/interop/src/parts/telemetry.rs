@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::dashboards::page::{self, Page};
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server, milena};
 use super::{responses, java};
 
@@ -20,21 +20,21 @@ const PAUSE: Duration = Duration::from_millis(30);
 
 pub fn run() -> Result<(), String> {
     responses::compare(&["telemetry"])?;
-    let place = NodeDir::standalone()?;
+    let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let file = File::options().append(true).open(place.properties());
+    let file = File::options().append(true).open(node_dir.properties());
     let written = file.and_then(|mut file| writeln!(file, "metrics.listener=localhost:{port}"));
     written.map_err(|error| error.to_string())?;
-    place.format(Vendor::Milena)?;
-    let log = place.root.path().join("milena.log");
-    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
-    let bootstrap = place.bootstrap();
+    node_dir.format(Vendor::Milena)?;
+    let log = node_dir.root.path().join("milena.log");
+    let server = Server::start(Vendor::Milena, &node_dir.properties(), node_dir.port, &log)?;
+    let bootstrap = node_dir.bootstrap();
     subscribe(&bootstrap)?;
-    work("kafka-console-producer", &bootstrap, &[])?;
+    run_client("kafka-console-producer", &bootstrap, &[])?;
     let count = RECORDS.to_string();
     let read = ["--from-beginning", "--max-messages", &count];
-    work("kafka-console-consumer", &bootstrap, &read)?;
-    let shown = wait_for(port, |page| {
+    run_client("kafka-console-consumer", &bootstrap, &read)?;
+    let series_count = wait_for(port, |page| {
         let sent = value(page, "kafka_client_producer_record_send_total");
         let read = value(
             page,
@@ -43,7 +43,7 @@ pub fn run() -> Result<(), String> {
         sent == RECORDS as f64 && read == RECORDS as f64
     })?;
     server.end(End::Clean)?;
-    println!("  Java's clients have pushed {shown} series");
+    println!("  Java's clients have pushed {series_count} series");
     Ok(())
 }
 
@@ -70,7 +70,7 @@ fn finish(status: std::io::Result<std::process::ExitStatus>) -> Result<(), Strin
 }
 
 /// Runs a Kafka tool and periodically writes a line to its input.
-fn work(name: &str, bootstrap: &str, flags: &[&str]) -> Result<(), String> {
+fn run_client(name: &str, bootstrap: &str, flags: &[&str]) -> Result<(), String> {
     let mut tool = java::tool(name, java::KAFKA)?;
     tool.args(["--bootstrap-server", bootstrap, "--topic", "orders"]);
     tool.args(flags).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -95,17 +95,17 @@ fn value(page: &Page, name: &str) -> f64 {
     series.map(|(_, value)| value).sum()
 }
 
-/// Waits until `holds` accepts the page, and returns the number of client series.
-fn wait_for(port: u16, holds: impl Fn(&Page) -> bool) -> Result<usize, String> {
+/// Waits until `condition` accepts the page, and returns the number of client series.
+fn wait_for(port: u16, condition: impl Fn(&Page) -> bool) -> Result<usize, String> {
     let end = Instant::now() + TIMEOUT;
     loop {
         let page = page::get(port)?;
-        let of_clients = page.keys().filter(|s| s.name.starts_with("kafka_client_"));
-        if holds(&page) {
-            return Ok(of_clients.count());
+        let client_series = page.keys().filter(|s| s.name.starts_with("kafka_client_"));
+        if condition(&page) {
+            return Ok(client_series.count());
         }
         if Instant::now() > end {
-            let names: Vec<&str> = of_clients.map(|series| series.name.as_str()).collect();
+            let names: Vec<&str> = client_series.map(|series| series.name.as_str()).collect();
             return Err(format!("other metrics than expected: {}", names.join(" ")));
         }
         thread::sleep(PAUSE);

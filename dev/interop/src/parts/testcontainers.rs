@@ -7,9 +7,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use milena_xtask::release::succeed;
+use milena_xtask::release::run_checked;
 
-use super::image::{contain, forget_data, is_root, make_root};
+use super::image::{run_container, clear_data, is_root, build_root};
 use super::server::milena;
 
 /// The start sequence of one module.
@@ -194,9 +194,9 @@ pub fn run() -> Result<(), String> {
         return Ok(());
     }
     let temp_dir = milena_testkit::temp_dir();
-    let root = make_root(temp_dir.path())?;
+    let root = build_root(temp_dir.path())?;
     let secrets = root.join("etc/kafka/secrets");
-    succeed(Command::new("sh").args(["-c", KEY_STORE]).arg(secrets))?;
+    run_checked(Command::new("sh").args(["-c", KEY_STORE]).arg(secrets))?;
     MODULES.iter().try_for_each(|module| replay(&root, module))
 }
 
@@ -204,7 +204,7 @@ pub fn replay(root: &Path, module: &Module) -> Result<(), String> {
     let Module {
         name, ready, check, ..
     } = module;
-    forget_data(root)?;
+    clear_data(root)?;
     let script = format!("exec > /tmp/stdout\n{}\n", module.steps.join("\n"));
     fs::write(root.join("tmp/start"), script).map_err(|error| error.to_string())?;
     let variables = module.variables.iter().flat_map(|group| {
@@ -214,14 +214,14 @@ pub fn replay(root: &Path, module: &Module) -> Result<(), String> {
     let wait =
         format!("timeout 60 sh -c 'until grep -qs \"{ready}\" /tmp/stdout; do sleep .05; done'");
     let checks = format!("set -ex\n{wait}\n{CHECK_SCRIPT}\n{check}\n{MAPPED}");
-    let output = contain(
+    let output = run_container(
         root,
         "sh /tmp/start",
         &checks,
         &variables.collect::<Vec<_>>(),
     )?;
     // The module has edited the image's scripts.
-    succeed(
+    run_checked(
         Command::new(milena()?)
             .args(["install-tools", "--image"])
             .arg(root),

@@ -31,8 +31,8 @@ keytool -importcert -noprompt -alias ca -file ca.pem -keystore trust.jks -storet
 
 pub fn run() -> Result<(), String> {
     let cluster = Cluster::start()?;
-    let used = cluster.use_it();
-    used.map_err(|reason| cluster.report(&reason))?;
+    let result = cluster.exercise();
+    result.map_err(|reason| cluster.report(&reason))?;
     cluster.milena.end(End::Clean)?;
     // Without the other node's vote, a clean shutdown would wait a long time for a controller.
     cluster.kafka.end(End::Killed)?;
@@ -71,12 +71,12 @@ pub(super) fn stores(root: &Path, name: &str) -> String {
 impl Cluster {
     fn start() -> Result<Cluster, String> {
         let root = certificates()?;
-        let [one, two, first, second] = milena_testkit::free_ports();
+        let [milena_port, kafka_port, first, second] = milena_testkit::free_ports();
         let voters = format!("1@localhost:{first},2@localhost:{second}");
         let mut nodes = Vec::new();
-        for (maker, id, port, controller_port) in [
-            (Vendor::Milena, 1, one, first),
-            (Vendor::Kafka, 2, two, second),
+        for (vendor, id, port, controller_port) in [
+            (Vendor::Milena, 1, milena_port, first),
+            (Vendor::Kafka, 2, kafka_port, second),
         ] {
             let path = root.path().join(format!("node{id}.properties"));
             let data = root.path().join(format!("data{id}"));
@@ -102,13 +102,13 @@ impl Cluster {
             format.arg(&path);
             run_program(format, "")?;
             let log = root.path().join(format!("node{id}.log"));
-            nodes.push(Server::launch(maker, command(maker, &path)?, &log)?);
+            nodes.push(Server::launch(vendor, command(vendor, &path)?, &log)?);
         }
         let client = format!("security.protocol=SSL\n{}", stores(root.path(), "client"));
         fs::write(root.path().join("client.properties"), client).map_err(|e| e.to_string())?;
         let kafka = nodes.pop().ok_or("there are two nodes")?;
         let milena = nodes.pop().ok_or("there are two nodes")?;
-        let ports = [one, two];
+        let ports = [milena_port, kafka_port];
         Ok(Cluster {
             milena,
             kafka,
@@ -122,7 +122,7 @@ impl Cluster {
         format!("{reason}\n-- Milena said:\n{milena}\n-- Apache Kafka said:\n{kafka}")
     }
 
-    fn use_it(&self) -> Result<(), String> {
+    fn exercise(&self) -> Result<(), String> {
         let deadline = Instant::now() + TIMEOUT;
         while !self
             .kcat(0, &["-L"], "")
@@ -134,7 +134,7 @@ impl Cluster {
             std::thread::sleep(Duration::from_millis(200));
         }
         let numbers: Vec<String> = (1..=LINES).map(|n| n.to_string()).collect();
-        let typed = numbers.join("\n") + "\n";
+        let input = numbers.join("\n") + "\n";
         for (topic, leaders) in [("java", "1:2"), ("librdkafka", "2:1")] {
             self.java(
                 "kafka-topics",
@@ -150,7 +150,7 @@ impl Cluster {
             )?;
         }
         // Produce through one node and consume through the other.
-        self.java("kafka-console-producer", 0, &["--topic", "java"], &typed)?;
+        self.java("kafka-console-producer", 0, &["--topic", "java"], &input)?;
         let count = LINES.to_string();
         let read = [
             "--topic",
@@ -161,8 +161,8 @@ impl Cluster {
             "--max-messages",
             &count,
         ];
-        let by_java = self.java("kafka-console-consumer", 1, &read, "")?;
-        self.kcat(1, &["-P", "-t", "librdkafka", "-p", "0"], &typed)?;
+        let java_output = self.java("kafka-console-consumer", 1, &read, "")?;
+        self.kcat(1, &["-P", "-t", "librdkafka", "-p", "0"], &input)?;
         let read = [
             "-C",
             "-t",
@@ -174,18 +174,18 @@ impl Cluster {
             "-e",
             "-q",
         ];
-        let by_kcat = self.kcat(0, &read, "")?;
-        if by_java != typed || by_kcat != typed {
+        let kcat_output = self.kcat(0, &read, "")?;
+        if java_output != input || kcat_output != input {
             return Err("other records were read than written".into());
         }
         if self.python("java")? != "by python\n" {
             return Err("kafka-python reads another record than it wrote".into());
         }
-        self.wait_for_copies(deadline)
+        self.wait_for_replicas(deadline)
     }
 
     /// Waits until each node has replicated the other's partitions over TLS.
-    fn wait_for_copies(&self, deadline: Instant) -> Result<(), String> {
+    fn wait_for_replicas(&self, deadline: Instant) -> Result<(), String> {
         loop {
             let described = self.java(
                 "kafka-topics",
@@ -203,7 +203,7 @@ impl Cluster {
     }
 
     /// Runs an Apache Kafka tool against one of the nodes.
-    fn java(&self, name: &str, node: usize, words: &[&str], typed: &str) -> Result<String, String> {
+    fn java(&self, name: &str, node: usize, args: &[&str], input: &str) -> Result<String, String> {
         let mut tool = java::tool(name, java::KAFKA)?;
         tool.args([
             "--bootstrap-server",
@@ -211,8 +211,8 @@ impl Cluster {
         ]);
         tool.arg("--command-config")
             .arg(self.root.path().join("client.properties"));
-        tool.args(words);
-        run_program(tool, typed)
+        tool.args(args);
+        run_program(tool, input)
     }
 
     /// Produces and consumes with kafka-python, and returns the consumed records.
@@ -226,7 +226,7 @@ impl Cluster {
         run_program(python, "")
     }
 
-    fn kcat(&self, node: usize, words: &[&str], typed: &str) -> Result<String, String> {
+    fn kcat(&self, node: usize, args: &[&str], input: &str) -> Result<String, String> {
         let mut kcat = Command::new("timeout");
         kcat.args([
             TIMEOUT_SECONDS,
@@ -243,13 +243,13 @@ impl Cluster {
             let file = self.root.path().join(file);
             kcat.args(["-X", &format!("{key}={}", file.display())]);
         }
-        kcat.args(words);
-        run_program(kcat, typed)
+        kcat.args(args);
+        run_program(kcat, input)
     }
 }
 
 /// Runs a program with this input and returns its output.
-pub(super) fn run_program(mut program: Command, typed: &str) -> Result<String, String> {
+pub(super) fn run_program(mut program: Command, input: &str) -> Result<String, String> {
     program
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -257,7 +257,7 @@ pub(super) fn run_program(mut program: Command, typed: &str) -> Result<String, S
     let mut child = program.spawn().map_err(|e| format!("{program:?}: {e}"))?;
     if let Some(mut stdin) = child.stdin.take() {
         // If the program does not read its input, its exit status explains why.
-        let _ = stdin.write_all(typed.as_bytes());
+        let _ = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output().map_err(|e| e.to_string())?;
     if output.status.success() {

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server, milena};
 use super::tool_host::{ToolOutput, ToolHost};
 
@@ -34,12 +34,12 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn results_on(maker: Vendor, java: &mut ToolHost) -> Result<String, String> {
-    let place = NodeDir::standalone()?;
+fn results_on(vendor: Vendor, java: &mut ToolHost) -> Result<String, String> {
+    let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let path = place.properties();
+    let path = node_dir.properties();
     let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
-    let (plain, controller) = (place.bootstrap(), place.controller());
+    let (plain, controller) = (node_dir.bootstrap(), node_dir.controller());
     text += &format!(
         "listeners=PLAINTEXT://{plain},SASL://127.0.0.1:{port},CONTROLLER://{controller}\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT\n\
@@ -51,9 +51,9 @@ fn results_on(maker: Vendor, java: &mut ToolHost) -> Result<String, String> {
          super.users=User:ANONYMOUS;User:alice\n"
     );
     fs::write(&path, text).map_err(|e| e.to_string())?;
-    place.format(maker)?;
-    let log = place.root.path().join("log");
-    let server = Server::start(maker, &path, place.port, &log)?;
+    node_dir.format(vendor)?;
+    let log = node_dir.root.path().join("log");
+    let server = Server::start(vendor, &path, node_dir.port, &log)?;
     let create = ["--bootstrap-server", &plain, "--create", "--topic"];
     for topic in ["carols", "others"] {
         java.ok("kafka-topics", &[&create[..], &[topic]].concat(), "")?;
@@ -67,30 +67,30 @@ fn results_on(maker: Vendor, java: &mut ToolHost) -> Result<String, String> {
     ];
     let add = [&add[..], &["--operation", "Describe", "--topic", "carols"]].concat();
     java.ok("kafka-acls", &add, "")?;
-    let mut life = Lifecycle {
+    let mut lifecycle = Lifecycle {
         address: format!("127.0.0.1:{port}"),
-        place: &place,
+        node_dir: &node_dir,
         java,
         transcript: String::new(),
     };
     for tools in [Tools::Java, Tools::Ours] {
-        life.live(tools)
-            .map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
+        lifecycle.exercise(tools)
+            .map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
     }
-    let transcript = life.transcript;
+    let transcript = lifecycle.transcript;
     server.end(End::Clean)?;
     Ok(transcript)
 }
 
 struct Lifecycle<'a> {
     address: String,
-    place: &'a NodeDir,
+    node_dir: &'a NodeDir,
     java: &'a mut ToolHost,
     transcript: String,
 }
 
 impl Lifecycle<'_> {
-    fn live(&mut self, tools: Tools) -> Result<(), String> {
+    fn exercise(&mut self, tools: Tools) -> Result<(), String> {
         let owner = ["--owner-principal", "User:carol"];
         let create = [
             "--create",
@@ -100,14 +100,14 @@ impl Lifecycle<'_> {
             "User:bob",
         ];
         let create = [&create[..], &owner].concat();
-        let made = self.run_ok(tools, "alice", &create)?;
-        let row = made.out.lines().last().unwrap_or_default();
-        let words: Vec<&str> = row.split_whitespace().collect();
-        let [id, hmac, owned, requested, renewed, ..] = words[..] else {
-            return Err(format!("{tools:?} shows no token: {made:?}"));
+        let created = self.run_ok(tools, "alice", &create)?;
+        let row = created.out.lines().last().unwrap_or_default();
+        let columns: Vec<&str> = row.split_whitespace().collect();
+        let [id, hmac, token_owner, requester, renewer, ..] = columns[..] else {
+            return Err(format!("{tools:?} shows no token: {created:?}"));
         };
         self.transcript += &format!(
-            "{tools:?}: a token of {owned}, asked for by {requested}, renewed by {renewed}\n"
+            "{tools:?}: a token of {token_owner}, asked for by {requester}, renewed by {renewer}\n"
         );
         let token = format!(
             "{MODULES}.scram.ScramLoginModule required username=\"{id}\" password=\"{hmac}\" tokenauth=true;"
@@ -115,8 +115,8 @@ impl Lifecycle<'_> {
         let token = self.file("token", "SCRAM-SHA-512", &token)?;
         self.until_listed(tools, &token, Some("carols"))?;
         self.transcript += &format!("{tools:?}: its holder sees the owner's topics\n");
-        let own = ["--create", "--max-life-time-period", "-1"];
-        self.record(tools, "and makes a token", &token, &own)?;
+        let own_token_args = ["--create", "--max-life-time-period", "-1"];
+        self.record(tools, "and makes a token", &token, &own_token_args)?;
         self.record(tools, "and shows tokens", &token, &["--describe"])?;
         let renew = ["--renew", "--renew-time-period", "-1", "--hmac", hmac];
         let expire = ["--expire", "--expiry-time-period", "-1", "--hmac", hmac];
@@ -125,14 +125,14 @@ impl Lifecycle<'_> {
         self.record(tools, "dora asks for one of carol's", &dora, &create)?;
         self.record(tools, "dora renews it", &dora, &renew)?;
         self.record(tools, "bob renews it", &bob, &renew)?;
-        let seen = self.run(
+        let visible = self.run(
             tools,
             "kafka-delegation-tokens",
             &bob,
             &[&["--describe"], &owner[..]].concat(),
         )?;
-        let seen = seen.out.matches(id).count();
-        self.transcript += &format!("{tools:?}: bob sees {seen}\n");
+        let visible = visible.out.matches(id).count();
+        self.transcript += &format!("{tools:?}: bob sees {visible}\n");
         self.record(tools, "dora ends it", &dora, &expire)?;
         self.record(tools, "bob ends it", &bob, &expire)?;
         self.until_listed(tools, &token, None)?;
@@ -142,7 +142,7 @@ impl Lifecycle<'_> {
 
     /// Writes a tool's login properties to a file.
     fn file(&self, name: &str, mechanism: &str, line: &str) -> Result<String, String> {
-        let path = self.place.root.path().join(format!("{name}.properties"));
+        let path = self.node_dir.root.path().join(format!("{name}.properties"));
         let text = format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.jaas.config={line}\n"
         );
@@ -161,7 +161,7 @@ impl Lifecycle<'_> {
         tools: Tools,
         tool: &str,
         client: &str,
-        words: &[&str],
+        args: &[&str],
     ) -> Result<ToolOutput, String> {
         let server = [
             "--bootstrap-server",
@@ -169,11 +169,11 @@ impl Lifecycle<'_> {
             "--command-config",
             client,
         ];
-        let words = [&server[..], words].concat();
+        let args = [&server[..], args].concat();
         if tools == Tools::Java {
-            return self.java.run(tool, &words, "");
+            return self.java.run(tool, &args, "");
         }
-        let output = Command::new(milena()?).arg(tool).args(words).output();
+        let output = Command::new(milena()?).arg(tool).args(args).output();
         let output = output.map_err(|e| format!("{tool}: {e}"))?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         Ok(ToolOutput {
@@ -184,12 +184,12 @@ impl Lifecycle<'_> {
     }
 
     /// Runs a command that must succeed.
-    fn run_ok(&mut self, tools: Tools, user: &str, words: &[&str]) -> Result<ToolOutput, String> {
+    fn run_ok(&mut self, tools: Tools, user: &str, args: &[&str]) -> Result<ToolOutput, String> {
         let client = self.user(user)?;
-        let output = self.run(tools, "kafka-delegation-tokens", &client, words)?;
+        let output = self.run(tools, "kafka-delegation-tokens", &client, args)?;
         match output.status {
             0 => Ok(output),
-            _ => Err(format!("{tools:?} {words:?}: {output:?}")),
+            _ => Err(format!("{tools:?} {args:?}: {output:?}")),
         }
     }
 
@@ -198,11 +198,11 @@ impl Lifecycle<'_> {
     fn record(
         &mut self,
         tools: Tools,
-        what: &str,
+        description: &str,
         client: &str,
-        words: &[&str],
+        args: &[&str],
     ) -> Result<(), String> {
-        let output = self.run(tools, "kafka-delegation-tokens", client, words)?;
+        let output = self.run(tools, "kafka-delegation-tokens", client, args)?;
         let lines = output.out.lines().chain(output.err.lines());
         let reason = lines
             .filter_map(|line| Some(line.split_once("errors.")?.1))
@@ -212,7 +212,7 @@ impl Lifecycle<'_> {
             (_, Tools::Ours) => "refused",
             (_, Tools::Java) => reason.unwrap_or("refused"),
         };
-        self.transcript += &format!("{tools:?}: {what}: {outcome}\n");
+        self.transcript += &format!("{tools:?}: {description}: {outcome}\n");
         Ok(())
     }
 

@@ -63,16 +63,16 @@ impl ToolHost {
     }
 
     /// Runs a tool by its script's name, with or without `.sh`.
-    pub fn run(&mut self, tool: &str, words: &[&str], typed: &str) -> Result<ToolOutput, String> {
+    pub fn run(&mut self, tool: &str, args: &[&str], input: &str) -> Result<ToolOutput, String> {
         let main = self.main_class(tool)?;
-        let sent = self.send(&main, words, typed);
+        let sent = self.send(&main, args, input);
         sent.map_err(|e| format!("{tool} {}: no JVM to run it: {e}", self.version))?;
         self.invocations += 1;
         let output = self.outputs.recv_timeout(RESPONSE_TIMEOUT);
-        let output = output.map_err(|e| format!("{tool} {} {words:?}: {e}", self.version))?;
+        let output = output.map_err(|e| format!("{tool} {} {args:?}: {e}", self.version))?;
         match output.status {
             TIMED_OUT => Err(format!(
-                "{tool} {} {words:?} does not end:\n{}{}",
+                "{tool} {} {args:?} does not end:\n{}{}",
                 self.version, output.out, output.err
             )),
             _ => Ok(output),
@@ -80,12 +80,12 @@ impl ToolHost {
     }
 
     /// Like [`ToolHost::run`], but requires success and returns the output.
-    pub fn ok(&mut self, tool: &str, words: &[&str], typed: &str) -> Result<ToolOutput, String> {
-        let output = self.run(tool, words, typed)?;
+    pub fn ok(&mut self, tool: &str, args: &[&str], input: &str) -> Result<ToolOutput, String> {
+        let output = self.run(tool, args, input)?;
         match output.status {
             0 => Ok(output),
             status => Err(format!(
-                "{tool} {} {words:?}: status {status}\n{}{}",
+                "{tool} {} {args:?}: status {status}\n{}{}",
                 self.version, output.out, output.err
             )),
         }
@@ -101,18 +101,18 @@ impl ToolHost {
         Ok(main)
     }
 
-    fn send(&mut self, main: &str, words: &[&str], typed: &str) -> std::io::Result<()> {
+    fn send(&mut self, main: &str, args: &[&str], input: &str) -> std::io::Result<()> {
         let mut bytes = TOOL_MS_MAX.to_be_bytes().to_vec();
         let text = |text: &str, bytes: &mut Vec<u8>| {
             bytes.extend((text.len() as u32).to_be_bytes());
             bytes.extend(text.as_bytes());
         };
         text(main, &mut bytes);
-        bytes.extend((words.len() as u32).to_be_bytes());
-        for word in words {
-            text(word, &mut bytes);
+        bytes.extend((args.len() as u32).to_be_bytes());
+        for arg in args {
+            text(arg, &mut bytes);
         }
-        text(typed, &mut bytes);
+        text(input, &mut bytes);
         self.pipe.write_all(&bytes)?;
         self.pipe.flush()
     }

@@ -40,54 +40,54 @@ pub fn run() -> Result<(), String> {
             "these lines name port {PORT}, and something else has it"
         ));
     }
-    let place = milena_testkit::temp_dir();
-    let ours = Scripts {
+    let work_dir = milena_testkit::temp_dir();
+    let scripts = Scripts {
         milena: milena()?,
-        place: place.path().to_owned(),
+        work_dir: work_dir.path().to_owned(),
     };
-    let log = place.path().join("milena.log");
+    let log = work_dir.path().join("milena.log");
     let server = Server::spawn(
         Vendor::Milena,
-        ours.command("kafka-server-start.sh"),
+        scripts.command("kafka-server-start.sh"),
         PORT,
         &log,
     )?;
-    let checked = check(&ours);
+    let checked = check(&scripts);
     checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)
 }
 
-fn check(ours: &Scripts) -> Result<(), String> {
-    let mut written = ours.lines()?;
+fn check(scripts: &Scripts) -> Result<(), String> {
+    let mut written = scripts.lines()?;
     println!("  our tools: {} records there and back", written.len());
     let mut kafka = ToolHost::start(java::KAFKA)?;
-    theirs(&mut kafka, java::KAFKA, &mut written)?;
+    run_kafka_tools(&mut kafka, java::KAFKA, &mut written)?;
     for line in COMPARED_COMMANDS {
-        same(ours, &mut kafka, line)?;
+        compare_output(scripts, &mut kafka, line)?;
     }
     println!(
         "  {} lines say the same by our tools as by Kafka's 4.4.0",
         COMPARED_COMMANDS.len()
     );
     drop(kafka);
-    theirs(&mut ToolHost::start("2.5.0")?, "2.5.0", &mut written)
+    run_kafka_tools(&mut ToolHost::start("2.5.0")?, "2.5.0", &mut written)
 }
 
 /// The scripts in `bin`.
 struct Scripts {
     milena: PathBuf,
-    place: PathBuf,
+    work_dir: PathBuf,
 }
 
 impl Scripts {
     fn command(&self, line: &str) -> Command {
         let bin = std::path::absolute(java::root().join("bin")).unwrap_or_default();
-        let mut words = line.split(' ');
-        let mut command = Command::new(bin.join(words.next().unwrap_or_default()));
+        let mut args = line.split(' ');
+        let mut command = Command::new(bin.join(args.next().unwrap_or_default()));
         command
-            .args(words)
+            .args(args)
             .env("MILENA_BIN", &self.milena)
-            .current_dir(&self.place);
+            .current_dir(&self.work_dir);
         command.stdin(Stdio::null());
         command
     }
@@ -99,10 +99,10 @@ impl Scripts {
         let typed: Vec<String> = (1..=3).map(|n| format!("typed {n}")).collect();
         self.type_lines(&typed)?;
         let piped: Vec<String> = (1..=500).map(|n| format!("from a file {n}")).collect();
-        let file = self.place.join("loans.txt");
+        let file = self.work_dir.join("loans.txt");
         std::fs::write(&file, piped.join("\n")).map_err(|e| e.to_string())?;
         let file = File::open(&file).map_err(|e| e.to_string())?;
-        finished(PRODUCE, self.command(PRODUCE).stdin(file))?;
+        run_to_completion(PRODUCE, self.command(PRODUCE).stdin(file))?;
         let written = [typed, piped].concat();
         let read = self.consume(written.len())?;
         let by_group = format!("{CONSUME} --group readers --max-messages 100");
@@ -122,18 +122,18 @@ impl Scripts {
     }
 
     fn run(&self, line: &str) -> Result<String, String> {
-        finished(line, &mut self.command(line))
+        run_to_completion(line, &mut self.command(line))
     }
 
     /// Sends the lines one at a time, as if typed.
     fn type_lines(&self, lines: &[String]) -> Result<(), String> {
         let mut child = spawn(self.command(PRODUCE).stdin(Stdio::piped()))?;
-        let mut keyboard = child.0.stdin.take().ok_or("no pipe")?;
+        let mut stdin = child.0.stdin.take().ok_or("no pipe")?;
         for line in lines {
-            writeln!(keyboard, "{line}").map_err(|e| e.to_string())?;
+            writeln!(stdin, "{line}").map_err(|e| e.to_string())?;
             std::thread::sleep(Duration::from_millis(50));
         }
-        drop(keyboard);
+        drop(stdin);
         child.wait(PRODUCE)
     }
 
@@ -150,8 +150,8 @@ impl Scripts {
         let end = Instant::now() + TIMEOUT;
         let mut read = Vec::new();
         while read.len() < count {
-            let left = end.saturating_duration_since(Instant::now());
-            let line = lines.recv_timeout(left);
+            let remaining = end.saturating_duration_since(Instant::now());
+            let line = lines.recv_timeout(remaining);
             read.push(line.map_err(|_| format!("{CONSUME}: {} of {count} lines", read.len()))?);
         }
         let pid = child.0.id().to_string();
@@ -164,11 +164,11 @@ impl Scripts {
 }
 
 /// Runs the same commands with one release of Kafka's tools. The topic `test` already exists.
-fn theirs(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Result<(), String> {
-    let mut run = |line: &str, typed: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let tool = words[0].trim_end_matches(".sh");
-        tools.ok(tool, &words[1..], typed).map(|output| output.out)
+fn run_kafka_tools(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Result<(), String> {
+    let mut run = |line: &str, input: &str| {
+        let args: Vec<&str> = line.split(' ').collect();
+        let tool = args[0].trim_end_matches(".sh");
+        tools.ok(tool, &args[1..], input).map(|output| output.out)
     };
     run(DELETE, "")?;
     expect(CREATE, &run(CREATE, "")?, "Created topic test.")?;
@@ -196,23 +196,23 @@ fn theirs(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Res
     Ok(())
 }
 
-fn same(ours: &Scripts, kafka: &mut ToolHost, line: &str) -> Result<(), String> {
-    let we = ours.run(line)?;
-    let words: Vec<&str> = line.split(' ').collect();
-    let they = kafka
-        .ok(words[0].trim_end_matches(".sh"), &words[1..], "")?
+fn compare_output(scripts: &Scripts, kafka: &mut ToolHost, line: &str) -> Result<(), String> {
+    let actual = scripts.run(line)?;
+    let args: Vec<&str> = line.split(' ').collect();
+    let expected = kafka
+        .ok(args[0].trim_end_matches(".sh"), &args[1..], "")?
         .out;
-    if in_order(&we) == in_order(&they) {
+    if sorted_lines(&actual) == sorted_lines(&expected) {
         Ok(())
     } else {
         Err(format!(
-            "{line}\n-- ours says:\n{we}\n-- Kafka's says:\n{they}"
+            "{line}\n-- ours says:\n{actual}\n-- Kafka's says:\n{expected}"
         ))
     }
 }
 
 /// Kafka's tools print some lists in hash order.
-fn in_order(text: &str) -> Vec<&str> {
+fn sorted_lines(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
     lines
@@ -256,7 +256,7 @@ fn spawn(command: &mut Command) -> Result<KillOnDrop, String> {
 }
 
 /// Runs a command and returns its output. It writes to a file, so that a full pipe cannot block it.
-fn finished(line: &str, command: &mut Command) -> Result<String, String> {
+fn run_to_completion(line: &str, command: &mut Command) -> Result<String, String> {
     let out = output_file()?;
     let writer = out.reopen().map_err(|e| e.to_string())?;
     spawn(command.stdout(writer))?.wait(line)?;

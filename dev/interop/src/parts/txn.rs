@@ -15,7 +15,7 @@ use super::java;
 pub fn run() -> Result<(), String> {
     mixed::run()?;
     dirs::run()?;
-    copy::small()
+    copy::run_short()
 }
 
 /// A JVM that runs commands with Apache Kafka's clients. Dropping it stops the JVM.

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::server::{End, Vendor, Server};
 use super::{java, python};
 
@@ -19,10 +19,10 @@ const TIMEOUT_SECONDS: &str = "180";
 
 pub fn run() -> Result<(), String> {
     let requirements = java::root().join("dev/interop/usage/requirements.txt");
-    let python = python::with("usage-venv", &requirements, "aiokafka")?;
+    let python = python::with_requirements("usage-venv", &requirements, "aiokafka")?;
     let modules = node_modules()?;
-    let theirs = Broker::start(Vendor::Kafka)?;
-    let ours = Broker::start(Vendor::Milena)?;
+    let kafka = Broker::start(Vendor::Kafka)?;
+    let milena = Broker::start(Vendor::Milena)?;
     let node = PathBuf::from("node");
     let programs = [
         ("confluent.py", &python),
@@ -31,49 +31,49 @@ pub fn run() -> Result<(), String> {
     ];
     for (program, runtime) in programs {
         let start = |broker: &Broker| broker.program(runtime, program, &modules);
-        let (expected, actual) = (start(&theirs)?, start(&ours)?);
+        let (expected, actual) = (start(&kafka)?, start(&milena)?);
         let (expected, actual) = (output_of(expected)?, output_of(actual)?);
         if actual != expected {
             return Err(format!(
                 "{program} says of Apache Kafka\n{expected}\nand of Milena\n{actual}\n-- it said:\n{}",
-                ours.server.log_tail()
+                milena.server.log_tail()
             ));
         }
         println!("  {program}: {} facts are the same", actual.lines().count());
     }
-    ours.server.end(End::Clean)?;
-    theirs.server.end(End::Clean)
+    milena.server.end(End::Clean)?;
+    kafka.server.end(End::Clean)
 }
 
 /// Installs kafkajs once and returns its location.
 fn node_modules() -> Result<PathBuf, String> {
-    let place = std::path::absolute(java::target_dir().join("usage-js"));
-    let place = place.map_err(|e| e.to_string())?;
-    let modules = place.join("node_modules");
+    let dir = std::path::absolute(java::target_dir().join("usage-js"));
+    let dir = dir.map_err(|e| e.to_string())?;
+    let modules = dir.join("node_modules");
     if !modules.join("kafkajs").exists() {
-        std::fs::create_dir_all(&place).map_err(|e| e.to_string())?;
+        std::fs::create_dir_all(&dir).map_err(|e| e.to_string())?;
         let mut install = Command::new("npm");
         install.args(["install", "--silent", "--no-audit", "--no-fund"]);
-        python::run(install.arg("--prefix").arg(&place).arg(KAFKAJS))?;
+        python::run(install.arg("--prefix").arg(&dir).arg(KAFKAJS))?;
     }
     Ok(modules)
 }
 
 struct Broker {
-    place: NodeDir,
+    node_dir: NodeDir,
     server: Server,
 }
 
 impl Broker {
-    fn start(maker: Vendor) -> Result<Broker, String> {
-        let place = NodeDir::standalone()?;
-        let file = File::options().append(true).open(place.properties());
+    fn start(vendor: Vendor) -> Result<Broker, String> {
+        let node_dir = NodeDir::standalone()?;
+        let file = File::options().append(true).open(node_dir.properties());
         let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
         written.map_err(|e| e.to_string())?;
-        place.format(maker)?;
-        let log = place.root.path().join("broker.log");
-        let server = Server::start(maker, &place.properties(), place.port, &log)?;
-        Ok(Broker { place, server })
+        node_dir.format(vendor)?;
+        let log = node_dir.root.path().join("broker.log");
+        let server = Server::start(vendor, &node_dir.properties(), node_dir.port, &log)?;
+        Ok(Broker { node_dir, server })
     }
 
     fn program(&self, runtime: &Path, name: &str, modules: &Path) -> Result<Child, String> {
@@ -81,7 +81,7 @@ impl Broker {
         command.args(["--kill-after=5", TIMEOUT_SECONDS]).arg(runtime);
         command.arg(java::root().join("dev/interop/usage").join(name));
         command
-            .arg(self.place.bootstrap())
+            .arg(self.node_dir.bootstrap())
             .env("NODE_PATH", modules);
         command.env("KAFKAJS_NO_PARTITIONER_WARNING", "1");
         let command = command.stdin(Stdio::null()).stdout(Stdio::piped());

@@ -37,11 +37,11 @@ impl ZooKeeper {
             dir,
             running: None,
         };
-        zookeeper.come_back()?;
+        zookeeper.restart()?;
         Ok(zookeeper)
     }
 
-    pub fn come_back(&mut self) -> Result<(), String> {
+    pub fn restart(&mut self) -> Result<(), String> {
         fs::create_dir_all(&self.dir).map_err(|e| e.to_string())?;
         let mut command = Command::new(java::root().join("dev/interop/zookeeper"));
         command.args([self.version, "run", &self.port.to_string()]);
@@ -53,16 +53,16 @@ impl ZooKeeper {
         wait("ZooKeeper serves", is_listening)
     }
 
-    pub fn go(&mut self) -> Result<(), String> {
+    pub fn kill(&mut self) -> Result<(), String> {
         self.running.take().map_or(Ok(()), |it| it.end(End::Killed))
     }
 }
 
-pub fn wait(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
-    let until = Instant::now() + TIMEOUT;
-    while !holds() {
-        if Instant::now() > until {
-            return Err(format!("waited in vain: {what}"));
+pub fn wait(description: &str, mut condition: impl FnMut() -> bool) -> Result<(), String> {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        if Instant::now() > deadline {
+            return Err(format!("waited in vain: {description}"));
         }
         std::thread::sleep(PAUSE);
     }
@@ -116,13 +116,13 @@ impl Node {
 
     fn start(&mut self) -> Result<(), String> {
         self.launch()?;
-        self.serves()
+        self.wait_until_serving()
     }
 
-    fn serves(&self) -> Result<(), String> {
+    fn wait_until_serving(&self) -> Result<(), String> {
         let output = || self.running.as_ref().map(Server::log_tail).unwrap_or_default();
-        let serves = wait("the node serves", || output().contains("Milena serves on "));
-        serves.map_err(|reason| format!("{reason}\n{}", output()))
+        let result = wait("the node serves", || output().contains("Milena serves on "));
+        result.map_err(|reason| format!("{reason}\n{}", output()))
     }
 
     fn end(&mut self, end: End) -> Result<(), String> {
@@ -140,14 +140,14 @@ impl Node {
 }
 
 /// Runs a Milena tool and returns its output.
-pub fn tool(words: &[&str]) -> Result<String, String> {
-    let run = Command::new(milena()?).args(words).output();
-    let output = run.map_err(|e| format!("{words:?}: {e}"))?;
+pub fn tool(args: &[&str]) -> Result<String, String> {
+    let run = Command::new(milena()?).args(args).output();
+    let output = run.map_err(|e| format!("{args:?}: {e}"))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
         Err(format!(
-            "{words:?}: {}",
+            "{args:?}: {}",
             String::from_utf8_lossy(&output.stderr)
         ))
     }
@@ -155,9 +155,9 @@ pub fn tool(words: &[&str]) -> Result<String, String> {
 
 /// One node, a topic by Apache Kafka 2.5.0's tools, and a start without ZooKeeper.
 pub fn run() -> Result<(), String> {
-    let place = milena_testkit::temp_dir();
-    let mut zookeeper = ZooKeeper::start(OLD, place.path())?;
-    let mut node = Node::new(place.path(), "node", &zookeeper, "kafka");
+    let temp_dir = milena_testkit::temp_dir();
+    let mut zookeeper = ZooKeeper::start(OLD, temp_dir.path())?;
+    let mut node = Node::new(temp_dir.path(), "node", &zookeeper, "kafka");
     node.start()?;
     println!("  ZooKeeper {OLD}: a node has founded a cluster");
     let (address, mut tools) = (node.address(), ToolHost::start("2.5.0")?);
@@ -172,29 +172,29 @@ pub fn run() -> Result<(), String> {
     let producer_args = ["--broker-list", &*address, "--topic", "old"];
     tools.ok("kafka-console-producer", &producer_args, "one\ntwo\nthree\n")?;
     // Old tools read ZooKeeper directly.
-    let shown = wait("the topic is shown in ZooKeeper", || {
-        let words = [
+    let published = wait("the topic is shown in ZooKeeper", || {
+        let args = [
             "--zookeeper",
             &*node.connect,
             "--describe",
             "--topic",
             "old",
         ];
-        let output = tools.run("kafka-topics", &words, "");
+        let output = tools.run("kafka-topics", &args, "");
         output.is_ok_and(|output| output.out.contains("PartitionCount: 2"))
     });
-    shown?;
+    published?;
     node.end(End::Clean)?;
-    zookeeper.go()?;
+    zookeeper.kill()?;
     node.start()?;
-    let more = [
+    let extra = [
         "--from-beginning",
         "--max-messages",
         "3",
         "--timeout-ms",
         "30000",
     ];
-    let read = [&["--topic", "old"], &at[..], &more[..]].concat();
+    let read = [&["--topic", "old"], &at[..], &extra[..]].concat();
     let read = tools.ok("kafka-console-consumer", &read, "")?.out;
     let lines: BTreeSet<&str> = read.lines().collect();
     if lines != BTreeSet::from(["one", "two", "three"]) {
@@ -205,18 +205,18 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Tests three nodes with kills during cluster creation, and a ZooKeeper restart under load.
-pub fn whole() -> Result<(), String> {
-    let place = milena_testkit::temp_dir();
-    let mut zookeeper = ZooKeeper::start(NEW, place.path())?;
-    founders_die(place.path(), &zookeeper)?;
+pub fn run_long() -> Result<(), String> {
+    let temp_dir = milena_testkit::temp_dir();
+    let mut zookeeper = ZooKeeper::start(NEW, temp_dir.path())?;
+    kill_founders(temp_dir.path(), &zookeeper)?;
     let names = ["a", "b", "c"];
-    let mut nodes = names.map(|name| Node::new(place.path(), name, &zookeeper, "three"));
+    let mut nodes = names.map(|name| Node::new(temp_dir.path(), name, &zookeeper, "three"));
     for node in &mut nodes {
         node.launch()?;
     }
-    nodes.iter().try_for_each(Node::serves)?;
+    nodes.iter().try_for_each(Node::wait_until_serving)?;
     let all = nodes.each_ref().map(Node::address).join(",");
-    let copies = [
+    let replication = [
         "--replication-factor",
         "3",
         "--config",
@@ -231,12 +231,12 @@ pub fn whole() -> Result<(), String> {
         &all,
     ];
     wait("three brokers take a topic", || {
-        tool(&[&create[..], &copies].concat()).is_ok()
+        tool(&[&create[..], &replication].concat()).is_ok()
     })?;
-    let written = place.path().join("written");
+    let written = temp_dir.path().join("written");
     let mut producer = write(&all, &written)?;
     std::thread::sleep(Duration::from_secs(2));
-    zookeeper.go()?;
+    zookeeper.kill()?;
     nodes[1].end(End::Killed)?;
     nodes[1].start()?;
     tool(&[
@@ -247,7 +247,7 @@ pub fn whole() -> Result<(), String> {
         "--bootstrap-server",
         &all,
     ])?;
-    zookeeper.come_back()?;
+    zookeeper.restart()?;
     println!("  ZooKeeper was away: a topic was made, a killed node came back");
     let ended = producer.wait().map_err(|e| e.to_string())?;
     let acknowledged = acknowledged(&written)?;
@@ -259,7 +259,7 @@ pub fn whole() -> Result<(), String> {
         node.host = format!("127.0.1.{}", at + 1);
         node.launch()?;
     }
-    nodes.iter().try_for_each(Node::serves)?;
+    nodes.iter().try_for_each(Node::wait_until_serving)?;
     check_read(&acknowledged, &nodes[0].address())?;
     println!("  all nodes came back at other addresses, with all records");
     nodes.iter_mut().try_for_each(|node| node.end(End::Killed))
@@ -282,9 +282,9 @@ fn write(address: &str, written: &Path) -> Result<Child, String> {
 fn check_read(acknowledged: &[String], address: &str) -> Result<(), String> {
     let count = acknowledged.len().to_string();
     let read = ["kafka-console-consumer", "--topic", "t", "--from-beginning"];
-    let more = ["--timeout-ms", "10000", "--max-messages", &count];
+    let extra = ["--timeout-ms", "10000", "--max-messages", &count];
     let from = ["--bootstrap-server", address];
-    let read = tool(&[&read[..], &more, &from].concat())?;
+    let read = tool(&[&read[..], &extra, &from].concat())?;
     let read: BTreeSet<&str> = read.lines().collect();
     let is_lost = |value: &&String| !read.contains(value.as_str());
     match acknowledged.iter().filter(is_lost).count() {
@@ -305,7 +305,7 @@ fn acknowledged(file: &Path) -> Result<Vec<String>, String> {
 }
 
 /// Kills a founder at successively later points. Another node starts before it returns.
-fn founders_die(dir: &Path, zookeeper: &ZooKeeper) -> Result<(), String> {
+fn kill_founders(dir: &Path, zookeeper: &ZooKeeper) -> Result<(), String> {
     const ROUNDS: u64 = 12;
     for round in 0..ROUNDS {
         let path = format!("round{round}");
@@ -316,7 +316,7 @@ fn founders_die(dir: &Path, zookeeper: &ZooKeeper) -> Result<(), String> {
         first.end(End::Killed)?;
         second.launch()?;
         first.launch()?;
-        first.serves().and_then(|()| second.serves())?;
+        first.wait_until_serving().and_then(|()| second.wait_until_serving())?;
         if first.cluster_id()? != second.cluster_id()? {
             return Err(format!("two clusters after a kill at {} ms", 10 * round));
         }

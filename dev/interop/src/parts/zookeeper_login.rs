@@ -61,8 +61,8 @@ struct Case {
 
 impl Case {
     fn run(&self) -> Result<(), String> {
-        let place = milena_testkit::temp_dir();
-        let dir = place.path();
+        let temp_dir = milena_testkit::temp_dir();
+        let dir = temp_dir.path();
         let options = |section: &str, line: &str| {
             let file = dir.join(section);
             write(&file, &format!("{section} {{\n{line}\n}};\n"))?;
@@ -73,29 +73,29 @@ impl Case {
         let client = options("Client", &self.client_login)?;
         let (_zookeeper, [port]) = start(dir, self.version, BY_SASL, &server)?;
         let keys = format!("zookeeper.connect=localhost:{port}/kafka\n");
-        let known = node(
+        let authenticated = node(
             dir,
             "known",
             &format!("{keys}zookeeper.set.acl=true\n"),
             &client,
         )?;
-        wait_for_log(&known, "Milena serves on ")?;
-        let stranger = node(dir, "stranger", &keys, "")?;
-        wait_for_log(&stranger, "the operation is not authorized")?;
-        stranger.end(End::Killed)?;
-        known.end(End::Clean)
+        wait_for_log(&authenticated, "Milena serves on ")?;
+        let anonymous = node(dir, "stranger", &keys, "")?;
+        wait_for_log(&anonymous, "the operation is not authorized")?;
+        anonymous.end(End::Killed)?;
+        authenticated.end(End::Clean)
     }
 }
 
 fn with_certificates() -> Result<(), String> {
-    let place = milena_testkit::temp_dir();
-    let dir = place.path();
+    let temp_dir = milena_testkit::temp_dir();
+    let dir = temp_dir.path();
     let secure = Secure::new(dir)?;
     let _zookeeper = start::<1>(dir, NEW, &secure.server, "")?;
     let keys = format!("zookeeper.connect={}\n{}", secure.connect, secure.client);
-    let known = node(dir, "known", &keys, "")?;
-    wait_for_log(&known, "Milena serves on ")?;
-    known.end(End::Clean)
+    let authenticated = node(dir, "known", &keys, "")?;
+    wait_for_log(&authenticated, "Milena serves on ")?;
+    authenticated.end(End::Clean)
 }
 
 /// TLS settings for ZooKeeper and its clients. Both sides use and trust the same certificate.
@@ -133,7 +133,7 @@ impl Secure {
 /// Creates a key store and a separate copy of its certificate.
 fn certificate(dir: &Path) -> Result<(PathBuf, PathBuf), String> {
     let (store, trusted) = (dir.join("store.p12"), dir.join("trusted.pem"));
-    let store_words = [
+    let store_args = [
         "-keystore",
         &store.display().to_string(),
         "-storepass",
@@ -141,7 +141,7 @@ fn certificate(dir: &Path) -> Result<(PathBuf, PathBuf), String> {
         "-alias",
         "a",
     ];
-    let make = [
+    let generate = [
         "-genkeypair",
         "-keyalg",
         "RSA",
@@ -156,11 +156,11 @@ fn certificate(dir: &Path) -> Result<(PathBuf, PathBuf), String> {
         "-file",
         &trusted.display().to_string(),
     ];
-    for words in [&make[..], &export] {
+    for args in [&generate[..], &export] {
         let mut keytool = Command::new("keytool");
-        keytool.args(words).args(store_words).stderr(Stdio::null());
-        let made = keytool.stdout(Stdio::null()).status();
-        if !made.is_ok_and(|status| status.success()) {
+        keytool.args(args).args(store_args).stderr(Stdio::null());
+        let status = keytool.stdout(Stdio::null()).status();
+        if !status.is_ok_and(|status| status.success()) {
             return Err(format!("{keytool:?} fails"));
         }
     }
@@ -171,13 +171,13 @@ fn certificate(dir: &Path) -> Result<(PathBuf, PathBuf), String> {
 pub fn start<const N: usize>(
     dir: &Path,
     version: &str,
-    more: &str,
+    extra: &str,
     options: &str,
 ) -> Result<(Server, [u16; N]), String> {
     let ports = milena_testkit::free_ports();
     let data = dir.join("zookeeper");
     fs::create_dir_all(&data).map_err(|error| error.to_string())?;
-    write(&data.join("more.cfg"), more)?;
+    write(&data.join("more.cfg"), extra)?;
     let mut command = Command::new(java::root().join("dev/interop/zookeeper"));
     command
         .args([version, "run", &ports[0].to_string()])

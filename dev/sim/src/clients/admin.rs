@@ -10,7 +10,7 @@ use milena_protocol::{
 };
 
 use super::share_member::SHARE_GROUP;
-use super::{RETRY_BACKOFF, Actor, Cx, jobs, orders};
+use super::{RETRY_BACKOFF, Actor, Cx, jobs, admin_requests};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{KEYED_TOPIC, TRANSIENT_TOPIC, SECOND, Shape, Time, UNCLEAN_TOPIC};
 
@@ -42,7 +42,7 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
     let numbered = shape.topics.iter().enumerate();
     let numbered = numbered.map(|(at, partitions)| plain(topic_name(at), *partitions));
     let mut topics: Vec<NewTopic> = numbered.collect();
-    if shape.has_passing_topic {
+    if shape.has_transient_topic {
         topics.push(plain(TRANSIENT_TOPIC.to_owned(), 1));
     }
     if shape.tiered.is_some_and(|tiered| tiered.has_unclean_topic) {
@@ -172,34 +172,34 @@ impl Actor for Admin {
             return Ok(());
         };
         self.in_flight = true;
-        let (node, tag) = (cx.any(&self.brokers), self.done);
+        let (node, tag) = (cx.random_node(&self.brokers), self.done);
         match op {
-            AdminOp::Create(topic) => cx.send(node, orders::creation(topic), 7, tag),
-            AdminOp::Delete(topic_id) => cx.send(node, orders::deletion(*topic_id), 6, tag),
+            AdminOp::Create(topic) => cx.send(node, admin_requests::create_topic(topic), 7, tag),
+            AdminOp::Delete(topic_id) => cx.send(node, admin_requests::delete_topic(*topic_id), 6, tag),
             AdminOp::DeleteRecords(leader, name, offset) => {
-                let request = orders::trimming(&name.topic, name.partition, *offset);
+                let request = admin_requests::delete_records(&name.topic, name.partition, *offset);
                 cx.send(*leader, request, 2, tag);
             }
             AdminOp::Configure(topic, key, value) => {
-                cx.send(node, orders::setting(topic, key, value), 1, tag);
+                cx.send(node, admin_requests::alter_topic_config(topic, key, value), 1, tag);
             }
             AdminOp::ConfigureShareGroup(key, value) => {
-                cx.send(node, orders::group_setting(SHARE_GROUP, key, value), 1, tag);
+                cx.send(node, admin_requests::alter_group_config(SHARE_GROUP, key, value), 1, tag);
             }
-            AdminOp::CreatePartitions(topic, count) => cx.send(node, orders::growth(topic, *count), 3, tag),
-            AdminOp::Elect => cx.send(node, orders::election(), 2, tag),
-            AdminOp::Permit { may_see: true } => cx.send(node, orders::permission(), 3, tag),
-            AdminOp::Permit { may_see: false } => cx.send(node, orders::no_permission(), 3, tag),
+            AdminOp::CreatePartitions(topic, count) => cx.send(node, admin_requests::create_partitions(topic, *count), 3, tag),
+            AdminOp::Elect => cx.send(node, admin_requests::elect_leaders(), 2, tag),
+            AdminOp::Permit { may_see: true } => cx.send(node, admin_requests::create_acl(), 3, tag),
+            AdminOp::Permit { may_see: false } => cx.send(node, admin_requests::delete_acls(), 3, tag),
             AdminOp::Reassign(topic, partition, replicas) => {
-                cx.send(node, orders::order(topic, *partition, replicas), 0, tag);
+                cx.send(node, admin_requests::reassign(topic, *partition, replicas), 0, tag);
             }
             AdminOp::AddVoter(id, directory) => {
-                cx.send(node, orders::added(*id, *directory), 0, tag);
+                cx.send(node, admin_requests::add_voter(*id, *directory), 0, tag);
             }
             AdminOp::RemoveVoter(id, directory) => {
-                cx.send(node, orders::removed(*id, *directory), 0, tag);
+                cx.send(node, admin_requests::remove_voter(*id, *directory), 0, tag);
             }
-            AdminOp::Move(node, name, path) => cx.send(*node, orders::to_dir(name, path), 2, tag),
+            AdminOp::Move(node, name, path) => cx.send(*node, admin_requests::alter_log_dir(name, path), 2, tag),
         }
         Ok(())
     }
@@ -226,11 +226,11 @@ impl Actor for Admin {
     }
 
     fn unfinished(&self, _: &PartitionChecks) -> Option<String> {
-        let left = self.ops.len();
-        (left > 0).then(|| format!("{left} wishes of the administrator are open"))
+        let remaining = self.ops.len();
+        (remaining > 0).then(|| format!("{remaining} wishes of the administrator are open"))
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.done
     }
 }

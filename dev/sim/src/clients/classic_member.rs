@@ -44,7 +44,7 @@ pub struct ClassicMember {
     generation: i32,
     step: Step,
     /// The number of partitions that it assigned as leader.
-    shared: Option<usize>,
+    assigned_count: Option<usize>,
 }
 
 impl ClassicMember {
@@ -55,7 +55,7 @@ impl ClassicMember {
             member: Str::default(),
             generation: -1,
             step: Step::Join,
-            shared: None,
+            assigned_count: None,
         }
     }
 
@@ -68,7 +68,7 @@ impl ClassicMember {
     }
 
     /// Handles the loss of its membership or generation.
-    pub fn lose(&mut self, code: ErrorCode) {
+    pub fn on_membership_lost(&mut self, code: ErrorCode) {
         self.step = Step::Join;
         if code == ErrorCode::UnknownMemberId {
             self.member = Str::default();
@@ -78,7 +78,7 @@ impl ClassicMember {
     pub fn send_next(&mut self, node: usize, tag: u64, view: &View, cx: &mut Cx<'_>) {
         if self.step == Step::Heartbeat {
             let known = view.partitions_of(&self.topics).len();
-            if self.shared.is_some_and(|shared| shared != known) {
+            if self.assigned_count.is_some_and(|assigned_count| assigned_count != known) {
                 self.step = Step::Join;
             } else if cx.prng.chance(1, LEAVE_ONE_IN) {
                 self.step = Step::Leave;
@@ -87,9 +87,9 @@ impl ClassicMember {
         let (group_id, member_id) = (self.group.clone(), self.member.clone());
         match &self.step {
             Step::Join => cx.send(node, self.join(), 9, tag),
-            Step::Sync(shares) => {
-                let shares = shares.iter().cloned();
-                let share = |(member_id, assignment)| SyncGroupRequestAssignment {
+            Step::Sync(assignments) => {
+                let assignments = assignments.iter().cloned();
+                let to_assignment = |(member_id, assignment)| SyncGroupRequestAssignment {
                     member_id,
                     assignment,
                 };
@@ -99,7 +99,7 @@ impl ClassicMember {
                     member_id,
                     protocol_type: Some("consumer".into()),
                     protocol_name: Some(PROTOCOL.into()),
-                    assignments: shares.map(share).collect(),
+                    assignments: assignments.map(to_assignment).collect(),
                     ..SyncGroupRequest::default()
                 };
                 cx.send(node, request, 5, tag);
@@ -149,23 +149,23 @@ impl ClassicMember {
     }
 
     /// Handles a response, and returns the assignment in it, if any.
-    pub fn take(
+    pub fn on_response(
         &mut self,
         response: RawResponse,
         view: &View,
     ) -> (ErrorCode, Option<Vec<TopicIdPartition>>) {
-        let mut brought = None;
+        let mut assigned = None;
         let code = match &self.step {
             Step::Join => {
                 let decoded = response.decode::<JoinGroupRequest>().unwrap_or_default();
-                super::member::code(self.joined(decoded, view))
+                super::member::code(self.on_joined(decoded, view))
             }
             Step::Sync(_) => {
                 let decoded = response.decode::<SyncGroupRequest>().unwrap_or_default();
                 let code = super::member::code(decoded.error_code);
                 if code.is_none() {
                     self.step = Step::Heartbeat;
-                    brought = Some(partitions(decoded.assignment, view));
+                    assigned = Some(partitions(decoded.assignment, view));
                 }
                 code
             }
@@ -175,10 +175,10 @@ impl ClassicMember {
             }
             Step::Leave => ErrorCode::UnknownMemberId,
         };
-        (code, brought)
+        (code, assigned)
     }
 
-    fn joined(&mut self, decoded: JoinGroupResponse, view: &View) -> i16 {
+    fn on_joined(&mut self, decoded: JoinGroupResponse, view: &View) -> i16 {
         if decoded.error_code == ErrorCode::MemberIdRequired.code() {
             self.member = decoded.member_id;
             return 0;
@@ -188,23 +188,23 @@ impl ClassicMember {
         }
         self.member = decoded.member_id;
         self.generation = decoded.generation_id;
-        self.shared = None;
-        let mut shares = Vec::new();
+        self.assigned_count = None;
+        let mut assignments = Vec::new();
         if decoded.leader == self.member {
             let all = view.partitions_of(&self.topics);
-            self.shared = Some(all.len());
+            self.assigned_count = Some(all.len());
             let members = decoded.members.len().max(1);
             for (at, member) in decoded.members.into_iter().enumerate() {
-                let of_member = all.iter().skip(at).step_by(members);
-                shares.push((member.member_id, share(of_member)));
+                let member_partitions = all.iter().skip(at).step_by(members);
+                assignments.push((member.member_id, encode_assignment(member_partitions)));
             }
         }
-        self.step = Step::Sync(shares);
+        self.step = Step::Sync(assignments);
         0
     }
 }
 
-fn share<'a>(partitions: impl Iterator<Item = &'a (String, TopicIdPartition)>) -> Bytes {
+fn encode_assignment<'a>(partitions: impl Iterator<Item = &'a (String, TopicIdPartition)>) -> Bytes {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, id) in partitions {
         topics.entry(topic).or_default().push(id.partition);

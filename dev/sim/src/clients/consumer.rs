@@ -61,7 +61,7 @@ impl Consumer {
         }
     }
 
-    fn note(&mut self, id: TopicIdPartition, records: Vec<(i64, u64)>, began: Time, now: Time) {
+    fn record_poll(&mut self, id: TopicIdPartition, records: Vec<(i64, u64)>, started_at: Time, now: Time) {
         if !self.reader.committed || records.is_empty() {
             return;
         }
@@ -71,8 +71,8 @@ impl Consumer {
         let partition = requests::number_of(topic, id.partition);
         self.polls.push(Op {
             process: u32::MAX,
-            began,
-            ended: now,
+            started_at,
+            ended_at: now,
             outcome: Outcome::Ok,
             steps: vec![Step::Poll { partition, records }],
         });
@@ -89,23 +89,23 @@ impl Actor for Consumer {
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
             return Ok(());
         }
-        let began = self.in_flight.remove(&tag).map_or(cx.now, |(_, began)| began);
+        let started_at = self.in_flight.remove(&tag).map_or(cx.now, |(_, started_at)| started_at);
         match response.map(RawResponse::decode::<FetchRequest>) {
             Some(Ok(response)) if response.error_code == 0 => {
                 for topic in response.responses {
                     for data in topic.partitions {
                         let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-                        match self.reader.take(id, data, cx)? {
-                            Some(read) => self.note(id, read, began, cx.now),
-                            None => self.view.doubt(),
+                        match self.reader.on_partition_data(id, data, cx)? {
+                            Some(read) => self.record_poll(id, read, started_at, cx.now),
+                            None => self.view.invalidate(),
                         }
                     }
                 }
             }
-            _ => self.view.doubt(),
+            _ => self.view.invalidate(),
         }
         self.wake = cx.now + MILLI;
         Ok(())
@@ -116,8 +116,8 @@ impl Actor for Consumer {
     }
 
     fn unfinished(&self, partition_checks: &PartitionChecks) -> Option<String> {
-        let all = partition_checks.lasting();
-        for (id, known) in all.filter(|(_, known)| known.is_of(&self.topics)) {
+        let all = partition_checks.live_partitions();
+        for (id, known) in all.filter(|(_, known)| known.belongs_to(&self.topics)) {
             let last = known
                 .values
                 .last_key_value()
@@ -130,7 +130,7 @@ impl Actor for Consumer {
         None
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.reader.read
     }
 

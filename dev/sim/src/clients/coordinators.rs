@@ -29,37 +29,37 @@ impl Coordinators {
         brokers: &[usize],
         cx: &mut Cx<'_>,
     ) -> Option<usize> {
-        let at = kind as usize;
-        if self.known[at].is_none() && !self.in_flight[at] {
-            self.in_flight[at] = true;
+        let index = kind as usize;
+        if self.known[index].is_none() && !self.in_flight[index] {
+            self.in_flight[index] = true;
             let request = FindCoordinatorRequest {
                 key_type: kind,
                 coordinator_keys: vec![key.clone()],
                 ..FindCoordinatorRequest::default()
             };
-            let node = cx.any(brokers);
-            cx.send(node, request, VERSION, TAGS + at as u64);
+            let node = cx.random_node(brokers);
+            cx.send(node, request, VERSION, TAGS + index as u64);
         }
-        self.known[at]
+        self.known[index]
     }
 
-    /// Whether a response with this tag is for [`Coordinators::learn`].
+    /// Whether a response with this tag is for [`Coordinators::update`].
     pub fn owns_tag(tag: u64) -> bool {
         (TAGS..TAGS + 2).contains(&tag)
     }
 
     /// Returns whether a coordinator was found.
-    pub fn learn(&mut self, tag: u64, response: Option<RawResponse>) -> bool {
-        let at = (tag - TAGS) as usize;
-        self.in_flight[at] = false;
+    pub fn update(&mut self, tag: u64, response: Option<RawResponse>) -> bool {
+        let index = (tag - TAGS) as usize;
+        self.in_flight[index] = false;
         let decoded = response.and_then(|response| response.decode::<FindCoordinatorRequest>().ok());
         let found = decoded.and_then(|decoded| decoded.coordinators.into_iter().next());
         let found = found.filter(|found| found.error_code == 0 && found.node_id > 0);
-        self.known[at] = found.map(|found| found.node_id as usize - 1);
-        self.known[at].is_some()
+        self.known[index] = found.map(|found| found.node_id as usize - 1);
+        self.known[index].is_some()
     }
 
-    pub fn doubt(&mut self) {
+    pub fn invalidate(&mut self) {
         self.known = [None; 2];
     }
 }

@@ -10,7 +10,7 @@ use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::{MetadataRequest, Str};
 
 use super::{RETRY_BACKOFF, Actor, Cx, METADATA_VERSION};
-use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::Time;
 
 /// The guest's permission according to each node's published metadata.
@@ -21,26 +21,26 @@ pub struct PublishedAcls {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct AclState {
-    life: u32,
+    incarnation: u32,
     may_see: bool,
     /// The number of changes since the node started.
     changes: u64,
 }
 
 impl PublishedAcls {
-    pub fn published(&mut self, node: usize, life: u32, image: &Image) {
+    pub fn on_published(&mut self, node: usize, incarnation: u32, image: &Image) {
         let may_see = !image.security.acls.is_empty();
         let first = AclState {
-            life,
+            incarnation,
             may_see,
             changes: 0,
         };
-        let shown = self.nodes.entry(node).or_insert(first);
-        if shown.life != life {
-            *shown = first;
-        } else if shown.may_see != may_see {
-            shown.may_see = may_see;
-            shown.changes += 1;
+        let state = self.nodes.entry(node).or_insert(first);
+        if state.incarnation != incarnation {
+            *state = first;
+        } else if state.may_see != may_see {
+            state.may_see = may_see;
+            state.changes += 1;
         }
     }
 }
@@ -71,7 +71,7 @@ impl Actor for Guest {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.wake = cx.now + RETRY_BACKOFF;
         if self.in_flight.is_none() {
-            let node = cx.any(&self.brokers);
+            let node = cx.random_node(&self.brokers);
             self.in_flight = Some((node, cx.acls.nodes.get(&node).copied()));
             let topic = MetadataRequestTopic {
                 name: Some(Str::copy(&self.topic)),
@@ -93,19 +93,19 @@ impl Actor for Guest {
         };
         let decoded = response.and_then(|response| response.decode::<MetadataRequest>().ok());
         let decoded = decoded.and_then(|decoded| decoded.topics.into_iter().next());
-        let (Some(topic), Some(shown)) = (decoded, before) else {
+        let (Some(topic), Some(state)) = (decoded, before) else {
             return Ok(());
         };
-        if cx.acls.nodes.get(&node) != Some(&shown) {
+        if cx.acls.nodes.get(&node) != Some(&state) {
             return Ok(());
         }
         self.checked += 1;
         let is_refused = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
-        if is_refused == shown.may_see {
-            broken(
+        if is_refused == state.may_see {
+            violation(
                 "rights-follow-the-metadata",
                 format!(
-                    "n{} answered {} and has {shown:?}",
+                    "n{} answered {} and has {state:?}",
                     node + 1,
                     topic.error_code
                 ),
@@ -123,7 +123,7 @@ impl Actor for Guest {
         (self.checked == 0).then(|| "no answer to the guest was checked".to_owned())
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.checked
     }
 }

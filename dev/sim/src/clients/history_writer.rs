@@ -70,7 +70,7 @@ impl Actor for HistoryWriter {
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
         }
         Ok(())
     }
@@ -83,7 +83,7 @@ impl Actor for HistoryWriter {
         None
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.written
     }
 }

@@ -72,7 +72,7 @@ pub struct DeadLetter {
 
 impl DeadLetter {
     /// Returns `None` for any other record.
-    pub fn of(record: &Record) -> Option<DeadLetter> {
+    pub fn from_record(record: &Record) -> Option<DeadLetter> {
         let header = |key: &str| {
             let header = record.headers.iter().find(|h| h.key == key.as_bytes())?;
             std::str::from_utf8(header.value.as_ref()?).ok()
@@ -89,7 +89,7 @@ impl DeadLetter {
 /// The values of all dead letters, by the partition name and offset of their original.
 pub fn dead_letters(checks: &PartitionChecks) -> BTreeMap<(&str, i64), Vec<Option<u64>>> {
     let mut values: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for letter in checks.lasting().flat_map(|(_, known)| &known.dead_letters) {
+    for letter in checks.live_partitions().flat_map(|(_, known)| &known.dead_letters) {
         let original = (letter.partition.as_str(), letter.offset);
         values.entry(original).or_default().push(letter.value);
     }

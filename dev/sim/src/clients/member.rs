@@ -60,7 +60,7 @@ pub struct Member {
     next_tag: u64,
     heartbeat_at: Time,
     commit_at: Time,
-    again_at: Time,
+    retry_at: Time,
     wake: Time,
     commits: u64,
 }
@@ -92,15 +92,15 @@ impl Member {
             next_tag: 0,
             heartbeat_at: 0,
             commit_at: 0,
-            again_at: 0,
+            retry_at: 0,
             wake: 0,
             commits: 0,
         }
     }
 
     /// Sends the next request.
-    fn go_on(&mut self, cx: &mut Cx<'_>) {
-        if self.in_flight.is_some() || cx.now < self.again_at {
+    fn send_next(&mut self, cx: &mut Cx<'_>) {
+        if self.in_flight.is_some() || cx.now < self.retry_at {
             return;
         }
         let group = self.group.clone();
@@ -114,13 +114,13 @@ impl Member {
         } else if self.owned.values().any(Option::is_none) {
             let new = self.owned.iter().filter(|(_, at)| at.is_none());
             let new: Vec<TopicIdPartition> = new.map(|(id, _)| *id).collect();
-            cx.send(coordinator, self.recall(&new), 10, tag);
+            cx.send(coordinator, self.offset_fetch(&new), 10, tag);
             let ledger = self.ledger.borrow();
-            MemberRequest::OffsetFetch(new.iter().map(|id| (*id, ledger.least(*id))).collect())
-        } else if let Some(moved) = self.moved().filter(|_| cx.now >= self.commit_at) {
-            cx.send(coordinator, self.commit(&moved), 10, tag);
-            self.ledger.borrow_mut().tries(&moved);
-            MemberRequest::Commit(moved)
+            MemberRequest::OffsetFetch(new.iter().map(|id| (*id, ledger.offset_min(*id))).collect())
+        } else if let Some(offsets) = self.uncommitted_offsets().filter(|_| cx.now >= self.commit_at) {
+            cx.send(coordinator, self.commit(&offsets), 10, tag);
+            self.ledger.borrow_mut().on_commit_sent(&offsets);
+            MemberRequest::Commit(offsets)
         } else {
             let Some(leader) = self.next_leader(cx) else {
                 return;
@@ -156,13 +156,13 @@ impl Member {
     }
 
     /// Offsets that are to be committed.
-    fn moved(&self) -> Option<Vec<(TopicIdPartition, i64)>> {
-        let moved = self.owned.iter().filter_map(|(id, committed)| {
+    fn uncommitted_offsets(&self) -> Option<Vec<(TopicIdPartition, i64)>> {
+        let offsets = self.owned.iter().filter_map(|(id, committed)| {
             let position = *self.reader.positions.get(id)?;
             (committed.is_some_and(|committed| committed < position)).then_some((*id, position))
         });
-        let moved: Vec<(TopicIdPartition, i64)> = moved.collect();
-        (!moved.is_empty()).then_some(moved)
+        let offsets: Vec<(TopicIdPartition, i64)> = offsets.collect();
+        (!offsets.is_empty()).then_some(offsets)
     }
 
     fn heartbeat(&self, owned: &[TopicIdPartition]) -> ConsumerGroupHeartbeatRequest {
@@ -182,7 +182,7 @@ impl Member {
         }
     }
 
-    fn recall(&self, new: &[TopicIdPartition]) -> OffsetFetchRequest {
+    fn offset_fetch(&self, new: &[TopicIdPartition]) -> OffsetFetchRequest {
         let topics = new.iter().map(|id| OffsetFetchRequestTopics {
             topic_id: id.topic_id,
             partition_indexes: vec![id.partition],
@@ -204,8 +204,8 @@ impl Member {
         }
     }
 
-    fn commit(&self, moved: &[(TopicIdPartition, i64)]) -> OffsetCommitRequest {
-        let topics = moved.iter().map(|(id, offset)| OffsetCommitRequestTopic {
+    fn commit(&self, offsets: &[(TopicIdPartition, i64)]) -> OffsetCommitRequest {
+        let topics = offsets.iter().map(|(id, offset)| OffsetCommitRequestTopic {
             topic_id: id.topic_id,
             partitions: vec![OffsetCommitRequestPartition {
                 partition_index: id.partition,
@@ -227,7 +227,7 @@ impl Member {
     /// [29]: a member that keeps a partition is its only owner.
     fn on_heartbeat_response(
         &mut self,
-        (coordinator, kept): (usize, &[TopicIdPartition]),
+        (coordinator, retained): (usize, &[TopicIdPartition]),
         decoded: ConsumerGroupHeartbeatResponse,
         sent_at: Time,
         cx: &Cx<'_>,
@@ -256,24 +256,24 @@ impl Member {
         };
         let mut ledger = self.ledger.borrow_mut();
         for id in self.owned.keys() {
-            if kept.contains(id) {
-                ledger.keeps(&granted, *id, sent_at)?
+            if retained.contains(id) {
+                ledger.check_retained(&granted, *id, sent_at)?
             } else {
-                ledger.gets(&granted, *id, cx.now)
+                ledger.on_assigned(&granted, *id, cx.now)
             }
         }
         Ok(())
     }
 
     /// [29]: a partition has one owner per generation.
-    fn assigned_by_leader(
+    fn on_classic_response(
         &mut self,
         coordinator: usize,
         response: RawResponse,
         now: Time,
     ) -> Result<ErrorCode, crate::partition_checks::Violation> {
         let classic = self.classic.as_mut().expect("it was asked for it");
-        let (code, brought) = classic.take(response, &self.view);
+        let (code, assigned) = classic.on_response(response, &self.view);
         self.name = classic.member.clone();
         self.epoch = classic.epoch();
         self.heartbeat_at = now + HEARTBEAT_EVERY;
@@ -285,17 +285,17 @@ impl Member {
         if self.epoch == 0 {
             self.owned.clear();
         }
-        for id in brought.into_iter().flatten() {
-            self.ledger.borrow_mut().classic_owners(&granted, id, now)?;
+        for id in assigned.into_iter().flatten() {
+            self.ledger.borrow_mut().on_classic_assigned(&granted, id, now)?;
             self.owned.insert(id, None);
         }
         Ok(code)
     }
 
     /// [30]: fetched offsets match the committed ones.
-    fn recalled(
+    fn on_offsets_fetched(
         &mut self,
-        least: &[(TopicIdPartition, i64)],
+        offset_min: &[(TopicIdPartition, i64)],
         decoded: OffsetFetchResponse,
     ) -> Result<ErrorCode, crate::partition_checks::Violation> {
         let Some(group) = decoded.groups.into_iter().next() else {
@@ -311,20 +311,20 @@ impl Member {
                     return Ok(code(partition.error_code));
                 }
                 let committed = partition.committed_offset;
-                let least = least.iter().find(|(of, _)| *of == id);
-                let least = least.map_or(-1, |(_, least)| *least);
-                self.ledger.borrow_mut().recalled(id, least, committed)?;
-                let begins = committed.max(0);
-                self.reader.positions.insert(id, begins);
-                self.owned.insert(id, Some(begins));
+                let offset_min = offset_min.iter().find(|(other, _)| *other == id);
+                let offset_min = offset_min.map_or(-1, |(_, offset_min)| *offset_min);
+                self.ledger.borrow_mut().check_fetched_offset(id, offset_min, committed)?;
+                let position = committed.max(0);
+                self.reader.positions.insert(id, position);
+                self.owned.insert(id, Some(position));
             }
         }
         Ok(ErrorCode::None)
     }
 
-    fn committed(
+    fn on_commit_response(
         &mut self,
-        moved: &[(TopicIdPartition, i64)],
+        offsets: &[(TopicIdPartition, i64)],
         decoded: OffsetCommitResponse,
     ) -> ErrorCode {
         let partitions = decoded.topics.iter().flat_map(|topic| &topic.partitions);
@@ -332,8 +332,8 @@ impl Member {
         if let Some(refused) = codes.find(|code| *code != 0) {
             return code(refused);
         }
-        self.ledger.borrow_mut().committed(moved);
-        for (id, offset) in moved {
+        self.ledger.borrow_mut().on_commit_acked(offsets);
+        for (id, offset) in offsets {
             if let Some(committed) = self.owned.get_mut(id) {
                 *committed = Some(*offset);
             }
@@ -342,7 +342,7 @@ impl Member {
         ErrorCode::None
     }
 
-    fn fetched(
+    fn on_fetch_response(
         &mut self,
         decoded: FetchResponse,
         cx: &Cx<'_>,
@@ -350,8 +350,8 @@ impl Member {
         for topic in decoded.responses {
             for data in topic.partitions {
                 let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-                if self.owned.contains_key(&id) && self.reader.take(id, data, cx)?.is_none() {
-                    self.view.doubt();
+                if self.owned.contains_key(&id) && self.reader.on_partition_data(id, data, cx)?.is_none() {
+                    self.view.invalidate();
                     return Ok(ErrorCode::NotLeaderOrFollower);
                 }
             }
@@ -360,7 +360,7 @@ impl Member {
     }
 
     /// Handles a response and returns its outcome, or `None` if there was no response.
-    fn take(
+    fn handle_response(
         &mut self,
         request: &MemberRequest,
         sent_at: Time,
@@ -368,8 +368,8 @@ impl Member {
         cx: &Cx<'_>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Violation> {
         let Some(response) = response else {
-            if let MemberRequest::Commit(moved) = request {
-                self.ledger.borrow_mut().lost(moved);
+            if let MemberRequest::Commit(offsets) = request {
+                self.ledger.borrow_mut().on_commit_lost(offsets);
             }
             return Ok(None);
         };
@@ -384,20 +384,20 @@ impl Member {
                 code
             }
             MemberRequest::ClassicMember(coordinator) => {
-                self.assigned_by_leader(*coordinator, response, cx.now)?
+                self.on_classic_response(*coordinator, response, cx.now)?
             }
-            MemberRequest::OffsetFetch(least) => {
+            MemberRequest::OffsetFetch(offset_min) => {
                 let decoded = response.decode::<OffsetFetchRequest>();
-                self.recalled(least, decoded.unwrap_or_default())?
+                self.on_offsets_fetched(offset_min, decoded.unwrap_or_default())?
             }
-            MemberRequest::Commit(moved) => {
+            MemberRequest::Commit(offsets) => {
                 self.commit_at = cx.now + COMMIT_EVERY;
                 let decoded = response.decode::<OffsetCommitRequest>();
-                self.committed(moved, decoded.unwrap_or_default())
+                self.on_commit_response(offsets, decoded.unwrap_or_default())
             }
             MemberRequest::Fetch => {
                 let decoded = response.decode::<FetchRequest>();
-                self.fetched(decoded.unwrap_or_default(), cx)?
+                self.on_fetch_response(decoded.unwrap_or_default(), cx)?
             }
         };
         Ok(Some(code))
@@ -411,19 +411,19 @@ pub fn code(code: i16) -> ErrorCode {
 impl Actor for Member {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
-        self.go_on(cx);
+        self.send_next(cx);
         self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
         } else if Coordinators::owns_tag(tag) {
-            let found = self.coordinators.learn(tag, response);
-            self.again_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
+            let found = self.coordinators.update(tag, response);
+            self.retry_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
         } else if let Some((_, at, request)) = self.in_flight.take_if(|(known, ..)| *known == tag) {
-            match self.take(&request, at, response, cx)? {
+            match self.handle_response(&request, at, response, cx)? {
                 Some(ErrorCode::None) => {}
                 Some(
                     code @ (ErrorCode::FencedMemberEpoch
@@ -436,7 +436,7 @@ impl Actor for Member {
                     self.epoch = 0;
                     self.owned.clear();
                     if let Some(classic) = &mut self.classic {
-                        classic.lose(code);
+                        classic.on_membership_lost(code);
                     }
                 }
                 code => {
@@ -444,12 +444,12 @@ impl Actor for Member {
                         cx.note(format!("{} to {request:?}", code.name()));
                     }
                     self.heartbeat_at = cx.now;
-                    self.again_at = cx.now + RETRY_BACKOFF;
-                    self.coordinators.doubt();
+                    self.retry_at = cx.now + RETRY_BACKOFF;
+                    self.coordinators.invalidate();
                 }
             }
         }
-        self.go_on(cx);
+        self.send_next(cx);
         Ok(())
     }
 
@@ -459,22 +459,22 @@ impl Actor for Member {
 
     fn unfinished(&self, partition_checks: &PartitionChecks) -> Option<String> {
         let ledger = self.ledger.borrow();
-        let all = partition_checks.lasting();
-        for (id, known) in all.filter(|(_, known)| known.is_of(&self.topics)) {
+        let all = partition_checks.live_partitions();
+        for (id, known) in all.filter(|(_, known)| known.belongs_to(&self.topics)) {
             let last = known.values.last_key_value();
             let last = last.map_or(-1, |(offset, _)| *offset);
-            if ledger.furthest(*id).max(0) <= last {
+            if ledger.acked_offset(*id).max(0) <= last {
                 return Some(format!(
                     "{} is consumed up to {}",
                     known.name,
-                    ledger.furthest(*id)
+                    ledger.acked_offset(*id)
                 ));
             }
         }
         None
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.commits
     }
 }

@@ -10,14 +10,14 @@ pub mod history_writer;
 pub mod jobs;
 pub mod ledger;
 pub mod member;
-mod orders;
+mod admin_requests;
 pub mod producer;
 mod reader;
 mod requests;
 pub mod rereader;
 pub mod scanner;
 pub mod share_member;
-pub mod stories;
+pub mod delivery_history;
 pub mod transactor;
 pub mod unclean_writer;
 
@@ -53,7 +53,7 @@ pub struct Cx<'a> {
     pub acls: &'a guest::PublishedAcls,
     pub nodes: usize,
     /// Whether a disk was corrupted, so that a bad checksum is not a broker bug.
-    pub has_rotted: bool,
+    pub has_corruption: bool,
     pub requests: Vec<SentRequest>,
     pub notes: Vec<String>,
 }
@@ -68,12 +68,12 @@ impl Cx<'_> {
         });
     }
 
-    pub fn note(&mut self, what: String) {
-        self.notes.push(what);
+    pub fn note(&mut self, description: String) {
+        self.notes.push(description);
     }
 
     /// A random node. Clients have all of them in `bootstrap.servers`.
-    pub fn any(&mut self, brokers: &[usize]) -> usize {
+    pub fn random_node(&mut self, brokers: &[usize]) -> usize {
         brokers[self.prng.below(brokers.len() as u64) as usize]
     }
 }
@@ -98,7 +98,7 @@ pub trait Actor {
     fn heal(&mut self) {}
 
     /// Operations that were acknowledged.
-    fn done(&self) -> u64;
+    fn completed(&self) -> u64;
 
     /// Its operations, for the history checker.
     fn history(&self) -> &[Op] {
@@ -112,7 +112,7 @@ pub struct Client {
     pub actor: Box<dyn Actor>,
     pub prng: Prng,
     /// Its connection to each node.
-    pub lines: BTreeMap<usize, ClientLink>,
+    pub links: BTreeMap<usize, ClientLink>,
     /// The timer that is scheduled.
     pub timer: Time,
 }
@@ -121,7 +121,7 @@ impl Client {
     pub fn link_options(&self) -> LinkOptions {
         LinkOptions {
             client_id: Some(self.name.clone().into()),
-            step_max: REQUEST_TIMEOUT,
+            setup_timeout: REQUEST_TIMEOUT,
             ..LinkOptions::default()
         }
     }
@@ -132,7 +132,7 @@ impl Client {
 pub struct View {
     pub leaders: BTreeMap<TopicIdPartition, (usize, i32)>,
     pub ids: BTreeMap<String, Uuid>,
-    pub at: Option<Time>,
+    pub updated_at: Option<Time>,
     in_flight: bool,
 }
 
@@ -144,12 +144,12 @@ const STALE_AFTER: Time = SECOND;
 impl View {
     /// Requests metadata if the cache is old or invalid.
     pub fn refresh(&mut self, brokers: &[usize], cx: &mut Cx<'_>) {
-        let fresh = self.at.is_some_and(|at| at + STALE_AFTER > cx.now);
+        let fresh = self.updated_at.is_some_and(|at| at + STALE_AFTER > cx.now);
         if fresh || self.in_flight {
             return;
         }
         self.in_flight = true;
-        let node = cx.any(brokers);
+        let node = cx.random_node(brokers);
         let request = MetadataRequest {
             topics: None,
             ..MetadataRequest::default()
@@ -157,8 +157,8 @@ impl View {
         cx.send(node, request, METADATA_VERSION, METADATA_TAG);
     }
 
-    pub fn doubt(&mut self) {
-        self.at = None;
+    pub fn invalidate(&mut self) {
+        self.updated_at = None;
     }
 
     /// The partitions of these topics whose leaders are known.
@@ -176,17 +176,17 @@ impl View {
             .map(|(name, _)| &**name)
     }
 
-    pub fn learn(&mut self, response: Option<RawResponse>, now: Time) {
+    pub fn update(&mut self, response: Option<RawResponse>, now: Time) {
         self.in_flight = false;
         let decoded = response.map(RawResponse::decode::<MetadataRequest>);
         let Some(Ok(response)) = decoded else {
             return;
         };
-        self.at = Some(now);
-        self.take(response);
+        self.updated_at = Some(now);
+        self.apply(response);
     }
 
-    fn take(&mut self, response: MetadataResponse) {
+    fn apply(&mut self, response: MetadataResponse) {
         for topic in response.topics {
             let Some(name) = topic.name.filter(|_| topic.error_code == 0) else {
                 continue;

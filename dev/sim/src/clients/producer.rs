@@ -11,7 +11,7 @@ use milena_protocol::{InitProducerIdRequest, ProduceRequest, Records};
 use milena_records::{BatchBuilder, Compression, NewRecord};
 
 use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View, jobs};
-use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Shape, Time};
 use crate::table::keyed;
 
@@ -40,18 +40,18 @@ struct PartitionQueue {
     next_sequence: i32,
     batches: VecDeque<Batch>,
     /// After a failure, everything is resent in order once no request is in flight.
-    broken: bool,
-    again_at: Time,
+    has_failed: bool,
+    retry_at: Time,
     /// A later batch was accepted before the first, while the broker had no state for the producer.
     overtaken: bool,
 }
 
 impl PartitionQueue {
-    fn under_way(&self) -> usize {
+    fn in_flight(&self) -> usize {
         self.batches.iter().filter(|b| b.tag.is_some()).count()
     }
 
-    fn forget_acked(&mut self) {
+    fn drop_acked(&mut self) {
         while self
             .batches
             .front()
@@ -63,8 +63,8 @@ impl PartitionQueue {
 
     /// Bumps the epoch after reordering, as Kafka's producer does, once every batch's outcome is known.
     fn begin_epoch(&mut self) {
-        let mut left = self.batches.iter().filter(|batch| !batch.acked);
-        if !self.overtaken || left.any(|batch| !batch.refused) {
+        let mut unacked = self.batches.iter().filter(|batch| !batch.acked);
+        if !self.overtaken || unacked.any(|batch| !batch.refused) {
             return;
         }
         self.overtaken = false;
@@ -110,9 +110,9 @@ pub struct Producer {
     view: View,
     id: Option<(i64, i16)>,
     init_in_flight: bool,
-    lanes: BTreeMap<TopicIdPartition, PartitionQueue>,
+    queues: BTreeMap<TopicIdPartition, PartitionQueue>,
     /// The number of batches still to create.
-    left: u64,
+    remaining: u64,
     next_value: u64,
     next_tag: u64,
     in_flight_max: usize,
@@ -142,8 +142,8 @@ impl Producer {
             view: View::default(),
             id: None,
             init_in_flight: false,
-            lanes: BTreeMap::new(),
-            left: batches,
+            queues: BTreeMap::new(),
+            remaining: batches,
             next_value: first_value,
             next_tag: 0,
             in_flight_max,
@@ -155,34 +155,34 @@ impl Producer {
         }
     }
 
-    fn make(&mut self, cx: &mut Cx<'_>) {
+    fn create_batches(&mut self, cx: &mut Cx<'_>) {
         if cx.now < self.next_at {
             return;
         }
         self.next_at = cx.now + MILLI + cx.prng.below(2 * self.pause + 1);
         let mut partitions = self.view.partitions_of(&self.topics);
         partitions.retain(|(_, id)| !cx.partition_checks.is_deleted(id.topic_id));
-        if self.id.is_none() || partitions.is_empty() || self.left == 0 {
+        if self.id.is_none() || partitions.is_empty() || self.remaining == 0 {
             return;
         }
         let (_, target) = partitions[cx.prng.below(partitions.len() as u64) as usize];
         for _ in 0..self.burst {
-            self.make_one(target, cx);
+            self.create_batch(target, cx);
         }
     }
 
-    fn make_one(&mut self, target: TopicIdPartition, cx: &mut Cx<'_>) {
-        let lane = self.lanes.entry(target).or_default();
-        if self.left == 0 || lane.batches.len() >= self.in_flight_max || lane.overtaken {
+    fn create_batch(&mut self, target: TopicIdPartition, cx: &mut Cx<'_>) {
+        let queue = self.queues.entry(target).or_default();
+        if self.remaining == 0 || queue.batches.len() >= self.in_flight_max || queue.overtaken {
             return;
         }
-        self.left -= 1;
+        self.remaining -= 1;
         let count = 1 + cx.prng.below(RECORDS_MAX);
         let values: Vec<u64> = (0..count).map(|at| self.next_value + at).collect();
         self.next_value += count;
-        let sequence = lane.next_sequence;
-        lane.next_sequence += count as i32;
-        lane.batches.push_back(Batch {
+        let sequence = queue.next_sequence;
+        queue.next_sequence += count as i32;
+        queue.batches.push_back(Batch {
             sequence,
             values,
             tag: None,
@@ -192,12 +192,12 @@ impl Producer {
     }
 
     /// Replaces the batches of a deleted topic with batches for other topics.
-    fn forget_deleted(&mut self, partition_checks: &PartitionChecks) {
-        let left = &mut self.left;
-        self.lanes.retain(|target, lane| {
+    fn drop_deleted(&mut self, partition_checks: &PartitionChecks) {
+        let remaining = &mut self.remaining;
+        self.queues.retain(|target, queue| {
             let is_deleted = partition_checks.is_deleted(target.topic_id);
             if is_deleted {
-                *left += lane.batches.len() as u64;
+                *remaining += queue.batches.len() as u64;
             }
             !is_deleted
         });
@@ -207,20 +207,20 @@ impl Producer {
         let Some((id, first_epoch)) = self.id else {
             return;
         };
-        for (target, lane) in &mut self.lanes {
-            if lane.broken {
-                if lane.under_way() > 0 || cx.now < lane.again_at {
+        for (target, queue) in &mut self.queues {
+            if queue.has_failed {
+                if queue.in_flight() > 0 || cx.now < queue.retry_at {
                     continue;
                 }
-                lane.broken = false;
-                lane.begin_epoch();
+                queue.has_failed = false;
+                queue.begin_epoch();
             }
             let Some((leader, _)) = self.view.leaders.get(target) else {
                 continue;
             };
-            let (epoch, overtaken) = (first_epoch + lane.epoch, lane.overtaken);
-            let waits = |b: &&mut Batch| b.tag.is_none() && !b.acked && !(overtaken && b.refused);
-            for batch in lane.batches.iter_mut().filter(waits) {
+            let (epoch, overtaken) = (first_epoch + queue.epoch, queue.overtaken);
+            let is_unsent = |b: &&mut Batch| b.tag.is_none() && !b.acked && !(overtaken && b.refused);
+            for batch in queue.batches.iter_mut().filter(is_unsent) {
                 let tag = self.next_tag;
                 self.next_tag += 1;
                 batch.tag = Some(tag);
@@ -230,13 +230,13 @@ impl Producer {
         }
     }
 
-    fn produced(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
-        let has = |lane: &PartitionQueue| lane.batches.iter().position(|b| b.tag == Some(tag));
-        let Some((target, at)) = self.lanes.iter().find_map(|(t, l)| Some((*t, has(l)?))) else {
+    fn on_produce_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
+        let position_in = |queue: &PartitionQueue| queue.batches.iter().position(|b| b.tag == Some(tag));
+        let Some((target, at)) = self.queues.iter().find_map(|(t, l)| Some((*t, position_in(l)?))) else {
             return Ok(());
         };
-        let lane = self.lanes.get_mut(&target).expect("it was just found");
-        lane.batches[at].tag = None;
+        let queue = self.queues.get_mut(&target).expect("it was just found");
+        queue.batches[at].tag = None;
         let decoded = response.map(RawResponse::decode::<ProduceRequest>);
         let result = match decoded {
             Some(Ok(response)) => response
@@ -248,17 +248,17 @@ impl Producer {
         };
         let code = result.as_ref().map(|result| result.error_code);
         let code = code.and_then(ErrorCode::from_code);
-        lane.batches[at].refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
+        queue.batches[at].refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
         match (result, code) {
-            (Some(result), Some(ErrorCode::None)) => return self.acknowledged(target, at, &result, cx),
+            (Some(result), Some(ErrorCode::None)) => return self.on_acknowledged(target, at, &result, cx),
             (_, Some(ErrorCode::DuplicateSequenceNumber)) => {
-                lane.batches[at].acked = true;
-                lane.forget_acked();
+                queue.batches[at].acked = true;
+                queue.drop_acked();
             }
-            (_, Some(code)) if is_lost(code) && at == 0 && lane.batches[at].sequence != 0 => {
-                return broken(
+            (_, Some(code)) if is_sequence_gap(code) && at == 0 && queue.batches[at].sequence != 0 => {
+                return violation(
                     "sequences-go-on",
-                    format!("{} for sequence {}", code.name(), lane.batches[at].sequence),
+                    format!("{} for sequence {}", code.name(), queue.batches[at].sequence),
                 );
             }
             (_, code) => {
@@ -266,39 +266,39 @@ impl Producer {
                     cx.note(format!(
                         "{} for sequence {}",
                         code.name(),
-                        lane.batches[at].sequence
+                        queue.batches[at].sequence
                     ));
                 }
-                lane.overtaken |= at == 0 && lane.batches[at].refused;
-                lane.broken = true;
-                lane.again_at = cx.now + RETRY_BACKOFF;
-                self.view.doubt();
+                queue.overtaken |= at == 0 && queue.batches[at].refused;
+                queue.has_failed = true;
+                queue.retry_at = cx.now + RETRY_BACKOFF;
+                self.view.invalidate();
             }
         }
         Ok(())
     }
 
-    fn acknowledged(
+    fn on_acknowledged(
         &mut self,
         target: TopicIdPartition,
         at: usize,
         result: &PartitionProduceResponse,
         cx: &mut Cx<'_>,
     ) -> Check {
-        let lane = self.lanes.get_mut(&target).expect("its batch was found");
-        let batch = &mut lane.batches[at];
+        let queue = self.queues.get_mut(&target).expect("its batch was found");
+        let batch = &mut queue.batches[at];
         batch.acked = true;
         self.acked += batch.values.len() as u64;
-        let stored = cx
+        let checked = cx
             .partition_checks
-            .acknowledged(target, result.base_offset, &batch.values);
-        lane.forget_acked();
-        stored
+            .check_acknowledged(target, result.base_offset, &batch.values);
+        queue.drop_acked();
+        checked
     }
 }
 
 /// Whether the broker reported a sequence gap.
-fn is_lost(code: ErrorCode) -> bool {
+fn is_sequence_gap(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId
@@ -366,7 +366,7 @@ impl Actor for Producer {
         self.view.refresh(&self.brokers, cx);
         if self.id.is_none() && !self.init_in_flight {
             self.init_in_flight = true;
-            let node = cx.any(&self.brokers);
+            let node = cx.random_node(&self.brokers);
             let request = InitProducerIdRequest {
                 transactional_id: None,
                 transaction_timeout_ms: 60_000,
@@ -376,8 +376,8 @@ impl Actor for Producer {
             };
             cx.send(node, request, INIT_VERSION, INIT_TAG);
         }
-        self.forget_deleted(cx.partition_checks);
-        self.make(cx);
+        self.drop_deleted(cx.partition_checks);
+        self.create_batches(cx);
         self.send(cx);
         self.wake = (cx.now + RETRY_BACKOFF).min(self.next_at.max(cx.now + MILLI));
         Ok(())
@@ -385,7 +385,7 @@ impl Actor for Producer {
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         match tag {
-            METADATA_TAG => self.view.learn(response, cx.now),
+            METADATA_TAG => self.view.update(response, cx.now),
             INIT_TAG => {
                 self.init_in_flight = false;
                 let decoded = response.map(RawResponse::decode::<InitProducerIdRequest>);
@@ -396,7 +396,7 @@ impl Actor for Producer {
                     other => cx.note(format!("no producer id: {other:?}")),
                 }
             }
-            tag => self.produced(tag, response, cx)?,
+            tag => self.on_produce_response(tag, response, cx)?,
         }
         self.send(cx);
         Ok(())
@@ -407,12 +407,12 @@ impl Actor for Producer {
     }
 
     fn unfinished(&self, _: &PartitionChecks) -> Option<String> {
-        let waiting: usize = self.lanes.values().map(|lane| lane.batches.len()).sum();
-        let left = self.left + waiting as u64;
-        (left > 0).then(|| format!("{left} batches are not acknowledged"))
+        let waiting: usize = self.queues.values().map(|queue| queue.batches.len()).sum();
+        let remaining = self.remaining + waiting as u64;
+        (remaining > 0).then(|| format!("{remaining} batches are not acknowledged"))
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.acked
     }
 }

@@ -9,7 +9,7 @@ use milena_protocol::{FetchRequest, Records};
 use milena_records::{Batch, ControlType, Limits, batches};
 
 use super::Cx;
-use crate::partition_checks::{Violation, broken, value_of};
+use crate::partition_checks::{Violation, violation, value_of};
 
 pub const FETCH_VERSION: i16 = 16;
 const BYTES_MAX: i32 = 64 * 1024;
@@ -63,7 +63,7 @@ impl Reader {
     }
 
     /// Handles a partition's response. Returns `None` if its leader must be looked up again.
-    pub fn take(
+    pub fn on_partition_data(
         &mut self,
         id: TopicIdPartition,
         data: PartitionData,
@@ -73,13 +73,13 @@ impl Reader {
         match ErrorCode::from_code(data.error_code) {
             Some(ErrorCode::None) => {}
             // The records were deleted, so reset to the log start offset.
-            Some(ErrorCode::OffsetOutOfRange) if *position < cx.partition_checks.begins(id) => {
-                *position = cx.partition_checks.begins(id);
+            Some(ErrorCode::OffsetOutOfRange) if *position < cx.partition_checks.log_start(id) => {
+                *position = cx.partition_checks.log_start(id);
                 return Ok(Some(Read::new()));
             }
             Some(ErrorCode::OffsetOutOfRange) => {
-                let how = format!("{position} of {id:?} is out of range");
-                return broken("reads-go-on", how);
+                let details = format!("{position} of {id:?} is out of range");
+                return violation("reads-go-on", details);
             }
             _ => return Ok(None),
         }
@@ -91,28 +91,28 @@ impl Reader {
         for batch in batches(bytes) {
             let batch = batch.ok().filter(|batch| batch.check_crc().is_ok());
             let Some(batch) = batch else {
-                if cx.has_rotted {
+                if cx.has_corruption {
                     return Ok((!read.is_empty()).then_some(read));
                 }
-                return broken(
+                return violation(
                     "reads-are-valid",
                     format!("a batch at {position} of {id:?}"),
                 );
             };
-            let is_aborted = aborted.takes(&batch);
+            let is_aborted = aborted.is_aborted(&batch);
             for record in batch.records(Limits::default()).flatten() {
                 let offset = record.offset.0;
                 if offset < *position {
                     continue;
                 }
                 if offset != *position {
-                    let how = format!("{offset} of {id:?} after {position}");
-                    return broken("reads-go-on", how);
+                    let details = format!("{offset} of {id:?} after {position}");
+                    return violation("reads-go-on", details);
                 }
                 *position += 1;
                 let value = value_of(record.value.as_ref()).filter(|_| !is_aborted);
                 if let Some(value) = value {
-                    cx.partition_checks.read(id, offset, value)?;
+                    cx.partition_checks.check_read(id, offset, value)?;
                     read.push((offset, value));
                 }
             }
@@ -125,7 +125,7 @@ impl Reader {
 /// Identifies the batches of aborted transactions in a response, as Kafka's consumer does.
 pub(super) struct Aborted {
     /// The aborted transactions that start later.
-    ahead: VecDeque<AbortedTransaction>,
+    upcoming: VecDeque<AbortedTransaction>,
     open: BTreeSet<i64>,
 }
 
@@ -134,16 +134,16 @@ impl Aborted {
         let mut transactions = transactions.unwrap_or_default();
         transactions.sort_by_key(|txn| txn.first_offset);
         Aborted {
-            ahead: transactions.into(),
+            upcoming: transactions.into(),
             open: BTreeSet::new(),
         }
     }
 
     /// Whether the next batch is aborted.
-    pub fn takes(&mut self, batch: &Batch) -> bool {
+    pub fn is_aborted(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         let (id, last) = (header.producer_id(), header.last_offset().0);
-        while let Some(txn) = self.ahead.pop_front_if(|txn| txn.first_offset <= last) {
+        while let Some(txn) = self.upcoming.pop_front_if(|txn| txn.first_offset <= last) {
             self.open.insert(txn.producer_id);
         }
         if !header.is_control() {

@@ -33,7 +33,7 @@ pub fn init(name: &Str) -> InitProducerIdRequest {
     }
 }
 
-pub fn recall(group: &Str) -> OffsetFetchRequest {
+pub fn fetch_offset(group: &Str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopics {
         name: TOPIC.into(),
         partition_indexes: vec![0],
@@ -51,7 +51,7 @@ pub fn recall(group: &Str) -> OffsetFetchRequest {
 }
 
 /// The error and the offset.
-pub fn recalled(response: OffsetFetchResponse) -> (i16, i64) {
+pub fn fetched_offset(response: OffsetFetchResponse) -> (i16, i64) {
     let Some(group) = response.groups.into_iter().next() else {
         return (-1, -1);
     };
@@ -90,7 +90,7 @@ pub fn add_partitions(
 }
 
 /// The first error.
-pub fn added(response: AddPartitionsToTxnResponse) -> i16 {
+pub fn add_partitions_error(response: AddPartitionsToTxnResponse) -> i16 {
     let topics = response.results_by_topic_v3_and_below.iter();
     let codes = topics.flat_map(|topic| &topic.results_by_partition);
     let mut codes = codes.map(|result| result.partition_error_code);
@@ -120,14 +120,14 @@ pub fn write(name: &Str, producer: Producer, write: &Write) -> ProduceRequest {
 }
 
 /// The error and the first offset.
-pub fn written(response: ProduceResponse) -> (i16, i64) {
+pub fn produce_result(response: ProduceResponse) -> (i16, i64) {
     let mut topics = response.responses.iter();
     let partition = topics.find_map(|topic| topic.partition_responses.first());
     partition.map_or((-1, -1), |result| (result.error_code, result.base_offset))
 }
 
 /// Converts a write to history steps.
-pub fn sent(write: &Write, base: Option<i64>) -> Vec<Step> {
+pub fn history_steps(write: &Write, base: Option<i64>) -> Vec<Step> {
     let step = |(at, value): (i64, &u64)| Step::Send {
         partition: number_of(&write.topic, write.target.partition),
         value: *value,
@@ -172,7 +172,7 @@ pub fn commit_offset(name: &Str, (id, epoch): Producer, number: i64) -> TxnOffse
     }
 }
 
-pub fn offset_committed(response: TxnOffsetCommitResponse) -> i16 {
+pub fn commit_offset_error(response: TxnOffsetCommitResponse) -> i16 {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.next().map_or(-1, |result| result.error_code)
 }

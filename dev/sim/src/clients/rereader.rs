@@ -11,7 +11,7 @@ use milena_records::{Batch, batches};
 
 use super::reader::{Aborted, FETCH_VERSION, Reader};
 use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
-use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Time};
 use crate::tiered_log::TieredLog;
 
@@ -68,7 +68,7 @@ impl Rereader {
     }
 
     /// [59]: a fetch returns an error, or the committed batches from its offset on with their aborted transactions.
-    fn take(
+    fn on_partition_data(
         &mut self,
         id: TopicIdPartition,
         leader: Epoch,
@@ -82,10 +82,10 @@ impl Rereader {
         match ErrorCode::from_code(data.error_code) {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::OffsetOutOfRange) if *position >= log.start.0 && !log.is_unclean => {
-                return broken("reads-go-on", format!("{position} of {}", log.name));
+                return violation("reads-go-on", format!("{position} of {}", log.name));
             }
             _ => {
-                self.view.doubt();
+                self.view.invalidate();
                 return Ok(());
             }
         }
@@ -94,20 +94,20 @@ impl Rereader {
         };
         let mut aborted = Aborted::new(data.aborted_transactions);
         for batch in batches(bytes).map_while(Result::ok) {
-            if cx.has_rotted && batch.check_crc().is_err() {
+            if cx.has_corruption && batch.check_crc().is_err() {
                 break;
             }
             let header = batch.header();
-            let wrong = |reason| broken("remote-reads-agree", format!("{}: {reason}", log.name));
+            let mismatch = |reason| violation("remote-reads-agree", format!("{}: {reason}", log.name));
             if !(header.base_offset()..=header.last_offset()).contains(&Offset(*position)) {
-                return wrong(format!("{} was read at {position}", header.base_offset()));
+                return mismatch(format!("{} was read at {position}", header.base_offset()));
             }
             if !is_committed(log, &batch, leader) {
-                return wrong(format!("the batch at {position} was not committed"));
+                return mismatch(format!("the batch at {position} was not committed"));
             }
-            let is_aborted = aborted.takes(&batch);
+            let is_aborted = aborted.is_aborted(&batch);
             if self.reader.committed && log.is_aborted(header) != Some(is_aborted) {
-                return wrong(format!("the batch at {position} has aborted={is_aborted}"));
+                return mismatch(format!("the batch at {position} has aborted={is_aborted}"));
             }
             *position = header.next_offset().0;
             self.reader.read += 1;
@@ -134,19 +134,19 @@ impl Actor for Rereader {
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
             return Ok(());
         }
         let response = response.and_then(|response| response.decode::<FetchRequest>().ok());
         let data = response.and_then(|mut response| response.responses.pop()?.partitions.pop());
         let Some(((id, leader), data)) = self.in_flight.take().zip(data) else {
-            self.view.doubt();
+            self.view.invalidate();
             return Ok(());
         };
         if self.is_healed && data.error_code == 0 {
             self.wake = cx.now + MILLI;
         }
-        self.take(id, leader, data, cx)
+        self.on_partition_data(id, leader, data, cx)
     }
 
     fn wakes_at(&self) -> Time {
@@ -164,7 +164,7 @@ impl Actor for Rereader {
         Some(format!("{} is read up to {position:?}", log.name))
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.reader.read
     }
 }

@@ -10,7 +10,7 @@ use milena_records::{Limits, batches};
 
 use super::reader::{FETCH_VERSION, Reader};
 use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
-use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{SECOND, Time};
 use crate::table::{LastRecord, Table};
 
@@ -92,7 +92,7 @@ impl Scanner {
     }
 
     /// Handles a fetch response. Returns false if the leader must be looked up again.
-    fn take(&mut self, response: Option<RawResponse>) -> bool {
+    fn on_fetch_response(&mut self, response: Option<RawResponse>) -> bool {
         let decoded = response.and_then(|response| response.decode::<FetchRequest>().ok());
         let topic = decoded.and_then(|decoded| decoded.responses.into_iter().next());
         let Some(topic) = topic else {
@@ -145,11 +145,11 @@ impl Scanner {
             .unwrap_or_default();
         let lost = |(key, last): &(&Bytes, LastRecord)| {
             let found = scan.found.get(*key).copied();
-            !last.deletes && last.offset < *position && found != Some(last.offset)
+            !last.is_tombstone && last.offset < *position && found != Some(last.offset)
         };
         match last.into_iter().find(lost) {
             None => Ok(()),
-            Some((key, last)) => broken(
+            Some((key, last)) => violation(
                 "last-values-are-read",
                 format!("{last:?} of {key:?} was not: {:?}", scan.found),
             ),
@@ -171,12 +171,12 @@ impl Actor for Scanner {
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
         } else if self.in_flight.take_if(|sent_tag| *sent_tag == tag).is_some() {
-            if self.take(response) {
+            if self.on_fetch_response(response) {
                 self.finish(cx)?
             } else {
-                self.view.doubt()
+                self.view.invalidate()
             }
         }
         Ok(())
@@ -187,16 +187,16 @@ impl Actor for Scanner {
     }
 
     fn unfinished(&self, partition_checks: &PartitionChecks) -> Option<String> {
-        let known = partition_checks.lasting().map(|(_, known)| known);
-        let mut known = known.filter(|known| known.is_of(&self.topic));
+        let known = partition_checks.live_partitions().map(|(_, known)| known);
+        let mut known = known.filter(|known| known.belongs_to(&self.topic));
         let end = known
             .find_map(|known| known.table.as_ref())
             .map(|table| table.end);
-        let left = end.is_none_or(|end| end > self.read_to);
-        left.then(|| format!("it has read up to {} of {end:?}", self.read_to))
+        let is_unfinished = end.is_none_or(|end| end > self.read_to);
+        is_unfinished.then(|| format!("it has read up to {} of {end:?}", self.read_to))
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.scans
     }
 }

@@ -18,7 +18,7 @@ use milena_protocol::{
 
 use super::coordinators::{Coordinators, GROUP};
 use super::member::code;
-use super::stories::{FetchedBy, DeliveryHistory};
+use super::delivery_history::{FetchedBy, DeliveryHistory};
 use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
@@ -60,7 +60,7 @@ enum ShareRequest {
 struct Session {
     epoch: i32,
     partitions: BTreeSet<TopicIdPartition>,
-    held: Vec<AcquiredRange>,
+    acquired: Vec<AcquiredRange>,
 }
 
 /// A member of the share group.
@@ -71,24 +71,24 @@ pub struct ShareMember {
     topics: Vec<String>,
     view: View,
     coordinators: Coordinators,
-    stories: Rc<RefCell<DeliveryHistory>>,
+    deliveries: Rc<RefCell<DeliveryHistory>>,
     epoch: i32,
     assigned: BTreeSet<TopicIdPartition>,
     sessions: BTreeMap<usize, Session>,
     in_flight: Option<(u64, Time, ShareRequest)>,
     next_tag: u64,
     heartbeat_at: Time,
-    left_at: Time,
-    again_at: Time,
+    backlog_at: Time,
+    retry_at: Time,
     wake: Time,
-    ended: u64,
+    finished: u64,
 }
 
 impl ShareMember {
     pub fn new(
         number: usize,
         (brokers, topics): (Vec<usize>, Vec<String>),
-        stories: Rc<RefCell<DeliveryHistory>>,
+        deliveries: Rc<RefCell<DeliveryHistory>>,
     ) -> ShareMember {
         let id = Uuid::random(&mut Prng::new(number as u64 + 1));
         ShareMember {
@@ -98,28 +98,28 @@ impl ShareMember {
             topics,
             view: View::default(),
             coordinators: Coordinators::default(),
-            stories,
+            deliveries,
             epoch: 0,
             assigned: BTreeSet::new(),
             sessions: BTreeMap::new(),
             in_flight: None,
             next_tag: 0,
             heartbeat_at: 0,
-            left_at: 0,
-            again_at: 0,
+            backlog_at: 0,
+            retry_at: 0,
             wake: 0,
-            ended: 0,
+            finished: 0,
         }
     }
 
-    fn go_on(&mut self, cx: &mut Cx<'_>) {
-        if self.in_flight.is_some() || cx.now < self.again_at {
+    fn send_next(&mut self, cx: &mut Cx<'_>) {
+        if self.in_flight.is_some() || cx.now < self.retry_at {
             return;
         }
         let tag = self.next_tag;
         let request = match self.epoch == 0 || cx.now >= self.heartbeat_at {
             true => self.send_heartbeat(tag, cx),
-            false if cx.now >= self.left_at => self.query_backlog(tag, cx),
+            false if cx.now >= self.backlog_at => self.query_backlog(tag, cx),
             false => self.send_fetch(tag, cx),
         };
         if let Some(request) = request {
@@ -164,19 +164,19 @@ impl ShareMember {
         });
         let requested: BTreeSet<TopicIdPartition> = requested.copied().collect();
         let session = self.sessions.entry(node).or_default();
-        let acks = std::mem::take(&mut session.held);
-        let mut named: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> = BTreeMap::new();
+        let acks = std::mem::take(&mut session.acquired);
+        let mut acks_by_partition: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> = BTreeMap::new();
         for id in requested.difference(&session.partitions) {
-            named.entry(*id).or_default();
+            acks_by_partition.entry(*id).or_default();
         }
-        for held in &acks {
-            named
-                .entry(held.id)
+        for range in &acks {
+            acks_by_partition
+                .entry(range.id)
                 .or_default()
                 .push(AcknowledgementBatch {
-                    first_offset: held.first,
-                    last_offset: held.last,
-                    acknowledge_types: vec![held.ack_type],
+                    first_offset: range.first,
+                    last_offset: range.last,
+                    acknowledge_types: vec![range.ack_type],
                 });
         }
         let forgotten = session.partitions.difference(&requested);
@@ -194,15 +194,15 @@ impl ShareMember {
             max_records: 1 + cx.prng.below(20) as i32,
             batch_size: 10,
             share_acquire_mode: cx.prng.below(2) as i8,
-            topics: named.into_iter().map(topic).collect(),
+            topics: acks_by_partition.into_iter().map(topic).collect(),
             forgotten_topics_data: forgotten.collect(),
             ..ShareFetchRequest::default()
         };
         session.partitions = requested;
-        let mut stories = self.stories.borrow_mut();
-        for held in acks.iter().filter(|held| held.ack_type != RELEASE) {
-            for offset in held.first..=held.last {
-                stories.may_end(self.number, (held.id, offset), held.ack_type == ACCEPT);
+        let mut deliveries = self.deliveries.borrow_mut();
+        for range in acks.iter().filter(|range| range.ack_type != RELEASE) {
+            for offset in range.first..=range.last {
+                deliveries.on_ack_sent(self.number, (range.id, offset), range.ack_type == ACCEPT);
             }
         }
         let leaders = session.partitions.iter();
@@ -214,17 +214,17 @@ impl ShareMember {
 
     /// One of the members also queries the backlog.
     fn query_backlog(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
-        self.left_at = cx.now + BACKLOG_QUERY_EVERY;
+        self.backlog_at = cx.now + BACKLOG_QUERY_EVERY;
         if self.number != 0 {
             return self.send_fetch(tag, cx);
         }
         let all = self.view.partitions_of(&self.topics);
-        let node = cx.any(&self.brokers);
-        let its = all.into_iter().filter(|(_, id)| {
+        let node = cx.random_node(&self.brokers);
+        let on_node = all.into_iter().filter(|(_, id)| {
             let leader = self.view.leaders.get(id);
             leader.is_some_and(|(leader, _)| *leader == node)
         });
-        let topics = its.map(|(name, id)| TopicRequest {
+        let topics = on_node.map(|(name, id)| TopicRequest {
             name: name.into(),
             partition_indexes: vec![id.partition],
         });
@@ -249,14 +249,14 @@ impl ShareMember {
         }
     }
 
-    fn fetched(
+    fn on_fetch_response(
         &mut self,
         fetch: &Fetch,
         sent_at: Time,
         decoded: ShareFetchResponse,
         cx: &mut Cx<'_>,
     ) -> Result<ErrorCode, crate::partition_checks::Violation> {
-        let mut stories = self.stories.borrow_mut();
+        let mut deliveries = self.deliveries.borrow_mut();
         if decoded.error_code != 0 {
             // The request had no effect, and the session is closed.
             self.sessions.remove(&fetch.node);
@@ -267,32 +267,32 @@ impl ShareMember {
         for topic in decoded.responses {
             for data in topic.partitions {
                 let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-                let acks = fetch.acks.iter().filter(|held| held.id == id);
-                for held in acks.filter(|held| held.ack_type != RELEASE) {
-                    for offset in held.first..=held.last {
+                let acks = fetch.acks.iter().filter(|range| range.id == id);
+                for range in acks.filter(|range| range.ack_type != RELEASE) {
+                    for offset in range.first..=range.last {
                         if data.acknowledge_error_code == 0 {
-                            stories.ended(self.number, (id, offset), cx.now)?;
-                            self.ended += 1;
+                            deliveries.on_acknowledged(self.number, (id, offset), cx.now)?;
+                            self.finished += 1;
                         }
                     }
                 }
                 if data.error_code != 0 {
-                    self.view.doubt();
+                    self.view.invalidate();
                 }
-                let leader = fetch.leaders.iter().find(|(of, _)| *of == id);
-                let by = FetchedBy {
+                let leader = fetch.leaders.iter().find(|(other, _)| *other == id);
+                let fetched_by = FetchedBy {
                     member: self.number,
                     node: fetch.node,
                     sent_at,
                     leader: leader.and_then(|(_, leader)| *leader),
                 };
-                for got in data.acquired_records {
-                    for offset in got.first_offset..=got.last_offset {
+                for acquired in data.acquired_records {
+                    for offset in acquired.first_offset..=acquired.last_offset {
                         let at = (cx.now, cx.partition_checks);
-                        stories.delivered((id, offset), got.delivery_count, by, at)?;
+                        deliveries.on_delivered((id, offset), acquired.delivery_count, fetched_by, at)?;
                     }
-                    let part = (id, got.first_offset, got.last_offset);
-                    session.held.extend(decide(part, cx.prng));
+                    let part = (id, acquired.first_offset, acquired.last_offset);
+                    session.acquired.extend(choose_acks(part, cx.prng));
                 }
             }
         }
@@ -300,7 +300,7 @@ impl ShareMember {
     }
 
     /// Handles a response and returns its outcome, or `None` if there was no response.
-    fn take(
+    fn handle_response(
         &mut self,
         request: &ShareRequest,
         at: Time,
@@ -309,8 +309,8 @@ impl ShareMember {
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Violation> {
         let Some(response) = response else {
             if let ShareRequest::Fetch(fetch) = request {
-                let mut stories = self.stories.borrow_mut();
-                stories.lost(fetch.leaders.iter().map(|(id, _)| *id));
+                let mut deliveries = self.deliveries.borrow_mut();
+                deliveries.on_fetch_lost(fetch.leaders.iter().map(|(id, _)| *id));
                 // The session was closed with its connection.
                 self.sessions.remove(&fetch.node);
             }
@@ -328,11 +328,11 @@ impl ShareMember {
             }
             ShareRequest::Fetch(fetch) => {
                 let decoded = response.decode::<ShareFetchRequest>();
-                self.fetched(fetch, at, decoded.unwrap_or_default(), cx)?
+                self.on_fetch_response(fetch, at, decoded.unwrap_or_default(), cx)?
             }
             ShareRequest::Backlog => {
                 let decoded = response.decode::<DescribeProducersRequest>();
-                let mut stories = self.stories.borrow_mut();
+                let mut deliveries = self.deliveries.borrow_mut();
                 for topic in decoded.unwrap_or_default().topics {
                     let id = self.view.ids.get(topic.name.as_str()).copied();
                     let partitions = topic.partitions.iter().filter(|part| part.error_code == 0);
@@ -341,8 +341,8 @@ impl ShareMember {
                         .flat_map(|id| partitions.clone().map(move |p| (id, p)))
                     {
                         let id = TopicIdPartition::new(id, part.partition_index);
-                        let left = part.share_backlog.iter().take(3);
-                        stories.left(id, left.map(|pile| pile.records).sum());
+                        let backlog = part.share_backlog.iter().take(3);
+                        deliveries.on_backlog(id, backlog.map(|entry| entry.records).sum());
                     }
                 }
                 ErrorCode::None
@@ -363,8 +363,8 @@ fn topic((id, batches): (TopicIdPartition, Vec<AcknowledgementBatch>)) -> FetchT
 }
 
 /// Chooses the acknowledgements for a range. Records that it abandons get none.
-fn decide((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> Vec<AcquiredRange> {
-    let held = |first, last, ack_type| AcquiredRange {
+fn choose_acks((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> Vec<AcquiredRange> {
+    let range = |first, last, ack_type| AcquiredRange {
         id,
         first,
         last,
@@ -372,32 +372,32 @@ fn decide((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> V
     };
     match prng.below(20) {
         0 => Vec::new(),
-        1 | 2 => vec![held(first, last, RELEASE)],
-        3 => vec![held(first, last, REJECT)],
+        1 | 2 => vec![range(first, last, RELEASE)],
+        3 => vec![range(first, last, REJECT)],
         4 | 5 if first < last => {
             let half = first + prng.below((last - first) as u64) as i64;
-            vec![held(first, half, ACCEPT), held(half + 1, last, RELEASE)]
+            vec![range(first, half, ACCEPT), range(half + 1, last, RELEASE)]
         }
-        _ => vec![held(first, last, ACCEPT)],
+        _ => vec![range(first, last, ACCEPT)],
     }
 }
 
 impl Actor for ShareMember {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
-        self.go_on(cx);
+        self.send_next(cx);
         self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
         } else if Coordinators::owns_tag(tag) {
-            let found = self.coordinators.learn(tag, response);
-            self.again_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
+            let found = self.coordinators.update(tag, response);
+            self.retry_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
         } else if let Some((_, at, request)) = self.in_flight.take_if(|(known, ..)| *known == tag) {
-            match self.take(&request, at, response, cx)? {
+            match self.handle_response(&request, at, response, cx)? {
                 Some(ErrorCode::None) => {}
                 Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {
                     self.epoch = 0;
@@ -407,12 +407,12 @@ impl Actor for ShareMember {
                     if let Some(code) = code {
                         cx.note(format!("{} to {request:?}", code.name()));
                     }
-                    self.again_at = cx.now + RETRY_BACKOFF;
-                    self.coordinators.doubt();
+                    self.retry_at = cx.now + RETRY_BACKOFF;
+                    self.coordinators.invalidate();
                 }
             }
         }
-        self.go_on(cx);
+        self.send_next(cx);
         Ok(())
     }
 
@@ -421,11 +421,11 @@ impl Actor for ShareMember {
     }
 
     fn unfinished(&self, partition_checks: &PartitionChecks) -> Option<String> {
-        let stories = self.stories.borrow();
-        stories.unfinished(&self.topics, partition_checks)
+        let deliveries = self.deliveries.borrow();
+        deliveries.unfinished(&self.topics, partition_checks)
     }
 
-    fn done(&self) -> u64 {
-        self.ended
+    fn completed(&self) -> u64 {
+        self.finished
     }
 }

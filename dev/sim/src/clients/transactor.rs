@@ -14,7 +14,7 @@ use milena_testkit::history::{Op, Outcome};
 use super::coordinators::{Coordinators, GROUP, TRANSACTION};
 use super::requests;
 use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
-use crate::partition_checks::{Check, PartitionChecks, broken};
+use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Shape, Time};
 
 const RECORDS_MAX: u64 = 3;
@@ -61,7 +61,7 @@ pub struct Transactor {
     coordinators: Coordinators,
     /// Whether the broker adds partitions implicitly and each transaction has a new epoch (KIP-890).
     implicit: bool,
-    is_hasty: bool,
+    is_fast: bool,
     producer: (i64, i16),
     sequences: BTreeMap<TopicIdPartition, i32>,
     steps: VecDeque<Step>,
@@ -69,16 +69,16 @@ pub struct Transactor {
     /// The tag of the request in flight.
     in_flight: Option<u64>,
     next_tag: u64,
-    again_at: Time,
+    retry_at: Time,
     wake: Time,
     /// The number of the current transaction.
     number: i64,
     /// The last committed transaction, or −1.
     committed: i64,
     /// One that may have been committed.
-    unsure: Option<i64>,
+    uncertain: Option<i64>,
     ops: Vec<Op>,
-    left: u64,
+    remaining: u64,
     next_value: u64,
     done: u64,
 }
@@ -100,20 +100,20 @@ impl Transactor {
             view: View::default(),
             coordinators: Coordinators::default(),
             implicit: shape.adds_implicitly,
-            is_hasty: shape.is_hasty,
+            is_fast: shape.has_fast_transactions,
             producer: (-1, -1),
             sequences: BTreeMap::new(),
             steps: VecDeque::from([Step::Init, Step::FetchOffset]),
             writes: Vec::new(),
             in_flight: None,
             next_tag: 0,
-            again_at: 0,
+            retry_at: 0,
             wake: 0,
             number: 0,
             committed: -1,
-            unsure: None,
+            uncertain: None,
             ops: Vec::new(),
-            left: if shape.is_hasty {
+            remaining: if shape.has_fast_transactions {
                 transactions * FAST_FACTOR
             } else {
                 transactions
@@ -126,10 +126,10 @@ impl Transactor {
     /// Plans the next transaction, if any remain.
     fn begin(&mut self, cx: &mut Cx<'_>) {
         let targets = self.view.partitions_of(&self.topics);
-        if self.left == 0 || targets.is_empty() {
+        if self.remaining == 0 || targets.is_empty() {
             return;
         }
-        self.left -= 1;
+        self.remaining -= 1;
         self.number += 1;
         self.writes.clear();
         for _ in 0..1 + cx.prng.below(WRITES_MAX) {
@@ -147,11 +147,11 @@ impl Transactor {
             *sequence += count as i32;
         }
         let writes = self.writes.iter();
-        let sent = writes.flat_map(|write| requests::sent(write, None));
+        let sent = writes.flat_map(|write| requests::history_steps(write, None));
         self.ops.push(Op {
             process: self.process,
-            began: cx.now,
-            ended: cx.now,
+            started_at: cx.now,
+            ended_at: cx.now,
             outcome: Outcome::Failed,
             steps: sent.collect(),
         });
@@ -159,7 +159,7 @@ impl Transactor {
         let steps = explicit(Step::AddPartitions).into_iter();
         let steps = steps.chain((0..self.writes.len()).map(Step::Write));
         let steps = steps.chain(explicit(Step::AddOffsets));
-        let commit = if self.is_hasty {
+        let commit = if self.is_fast {
             cx.prng.chance(1, 2)
         } else {
             cx.prng.chance(4, 5)
@@ -170,8 +170,8 @@ impl Transactor {
     }
 
     /// Sends the next request.
-    fn go_on(&mut self, cx: &mut Cx<'_>) {
-        if self.in_flight.is_some() || cx.now < self.again_at {
+    fn send_next(&mut self, cx: &mut Cx<'_>) {
+        if self.in_flight.is_some() || cx.now < self.retry_at {
             return;
         }
         if self.steps.is_empty() {
@@ -208,7 +208,7 @@ impl Transactor {
         let version = |old: i16, new: i16| if implicit { new } else { old };
         match step {
             Step::Init => cx.send(node, requests::init(name), 5, tag),
-            Step::FetchOffset => cx.send(node, requests::recall(name), 8, tag),
+            Step::FetchOffset => cx.send(node, requests::fetch_offset(name), 8, tag),
             Step::AddPartitions => {
                 let request = requests::add_partitions(name, producer, &self.writes);
                 cx.send(node, request, 3, tag);
@@ -224,8 +224,8 @@ impl Transactor {
             }
             Step::End { commit } => {
                 if commit {
-                    self.unsure = Some(self.number);
-                    self.note(Outcome::Unknown, cx.now);
+                    self.uncertain = Some(self.number);
+                    self.record_outcome(Outcome::Unknown, cx.now);
                 }
                 let request = requests::end(name, producer, commit);
                 cx.send(node, request, version(4, 5), tag);
@@ -233,15 +233,15 @@ impl Transactor {
         }
     }
 
-    fn note(&mut self, outcome: Outcome, now: Time) {
+    fn record_outcome(&mut self, outcome: Outcome, now: Time) {
         if let Some(op) = self.ops.last_mut() {
             op.outcome = outcome;
-            op.ended = now;
+            op.ended_at = now;
         }
     }
 
     /// Handles a response and returns its outcome, or `None` if there was no response.
-    fn take(
+    fn handle_response(
         &mut self,
         step: Step,
         response: Option<RawResponse>,
@@ -252,28 +252,28 @@ impl Transactor {
         let code = match step {
             Step::Init => response.decode::<InitProducerIdRequest>().ok().map(|decoded| {
                 if decoded.error_code == 0 {
-                    self.goes_on_as((decoded.producer_id, decoded.producer_epoch));
+                    self.set_producer((decoded.producer_id, decoded.producer_epoch));
                 }
                 decoded.error_code
             }),
             Step::FetchOffset => {
                 let decoded = response.decode::<OffsetFetchRequest>().ok();
-                let (code, offset) = decoded.map_or((-1, -1), requests::recalled);
+                let (code, offset) = decoded.map_or((-1, -1), requests::fetched_offset);
                 if code == 0 {
-                    self.recalled(offset)?;
+                    self.check_fetched_offset(offset)?;
                 }
                 Some(code)
             }
             Step::AddPartitions => {
                 let decoded = response.decode::<AddPartitionsToTxnRequest>().ok();
-                decoded.map(requests::added)
+                decoded.map(requests::add_partitions_error)
             }
             Step::Write(at) => {
                 let decoded = response.decode::<ProduceRequest>().ok();
                 decoded.map(|decoded| {
-                    let (code, base) = requests::written(decoded);
+                    let (code, base) = requests::produce_result(decoded);
                     if code == 0 {
-                        self.written(at, base);
+                        self.on_written(at, base);
                     }
                     code
                 })
@@ -284,11 +284,11 @@ impl Transactor {
             }
             Step::CommitOffset => {
                 let decoded = response.decode::<TxnOffsetCommitRequest>().ok();
-                decoded.map(requests::offset_committed)
+                decoded.map(requests::commit_offset_error)
             }
             Step::End { .. } => response.decode::<EndTxnRequest>().ok().map(|decoded| {
                 if decoded.error_code == 0 && self.implicit {
-                    self.goes_on_as((decoded.producer_id, decoded.producer_epoch));
+                    self.set_producer((decoded.producer_id, decoded.producer_epoch));
                 }
                 decoded.error_code
             }),
@@ -297,7 +297,7 @@ impl Transactor {
     }
 
     /// Sequence numbers restart in each epoch.
-    fn goes_on_as(&mut self, producer: (i64, i16)) {
+    fn set_producer(&mut self, producer: (i64, i16)) {
         if self.producer != producer {
             self.producer = producer;
             self.sequences.clear();
@@ -305,11 +305,11 @@ impl Transactor {
     }
 
     /// Records the offsets of a write.
-    fn written(&mut self, at: usize, base: i64) {
+    fn on_written(&mut self, at: usize, base: i64) {
         let writes = self.writes.iter().enumerate();
         let steps = writes.flat_map(|(other, write)| {
             let base = (other == at && base >= 0).then_some(base);
-            requests::sent(write, base)
+            requests::history_steps(write, base)
         });
         if let Some(op) = self.ops.last_mut() {
             for (known, step) in op.steps.iter_mut().zip(steps) {
@@ -324,20 +324,20 @@ impl Transactor {
     }
 
     /// [38] and [42]: the group's offset identifies exactly the last committed transaction.
-    fn recalled(&mut self, offset: i64) -> Check {
-        let unsure = self.unsure.take();
-        if unsure == Some(offset) {
+    fn check_fetched_offset(&mut self, offset: i64) -> Check {
+        let uncertain = self.uncertain.take();
+        if uncertain == Some(offset) {
             self.committed = offset;
-            self.note_kept(Outcome::Ok);
+            self.resolve_outcome(Outcome::Ok);
         } else if offset == self.committed {
-            if unsure.is_some() {
-                self.note_kept(Outcome::Failed);
+            if uncertain.is_some() {
+                self.resolve_outcome(Outcome::Failed);
             }
         } else {
-            return broken(
+            return violation(
                 "offsets-follow-transactions",
                 format!(
-                    "{} has {offset}, {} was committed, {unsure:?} may be",
+                    "{} has {offset}, {} was committed, {uncertain:?} may be",
                     self.name, self.committed
                 ),
             );
@@ -345,17 +345,17 @@ impl Transactor {
         Ok(())
     }
 
-    fn note_kept(&mut self, outcome: Outcome) {
+    fn resolve_outcome(&mut self, outcome: Outcome) {
         if let Some(op) = self.ops.last_mut() {
             op.outcome = outcome;
         }
     }
 
-    fn ended(&mut self, commit: bool, now: Time) {
+    fn on_ended(&mut self, commit: bool, now: Time) {
         if commit {
-            self.unsure = None;
+            self.uncertain = None;
             self.committed = self.number;
-            self.note(Outcome::Ok, now);
+            self.record_outcome(Outcome::Ok, now);
         }
         self.done += 1;
     }
@@ -365,14 +365,14 @@ impl Transactor {
         self.steps = VecDeque::from([Step::Init, Step::FetchOffset]);
     }
 
-    fn judge(&mut self, step: Step, code: Option<ErrorCode>, cx: &mut Cx<'_>) {
+    fn advance(&mut self, step: Step, code: Option<ErrorCode>, cx: &mut Cx<'_>) {
         match code {
             Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber) => {
                 self.steps.pop_front();
                 if let Step::End { commit } = step {
-                    self.ended(commit, cx.now);
-                    let pause = if self.is_hasty { SHORT_PAUSE } else { PAUSE };
-                    self.again_at = cx.now + cx.prng.below(pause);
+                    self.on_ended(commit, cx.now);
+                    let pause = if self.is_fast { SHORT_PAUSE } else { PAUSE };
+                    self.retry_at = cx.now + cx.prng.below(pause);
                 }
                 return;
             }
@@ -387,9 +387,9 @@ impl Transactor {
             }
             _ => {}
         }
-        self.again_at = cx.now + RETRY_BACKOFF;
-        self.view.doubt();
-        self.coordinators.doubt();
+        self.retry_at = cx.now + RETRY_BACKOFF;
+        self.view.invalidate();
+        self.coordinators.invalidate();
     }
 }
 
@@ -416,24 +416,24 @@ fn is_temporary(code: ErrorCode) -> bool {
 impl Actor for Transactor {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
-        self.go_on(cx);
+        self.send_next(cx);
         self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
         } else if Coordinators::owns_tag(tag) {
-            let found = self.coordinators.learn(tag, response);
-            self.again_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
+            let found = self.coordinators.update(tag, response);
+            self.retry_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
         } else if self.in_flight == Some(tag) {
             self.in_flight = None;
             let step = *self.steps.front().expect("it was asked for a step");
-            let code = self.take(step, response)?;
-            self.judge(step, code, cx);
+            let code = self.handle_response(step, response)?;
+            self.advance(step, code, cx);
         }
-        self.go_on(cx);
+        self.send_next(cx);
         Ok(())
     }
 
@@ -442,11 +442,11 @@ impl Actor for Transactor {
     }
 
     fn unfinished(&self, _: &PartitionChecks) -> Option<String> {
-        let left = self.left + self.steps.len() as u64;
-        (left > 0).then(|| format!("{} transactions are left, {:?}", self.left, self.steps))
+        let remaining = self.remaining + self.steps.len() as u64;
+        (remaining > 0).then(|| format!("{} transactions are left, {:?}", self.remaining, self.steps))
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.done
     }
 

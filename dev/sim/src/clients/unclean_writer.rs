@@ -49,7 +49,7 @@ impl Actor for UncleanWriter {
 
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(response, cx.now);
+            self.view.update(response, cx.now);
         } else {
             self.is_waiting = false;
         }
@@ -68,7 +68,7 @@ impl Actor for UncleanWriter {
         self.is_waiting.then(|| "a write is in flight".to_owned())
     }
 
-    fn done(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.written
     }
 }

@@ -45,7 +45,7 @@ impl Plan {
         };
         shape.mistake = Some(Mistake::ALL[(seed % count) as usize]);
         shape.nodes = vec![roles; [1, 3][(seed / count % 2) as usize]];
-        (shape.dynamic_quorum, shape.slow_copiers) = (true, 0);
+        (shape.dynamic_quorum, shape.slow_fetchers) = (true, 0);
         (shape.delay, shape.spikes) = (300 * MICRO, 0);
         shape.tiered = Some(Tiered {
             latency: MILLI + prng.below(10 * MILLI),

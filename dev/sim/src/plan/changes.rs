@@ -5,14 +5,14 @@ use milena_base::Prng;
 use super::{FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, TRANSIENT_TOPIC, Target, SECOND, Shape, Time};
 use crate::node::CLEANER;
 
-fn add(faults: &mut Vec<Fault>, at: Time, pick: Target, kind: Kind) {
-    let on = None;
-    faults.push(Fault { at, on, pick, kind });
+fn add(faults: &mut Vec<Fault>, at: Time, target: Target, kind: Kind) {
+    let trigger = None;
+    faults.push(Fault { at, trigger, target, kind });
 }
 
 /// A topic is trimmed, deleted and recreated, sometimes while a replica is down.
-pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
-    shape.has_passing_topic = true;
+pub(super) fn transient_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+    shape.has_transient_topic = true;
     shape.compacts |= prng.chance(1, 2);
     let topics = [TRANSIENT_TOPIC, KEYED_TOPIC];
     for _ in 0..prng.below(4) {
@@ -43,9 +43,9 @@ pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
 /// A keyed topic is recreated while a replica that had cleaned the old one is down. No other node cleans the new topic
 /// before that replica has fetched it, including the earlier values of deleted keys. By then the new log extends past
 /// the old cleaner checkpoint, which is far enough in to cover deleted keys.
-pub(super) fn remade_keys(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+pub(super) fn recreated_keyed_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.compacts = true;
-    shape.forgets_deletes = true;
+    shape.expires_tombstones = true;
     let at = 5 * SECOND + prng.below(3 * SECOND);
     let brokers = shape.brokers();
     let node = brokers[prng.below(brokers.len() as u64) as usize];
@@ -79,7 +79,7 @@ const SETTINGS: [(&str, &str, &str); 12] = [
 /// Configurations change, partitions are added, and nodes die meanwhile.
 pub(super) fn settings(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.compacts = true;
-    shape.has_passing_topic |= prng.chance(1, 2);
+    shape.has_transient_topic |= prng.chance(1, 2);
     for _ in 0..2 + prng.below(8) {
         let (topic, key, value) = SETTINGS[prng.below(SETTINGS.len() as u64) as usize];
         let kind = Kind::Configure { topic, key, value };

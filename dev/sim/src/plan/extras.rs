@@ -17,23 +17,23 @@ pub(super) fn draw(shape: &mut Shape, faults: &mut Vec<Fault>, seed: u64) {
         directories,
         voters,
         classic,
-        rot,
+        corruption,
         last_replica_loses_power,
-        relapse,
+        repeated_failure,
         shared_disk,
-        repeats,
+        late_duplicates,
         losses::blackout,
         losses::checkpoints,
         losses::rewritten,
-        changes::passing_topic,
+        changes::transient_topic,
         changes::settings,
-        changes::remade_keys,
+        changes::recreated_keyed_topic,
         unrecovered,
         logins,
-        queue,
+        share_group,
     ] {
-        let (has, mut prng) = (prng.chance(1, ONE_IN), prng.fork());
-        if has {
+        let (is_chosen, mut prng) = (prng.chance(1, ONE_IN), prng.fork());
+        if is_chosen {
             extra(shape, faults, &mut prng);
         }
     }
@@ -57,14 +57,14 @@ pub(super) fn shards(shape: &mut Shape, prng: &mut Prng) {
 /// Logs are cleaned, and nodes die while they do it.
 fn compaction(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.compacts = true;
-    shape.forgets_deletes = prng.chance(1, 2);
+    shape.expires_tombstones = prng.chance(1, 2);
     for _ in 0..prng.below(4) {
         let down = prng.below(3 * SECOND);
         let at_call = Some(1 + prng.below(12));
         faults.push(Fault {
             at: prng.below(FAULT_WINDOW),
-            on: Some((Trigger::Cleans, prng.below(2) * MILLI)),
-            pick: Target::Triggered,
+            trigger: Some((Trigger::Cleans, prng.below(2) * MILLI)),
+            target: Target::Triggered,
             kind: if prng.chance(1, 2) {
                 Kind::Kill { down, at_call }
             } else {
@@ -77,21 +77,21 @@ fn compaction(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 /// Some nodes have a second log directory, which may fail, and replicas move between the two.
 fn directories(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.second_dirs = 1 + prng.below(shape.nodes.len() as u64) as usize;
-    let having = |prng: &mut Prng| {
+    let with_second_dir = |prng: &mut Prng| {
         let back = 1 + prng.below(shape.second_dirs as u64) as usize;
         Target::Node(shape.nodes.len() - back)
     };
-    let mut add = |at, pick, kind| {
-        let on = None;
-        faults.push(Fault { at, on, pick, kind });
+    let mut add = |at, target, kind| {
+        let trigger = None;
+        faults.push(Fault { at, trigger, target, kind });
     };
     for _ in 0..1 + prng.below(5) {
         let partition = prng.next_u64();
-        add(prng.below(FAULT_WINDOW), having(prng), Kind::Move { partition });
+        add(prng.below(FAULT_WINDOW), with_second_dir(prng), Kind::Move { partition });
     }
     for _ in 0..prng.below(3) {
         let time = SECOND + prng.below(8 * SECOND);
-        let (at, node) = (prng.below(FAULT_WINDOW), having(prng));
+        let (at, node) = (prng.below(FAULT_WINDOW), with_second_dir(prng));
         add(at, node, Kind::BadDir { time });
         if prng.chance(1, 2) {
             // The node has to start without it.
@@ -108,9 +108,9 @@ fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     for _ in 0..1 + prng.below(6) {
         faults.push(Fault {
             at: prng.below(FAULT_WINDOW),
-            on: None,
+            trigger: None,
             // The first nodes are controllers.
-            pick: if prng.chance(1, 3) {
+            target: if prng.chance(1, 3) {
                 Target::Controller
             } else {
                 Target::Node(prng.below(controllers) as usize)
@@ -126,8 +126,8 @@ fn logins(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     for round in 0..2 + prng.below(10) {
         faults.push(Fault {
             at: prng.below(FAULT_WINDOW),
-            on: None,
-            pick: Target::Controller,
+            trigger: None,
+            target: Target::Controller,
             kind: Kind::Permit {
                 may_see: round % 2 == 0,
             },
@@ -141,13 +141,13 @@ fn classic(shape: &mut Shape, _: &mut Vec<Fault>, prng: &mut Prng) {
 }
 
 /// A share group consumes the same topics. Leaders change, so that delivery state moves between brokers.
-fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+fn share_group(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.share_members = 2 + prng.below(3) as usize;
     for _ in 0..prng.below(5) {
         faults.push(Fault {
             at: prng.below(FAULT_WINDOW),
-            on: None,
-            pick: Target::Controller,
+            trigger: None,
+            target: Target::Controller,
             kind: Kind::Reorder {
                 partition: prng.next_u64(),
                 rotation: 1 + prng.below(2) as usize,
@@ -155,28 +155,28 @@ fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         });
     }
     // A corrupt record would be copied to its dead letter unchanged.
-    let rots = faults.iter().any(|f| matches!(f.kind, Kind::Corrupt { .. }));
-    shape.delays_jobs = prng.chance(2, 3) && !rots;
+    let corrupts = faults.iter().any(|f| matches!(f.kind, Kind::Corrupt { .. }));
+    shape.delays_jobs = prng.chance(2, 3) && !corrupts;
 }
 
 /// A leader's disk is corrupted while a replica is down, which must then fetch everything from it.
-fn rot(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+fn corruption(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.small_segments = true;
     let at = 4 * SECOND + prng.below(FAULT_WINDOW / 2);
-    let mut add = |at, pick, kind| {
-        let on = None;
-        faults.push(Fault { at, on, pick, kind });
+    let mut add = |at, target, kind| {
+        let trigger = None;
+        faults.push(Fault { at, trigger, target, kind });
     };
     let down = SECOND + prng.below(SECOND);
     let last = Target::Node(shape.nodes.len() - 1);
     add(at, last, Kind::Replace { down });
     for _ in 0..1 + prng.below(2) {
-        let (which, time) = (prng.next_u64(), 2 * SECOND + prng.below(8 * SECOND));
+        let (selector, time) = (prng.next_u64(), 2 * SECOND + prng.below(8 * SECOND));
         let leader = Target::Leader(prng.next_u64());
         add(
             at + down - prng.below(SECOND / 2),
             leader,
-            Kind::Corrupt { which, time },
+            Kind::Corrupt { selector, time },
         );
     }
 }
@@ -188,8 +188,8 @@ fn last_replica_loses_power(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
     let last = brokers.swap_remove(prng.below(brokers.len() as u64) as usize);
     let at = prng.below(FAULT_WINDOW / 3);
     let mut add = |at, node, kind| {
-        let (on, pick) = (None, Target::Node(node));
-        faults.push(Fault { at, on, pick, kind });
+        let (trigger, target) = (None, Target::Node(node));
+        faults.push(Fault { at, trigger, target, kind });
     };
     for other in brokers {
         // First they stop fetching, and then the controller loses contact with them.
@@ -207,23 +207,23 @@ fn last_replica_loses_power(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
 }
 
 /// Nodes fail again right after they restart.
-fn relapse(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+fn repeated_failure(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.bursts = true;
     shape.in_flight_max = 5;
     for round in 0..3 {
         let at = round * FAULT_WINDOW / 3 + prng.below(FAULT_WINDOW / 6);
-        let pick = Target::Node(prng.below(shape.nodes.len() as u64) as usize);
-        let first = goes(SECOND + prng.below(2 * SECOND), prng);
-        let back = at + first.time() + prng.below(3 * SECOND);
-        let second = goes(prng.below(SECOND), prng);
+        let target = Target::Node(prng.below(shape.nodes.len() as u64) as usize);
+        let first = random_outage(SECOND + prng.below(2 * SECOND), prng);
+        let back = at + first.duration() + prng.below(3 * SECOND);
+        let second = random_outage(prng.below(SECOND), prng);
         for (at, kind) in [(at, first), (back, second)] {
-            let on = None;
-            faults.push(Fault { at, on, pick, kind });
+            let trigger = None;
+            faults.push(Fault { at, trigger, target, kind });
         }
     }
 }
 
-fn goes(down: Time, prng: &mut Prng) -> Kind {
+fn random_outage(down: Time, prng: &mut Prng) -> Kind {
     let at_call = None;
     match prng.below(4) {
         0 => Kind::Kill { down, at_call },
@@ -239,8 +239,8 @@ fn shared_disk(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     for _ in 0..4 + prng.below(12) {
         faults.push(Fault {
             at: prng.below(FAULT_WINDOW),
-            on: None,
-            pick: Target::Leader(prng.next_u64()),
+            trigger: None,
+            target: Target::Leader(prng.next_u64()),
             kind: Kind::NoSpace {
                 file: FILES[prng.below(FILES.len() as u64) as usize],
             },
@@ -262,7 +262,7 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.small_segments = false;
     for round in 1..4 {
         let at = round * FAULT_WINDOW / 4 + prng.below(FAULT_WINDOW / 12);
-        let mut add = |at, on, pick, kind| faults.push(Fault { at, on, pick, kind });
+        let mut add = |at, trigger, target, kind| faults.push(Fault { at, trigger, target, kind });
         let (down, at_call) = (prng.below(SECOND), None);
         let node = prng.below(shape.nodes.len() as u64) as usize;
         add(at, None, Target::Node(node), Kind::Power { down, at_call });
@@ -277,20 +277,20 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 }
 
 /// Client requests arrive after the clients have retried them and moved on.
-fn repeats(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+fn late_duplicates(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.transactors = 2;
     // Transactions last long enough for a fault to hit them, and a slow node still learns where each coordinator is.
     shape.delay = 2 * MILLI;
     // Before KIP-890, a delayed EndTxn can complete the next transaction.
     shape.adds_implicitly = true;
-    shape.is_hasty = true;
+    shape.has_fast_transactions = true;
     for round in 0..4 {
         let at = round * FAULT_WINDOW / 4 + prng.below(SECOND);
         let time = PAST_REQUEST_TIMEOUT + prng.below(SECOND);
         faults.extend(shape.brokers().into_iter().map(|node| Fault {
             at,
-            on: None,
-            pick: Target::Node(node),
+            trigger: None,
+            target: Target::Node(node),
             kind: Kind::Linger { time },
         }));
     }

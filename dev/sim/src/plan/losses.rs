@@ -8,18 +8,18 @@ use super::{
 use crate::node::HOUSEKEEPING;
 
 fn add(faults: &mut Vec<Fault>, at: Time, node: usize, kind: Kind) {
-    let (on, pick) = (None, Target::Node(node));
-    faults.push(Fault { at, on, pick, kind });
+    let (trigger, target) = (None, Target::Node(node));
+    faults.push(Fault { at, trigger, target, kind });
 }
 
-fn a_broker(shape: &Shape, prng: &mut Prng) -> usize {
+fn random_broker(shape: &Shape, prng: &mut Prng) -> usize {
     let brokers = shape.brokers();
     brokers[prng.below(brokers.len() as u64) as usize]
 }
 
 /// All nodes stop together and restart in any order, and one of them has lost data.
 pub(super) fn blackout(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
-    let node = a_broker(shape, prng);
+    let node = random_broker(shape, prng);
     let at = 2 * SECOND + prng.below(FAULT_WINDOW * 2 / 3);
     let loss = [Loss::Empty, Loss::Older, Loss::Unsynced][prng.below(3) as usize];
     if loss == Loss::Older {
@@ -48,7 +48,7 @@ pub(super) fn checkpoints(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut
     shape.compacts = true;
     gaps(shape, faults, prng);
     for _ in 0..1 + prng.below(4) {
-        let node = a_broker(shape, prng);
+        let node = random_broker(shape, prng);
         let at = prng.below(FAULT_WINDOW);
         add(faults, prng.below(at + 1), node, Kind::Copy);
         let kind = Kind::LoseCheckpoint {
@@ -63,7 +63,7 @@ pub(super) fn checkpoints(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut
 /// A compacted log has gaps even after compaction is disabled. A node with an old recovery point must then recover
 /// across those gaps.
 fn gaps(shape: &Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
-    let node = a_broker(shape, prng);
+    let node = random_broker(shape, prng);
     // By then the first recovery points are written.
     let early = 3 * SECOND + prng.below(2 * SECOND);
     add(faults, early, node, Kind::Copy);
@@ -74,12 +74,12 @@ fn gaps(shape: &Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         value: "delete",
     };
     add(faults, at, node, deletes);
-    let forgets = Kind::LoseCheckpoint {
+    let lose_checkpoint = Kind::LoseCheckpoint {
         checkpoint: CHECKPOINTS[0],
         is_older: true,
         down: prng.below(2 * SECOND),
     };
-    add(faults, at + SECOND + prng.below(SECOND), node, forgets);
+    add(faults, at + SECOND + prng.below(SECOND), node, lose_checkpoint);
 }
 
 /// An isolated leader keeps writing and flushing. It then truncates those records and fetches others in their place,
@@ -93,7 +93,7 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
     shape.delay = shape.delay.min(2 * MILLI);
     // One or two batches fill a segment, and closed segments are flushed. A follower that fetched many at once would
     // put them in a single segment.
-    shape.slow_copiers = shape.nodes.len();
+    shape.slow_fetchers = shape.nodes.len();
     let tiny = Kind::Configure {
         topic: "t0",
         key: "internal.segment.bytes",
@@ -102,19 +102,19 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
     add(faults, 0, 0, tiny);
     for round in 0..2 {
         let at = 2 * SECOND + round * FAULT_WINDOW / 2 + prng.below(2 * SECOND);
-        let node = a_broker(shape, prng);
+        let node = random_broker(shape, prng);
         let time = 4 * SECOND + prng.below(3 * SECOND);
-        let alone = Kind::Isolate {
+        let isolate = Kind::Isolate {
             peers: Peers::Nodes,
             cut: Cut::Both,
             time,
         };
-        add(faults, at, node, alone);
+        add(faults, at, node, isolate);
         // Times are relative to its truncation.
         let mut after_truncation = |after, kind| {
-            let on = Some((Trigger::Truncates, after));
-            let (at, pick) = (at + MILLI, Target::Triggered);
-            faults.push(Fault { at, on, pick, kind });
+            let trigger = Some((Trigger::Truncates, after));
+            let (at, target) = (at + MILLI, Target::Triggered);
+            faults.push(Fault { at, trigger, target, kind });
         };
         let slow = Kind::Stall {
             mailbox: HOUSEKEEPING,

@@ -2,12 +2,12 @@
 
 use milena_base::Prng;
 
-use super::{FAULT_WINDOW, Fault, Kind, Target, Plan, Roles, SECOND, Shape, Time, draw, pick};
+use super::{FAULT_WINDOW, Fault, Kind, Target, Plan, Roles, SECOND, Shape, Time, random_kind, random_target};
 
 /// Of this many seeds, those in [`SEEDS`] get such a plan.
 const PERIOD: u64 = 40;
 const SEEDS: std::ops::Range<u64> = 36..40;
-/// The kinds of [`draw`] up to here are kills, power failures, restarts, pauses, stalls and network faults.
+/// The kinds of [`random_kind`] up to here are kills, power failures, restarts, pauses, stalls and network faults.
 const CRASH_KINDS: u64 = 8;
 
 /// An operator's change of the set of brokers.
@@ -58,9 +58,9 @@ pub(super) fn faults(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             let kinds = if prng.chance(2, 3) { 2 } else { CRASH_KINDS };
             faults.push(Fault {
                 at: at + prng.below(2 * SECOND),
-                on: None,
-                pick: pick(shape, prng),
-                kind: draw(prng.below(kinds), shape, prng),
+                trigger: None,
+                target: random_target(shape, prng),
+                kind: random_kind(prng.below(kinds), shape, prng),
             });
         }
     }
@@ -71,8 +71,8 @@ pub(super) fn faults(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 fn changes(shape: &Shape, first_new: usize, prng: &mut Prng) -> Vec<Fault> {
     let change = |at, node, scale| Fault {
         at,
-        on: None,
-        pick: Target::Node(node),
+        trigger: None,
+        target: Target::Node(node),
         kind: Kind::Scale(scale),
     };
     let mut faults = Vec::new();
@@ -96,7 +96,7 @@ impl Plan {
     /// Whether a node stays down until a [`Scale::Join`].
     pub fn joins_later(&self, node: usize) -> bool {
         let joins = |fault: &Fault| {
-            fault.kind == Kind::Scale(Scale::Join) && fault.pick == Target::Node(node)
+            fault.kind == Kind::Scale(Scale::Join) && fault.target == Target::Node(node)
         };
         self.faults.iter().any(joins)
     }

@@ -43,8 +43,8 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
 }
 
 fn on_node(at: Time, node: usize, kind: Kind) -> Fault {
-    let (on, pick) = (None, Target::Node(node));
-    Fault { at, on, pick, kind }
+    let (trigger, target) = (None, Target::Node(node));
+    Fault { at, trigger, target, kind }
 }
 
 /// Reduces the cluster to three brokers, so that each has a replica of every partition, and returns them.
@@ -100,7 +100,7 @@ fn failed_directory(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 /// the controller has to compare two empty logs with a stale one that has records.
 fn emptied_log(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let [first, second, last] = three_brokers(shape);
-    shape.has_passing_topic = true;
+    shape.has_transient_topic = true;
     shape.expires_early = true;
     let at = 3 * SECOND + prng.below(2 * SECOND);
     let configure = |after, key, value| {
@@ -173,8 +173,8 @@ fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             mailbox,
             time: 9 * SECOND,
         };
-        let (on, pick) = (Some((Trigger::Appends(mailbox), 0)), Target::Triggered);
-        faults.extend([isolate, stall].map(|kind| Fault { at, on, pick, kind }));
+        let (trigger, target) = (Some((Trigger::Appends(mailbox), 0)), Target::Triggered);
+        faults.extend([isolate, stall].map(|kind| Fault { at, trigger, target, kind }));
     }
     faults
 }

@@ -6,7 +6,7 @@ use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, Del
 
 use super::{
     Cut, FAULT_WINDOW, Fault, Kind, Loss, MILLI, TRANSIENT_TOPIC, Target, Plan, SECOND, Shape, Trigger, Time,
-    UNCLEAN_TOPIC, Peers, at_call, extras, lasting, pick, scaling, some_faults,
+    UNCLEAN_TOPIC, Peers, at_call, extras, random_duration, random_target, scaling, random_faults,
 };
 use crate::node::{METADATA, TIERING};
 
@@ -82,22 +82,22 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
         starts_after_uploads: prng.chance(1, 2),
         has_unclean_topic: false,
     });
-    if shape.slow_copiers > 0 {
+    if shape.slow_fetchers > 0 {
         // Otherwise local retention would outrun such a follower for as long as the workload lasts.
         shape.delay = shape.delay.min(2 * MILLI);
     }
-    shape.is_hasty = prng.chance(1, 4);
+    shape.has_fast_transactions = prng.chance(1, 4);
     shape.share_members = one_of([0, 0, 0, 2], &mut prng);
     extras::shards(&mut shape, &mut prng);
     let mut faults = scene(&mut shape, &mut prng);
     for _ in 0..prng.below(4) {
-        let (at, pick) = (prng.below(FAULT_WINDOW), pick(&shape, &mut prng));
-        faults.push(timed(at, pick, store_fault(&mut prng)));
+        let (at, target) = (prng.below(FAULT_WINDOW), random_target(&shape, &mut prng));
+        faults.push(timed(at, target, store_fault(&mut prng)));
     }
     // Other reassignments would interfere with those of the planner.
     let scales = faults.iter().any(|f| matches!(f.kind, Kind::Scale(_)));
     if prng.chance(1, 2) && !scales {
-        faults.extend(some_faults(4, &shape, &mut prng));
+        faults.extend(random_faults(4, &shape, &mut prng));
     }
     if seed % PERIOD - FIRST_SEED < UNMOUNTED_SCENES {
         faults.extend(unmounted_store(&mut prng));
@@ -116,9 +116,9 @@ fn one_of<T: Copy, const N: usize>(all: [T; N], prng: &mut Prng) -> T {
     all[prng.below(N as u64) as usize]
 }
 
-fn timed(at: Time, pick: Target, kind: Kind) -> Fault {
-    let on = None;
-    Fault { at, on, pick, kind }
+fn timed(at: Time, target: Target, kind: Kind) -> Fault {
+    let trigger = None;
+    Fault { at, trigger, target, kind }
 }
 
 fn store_fault(prng: &mut Prng) -> Kind {
@@ -126,7 +126,7 @@ fn store_fault(prng: &mut Prng) -> Kind {
     Kind::Store {
         fault: one_of([Down, Refusing, Slow, Overloaded, LosesResponses], prng),
         is_everywhere: prng.chance(1, 2),
-        time: SECOND + lasting(prng),
+        time: SECOND + random_duration(prng),
     }
 }
 
@@ -171,8 +171,8 @@ fn interruption(at: Time, step: Trigger, shape: &Shape, prng: &mut Prng) -> Faul
     let latency = shape.tiered.map_or(0, |tiered| tiered.latency);
     Fault {
         at,
-        on: Some((step, prng.below(2) * prng.below(2 * latency))),
-        pick: Target::Triggered,
+        trigger: Some((step, prng.below(2) * prng.below(2 * latency))),
+        target: Target::Triggered,
         kind,
     }
 }
@@ -214,7 +214,7 @@ fn interrupted_uploads(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 
 /// Retention, DeleteRecords and the deletion of a topic remove remote segments, and are interrupted at their steps.
 fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
-    shape.has_passing_topic = true;
+    shape.has_transient_topic = true;
     let (topic, mut faults) = (TRANSIENT_TOPIC, Vec::new());
     let configure = |key, value| Kind::Configure { topic, key, value };
     for round in 0..4 {
@@ -232,10 +232,10 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             // This broker learns of the new topic's segments before it learns of the topic.
             0 => faults.push(timed(
                 before,
-                pick(shape, prng),
+                random_target(shape, prng),
                 Kind::Stall { mailbox, time },
             )),
-            1 => faults.push(timed(before, pick(shape, prng), store_fault(prng))),
+            1 => faults.push(timed(before, random_target(shape, prng), store_fault(prng))),
             _ => {}
         }
         faults.push(timed(at, Target::Controller, kind));
@@ -248,8 +248,8 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         faults.push(timed(at, Target::Controller, Kind::DeleteRecords { quarters: 3 }));
         faults.push(Fault {
             at,
-            on: Some((Trigger::Records(DeleteStarted), 0)),
-            pick: Target::Triggered,
+            trigger: Some((Trigger::Records(DeleteStarted), 0)),
+            target: Target::Triggered,
             kind: Kind::Blackout {
                 loss,
                 order,
@@ -325,8 +325,8 @@ fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let (anywhere, mut faults) = (Target::Node(0), Vec::new());
     for round in 0..3 {
         let at = 8 * SECOND + round * 7 * SECOND;
-        let (which, time) = (prng.next_u64(), 3 * SECOND + prng.below(3 * SECOND));
-        let damage = Kind::Damage { which, time };
+        let (selector, time) = (prng.next_u64(), 3 * SECOND + prng.below(3 * SECOND));
+        let damage = Kind::Damage { selector, time };
         let kind = if prng.chance(1, 2) {
             damage
         } else {
@@ -346,8 +346,8 @@ fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     faults.push(timed(0, anywhere, store(StoreFault::Down, 5 * SECOND)));
     faults.push(timed(4 * SECOND, leader, Kind::CorruptSnapshots));
     if prng.chance(1, 2) {
-        let (which, time) = (prng.next_u64(), 6 * SECOND);
-        faults.push(timed(4 * SECOND, leader, Kind::Corrupt { which, time }));
+        let (selector, time) = (prng.next_u64(), 6 * SECOND);
+        faults.push(timed(4 * SECOND, leader, Kind::Corrupt { selector, time }));
     }
     faults
 }

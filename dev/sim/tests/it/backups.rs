@@ -9,6 +9,6 @@ fn no_mistake_loses_a_restorable_record() {
         let outcome = run(&Plan::with_backups(seed), Transcript::default());
         let command = format!("cargo xtask sim --backups --seed {seed}");
         assert_eq!(outcome.failure, None, "{command}");
-        assert!(outcome.figures.read > 50, "{command}");
+        assert!(outcome.stats.read > 50, "{command}");
     }
 }

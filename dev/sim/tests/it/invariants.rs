@@ -19,7 +19,7 @@ fn defines(source: &str, name: &str) -> bool {
 }
 
 /// The reason why this reference does not resolve, if any.
-fn wrong(name: &str) -> Option<String> {
+fn unresolved_reason(name: &str) -> Option<String> {
     let (file, item) = name.split_once("::")?;
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../..")
@@ -40,8 +40,8 @@ fn names(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn each_check_that_is_named_exists() {
     let all = PAGE.lines().skip_while(|line| !line.starts_with("## "));
-    let wrong: Vec<String> = all.flat_map(names).filter_map(wrong).collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    let unresolved: Vec<String> = all.flat_map(names).filter_map(unresolved_reason).collect();
+    assert!(unresolved.is_empty(), "{}", unresolved.join("\n"));
 }
 
 #[test]

@@ -22,11 +22,11 @@ fn what_was_promised_holds_whatever_the_seed() {
     for seed in SEEDS {
         let outcome = run_seed(seed);
         assert_eq!(outcome.failure, None, "cargo xtask sim --seed {seed}");
-        assert!(outcome.figures.acked > 0, "seed {seed} did nothing");
-        assert!(outcome.figures.acked <= outcome.figures.read, "seed {seed}");
-        faults += outcome.figures.faults;
-        acked += outcome.figures.acked;
-        events += outcome.figures.events;
+        assert!(outcome.stats.acked > 0, "seed {seed} did nothing");
+        assert!(outcome.stats.acked <= outcome.stats.read, "seed {seed}");
+        faults += outcome.stats.faults;
+        acked += outcome.stats.acked;
+        events += outcome.stats.events;
     }
     println!(
         "{} seeds, {faults} faults, {acked} records acked, {events} events",
@@ -42,7 +42,7 @@ fn each_record_of_a_share_group_has_one_end_whatever_happens() {
         plan.shape.share_members = 3;
         let outcome = run(&plan, Transcript::default());
         assert_eq!(outcome.failure, None, "seed {seed}");
-        assert!(outcome.figures.shared > 0, "seed {seed} ended nothing");
+        assert!(outcome.stats.shared > 0, "seed {seed} ended nothing");
     }
 }
 
@@ -55,7 +55,7 @@ fn sharded_nodes_keep_the_invariants_and_run_deterministically() {
     plan.shape.share_members = 2;
     let [first, second] = [(); 2].map(|()| run(&plan, Transcript::default()));
     assert_eq!(first.failure, None, "seed {}", plan.seed);
-    assert!(first.figures.acked > 0 && first.figures.shared > 0);
+    assert!(first.stats.acked > 0 && first.stats.shared > 0);
     assert_eq!(first.digest, second.digest);
 }
 
@@ -75,7 +75,7 @@ fn elections_by_log_comparison_survive_a_failed_directory_and_an_emptied_log() {
         (12, "the leader's log starts after this one ends"),
     ];
     for (seed, condition) in scenes {
-        let outcome = run(&Plan::of_seed(seed), Transcript::kept());
+        let outcome = run(&Plan::of_seed(seed), Transcript::recorded());
         assert_eq!(outcome.failure, None, "seed {seed}");
         for text in [condition, "unclean election"] {
             let is_logged = outcome.lines.iter().any(|line| line.contains(text));
@@ -89,7 +89,7 @@ fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
     let outcome = run_seed(14);
     assert_eq!(outcome.failure, None);
     assert_eq!(
-        outcome.figures.faults, 6,
+        outcome.stats.faults, 6,
         "each coordinator is isolated and stalled"
     );
 }
@@ -98,9 +98,9 @@ fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
 fn one_seed_is_one_run() {
     let plan = Plan::of_seed(3);
     let first = run(&plan, Transcript::default());
-    let second = run(&plan, Transcript::kept());
+    let second = run(&plan, Transcript::recorded());
     assert_eq!(first.digest, second.digest);
-    assert_eq!(first.figures, second.figures);
+    assert_eq!(first.stats, second.stats);
     assert!(first.lines.is_empty() && !second.lines.is_empty());
     assert_ne!(run_seed(4).digest, first.digest);
 }
@@ -113,8 +113,8 @@ fn a_copy_is_whole_although_its_replicas_directory_failed_before_a_clean_stop() 
         plan.shape.delay = 20 * MILLI;
         let fault = |at, kind| Fault {
             at,
-            on: None,
-            pick: Target::Node(2),
+            trigger: None,
+            target: Target::Node(2),
             kind,
         };
         let rounds = (1..9).flat_map(|round| {
@@ -135,26 +135,26 @@ fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_com
     for seed in [6, 16, 21] {
         let mut plan = Plan::of_seed(seed);
         plan.shape.compacts = true;
-        plan.shape.forgets_deletes = true;
+        plan.shape.expires_tombstones = true;
         plan.shape.second_dirs = plan.shape.nodes.len();
         let node = plan.shape.nodes.len() - 1;
         let fault = |at, kind| Fault {
             at,
-            on: None,
-            pick: Target::Node(node),
+            trigger: None,
+            target: Target::Node(node),
             kind,
         };
         let rounds = (0..2).flat_map(|round| {
             let at = (5 + round * 12) * SECOND;
             // The controller cannot be reached, so no future replica takes over before its directory fails.
-            let alone = Kind::Isolate {
+            let isolate = Kind::Isolate {
                 peers: Peers::Nodes,
                 cut: Cut::Both,
                 time: 2 * SECOND,
             };
             let moves = (0..12).map(move |partition| fault(at, Kind::Move { partition }));
             let fails = fault(at + 1900 * MILLI, Kind::BadDir { time: 8 * SECOND });
-            [fault(at, alone), fails].into_iter().chain(moves)
+            [fault(at, isolate), fails].into_iter().chain(moves)
         });
         plan.faults = rounds.collect();
         let outcome = run(&plan, Transcript::default());

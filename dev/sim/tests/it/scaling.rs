@@ -6,7 +6,7 @@ use milena_sim::{Transcript, run};
 #[test]
 fn the_planners_moves_complete_and_lose_nothing_despite_crashes() {
     for seed in 36..40 {
-        let outcome = run(&Plan::of_seed(seed), Transcript::kept());
+        let outcome = run(&Plan::of_seed(seed), Transcript::recorded());
         assert_eq!(outcome.failure, None, "cargo xtask sim --seed {seed}");
         for text in ["Scale(Join)", "Scale(Drain)", "moves t0-"] {
             let is_logged = outcome.lines.iter().any(|line| line.contains(text));

@@ -16,7 +16,7 @@ pub(super) fn check(ops: &[Op], logs: &Logs, report: &mut Report) {
     }
     for ops in cycles(&reads) {
         let shown: Vec<&usize> = ops.iter().take(8).collect();
-        report.found(
+        report.add_anomaly(
             Kind::G1c,
             format!("{} ops, among them {shown:?}", ops.len()),
         );
@@ -36,7 +36,7 @@ fn writes(logs: &Logs) -> (Graph, BTreeMap<(u32, i64), usize>) {
     let (mut graph, mut successors) = (Graph::new(), BTreeMap::new());
     for partition in logs.partitions() {
         let mut before: Option<(i64, usize)> = None;
-        for (offset, value) in logs.known_of(partition) {
+        for (offset, value) in logs.known_values(partition) {
             let Some(sent) = logs.sent.get(&value) else {
                 continue;
             };
@@ -82,7 +82,7 @@ fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
     let mut search = Search::default();
     for root in graph.keys() {
         if !search.numbers.contains_key(root) {
-            search.from(graph, *root);
+            search.search_from(graph, *root);
         }
     }
     search.found
@@ -98,16 +98,16 @@ struct Search {
 }
 
 impl Search {
-    fn from(&mut self, graph: &Graph, root: usize) {
+    fn search_from(&mut self, graph: &Graph, root: usize) {
         let targets = |node: usize| -> Vec<usize> {
             let to = graph.get(&node).into_iter().flatten();
             to.copied().collect()
         };
         self.enter(root);
         let mut path = vec![(root, targets(root))];
-        while let Some((node, left)) = path.last_mut() {
+        while let Some((node, remaining)) = path.last_mut() {
             let node = *node;
-            match left.pop() {
+            match remaining.pop() {
                 Some(to) if !self.numbers.contains_key(&to) => {
                     self.enter(to);
                     path.push((to, targets(to)));

@@ -23,7 +23,7 @@ pub(super) struct Logs {
     pub read: BTreeMap<Location, BTreeSet<u64>>,
     /// The locations reported by polls and send responses.
     known: BTreeMap<Location, BTreeSet<u64>>,
-    places: BTreeMap<u64, BTreeSet<Location>>,
+    locations: BTreeMap<u64, BTreeSet<Location>>,
 }
 
 impl Logs {
@@ -44,14 +44,14 @@ impl Logs {
                     let before = logs.sent.insert(*value, sent);
                     assert!(before.is_none(), "the value {value} was sent twice");
                     if let Some(offset) = offset {
-                        logs.know((*partition, *offset), *value);
+                        logs.add_location((*partition, *offset), *value);
                     }
                 }
                 Step::Poll { partition, records } => {
                     for (offset, value) in records {
-                        let place = (*partition, *offset);
-                        logs.read.entry(place).or_default().insert(*value);
-                        logs.know(place, *value);
+                        let location = (*partition, *offset);
+                        logs.read.entry(location).or_default().insert(*value);
+                        logs.add_location(location, *value);
                     }
                 }
                 Step::Seek { .. } => {}
@@ -60,15 +60,15 @@ impl Logs {
         logs
     }
 
-    fn know(&mut self, place: Location, value: u64) {
-        self.known.entry(place).or_default().insert(value);
-        self.places.entry(value).or_default().insert(place);
+    fn add_location(&mut self, location: Location, value: u64) {
+        self.known.entry(location).or_default().insert(value);
+        self.locations.entry(value).or_default().insert(location);
     }
 
     /// The values of a partition in the order of their offsets, as far as they are known.
-    pub fn known_of(&self, partition: u32) -> impl Iterator<Item = (i64, u64)> {
-        let places = self.known.range((partition, 0)..=(partition, i64::MAX));
-        places.filter_map(|((_, offset), values)| Some((*offset, *values.first()?)))
+    pub fn known_values(&self, partition: u32) -> impl Iterator<Item = (i64, u64)> {
+        let locations = self.known.range((partition, 0)..=(partition, i64::MAX));
+        locations.filter_map(|((_, offset), values)| Some((*offset, *values.first()?)))
     }
 
     pub fn partitions(&self) -> BTreeSet<u32> {
@@ -78,19 +78,19 @@ impl Logs {
     pub fn check_offsets(&self, report: &mut Report) {
         for ((partition, offset), values) in &self.known {
             if values.len() > 1 {
-                let what = format!("{values:?} at offset {offset} of {partition}");
-                report.found(Kind::InconsistentOffsets, what);
+                let description = format!("{values:?} at offset {offset} of {partition}");
+                report.add_anomaly(Kind::InconsistentOffsets, description);
             }
         }
-        for (value, places) in &self.places {
-            if places.len() > 1 {
-                report.found(Kind::Duplicate, format!("{value} at {places:?}"));
+        for (value, locations) in &self.locations {
+            if locations.len() > 1 {
+                report.add_anomaly(Kind::Duplicate, format!("{value} at {locations:?}"));
             }
         }
     }
 
     /// Checks the outcome of every sent value.
-    pub fn check_fates(&self, ops: &[Op], rules: Rules, report: &mut Report) {
+    pub fn check_outcomes(&self, ops: &[Op], rules: Rules, report: &mut Report) {
         let read: BTreeSet<u64> = self.read.values().flatten().copied().collect();
         let mut furthest = BTreeMap::new();
         for (partition, offset) in self.read.keys() {
@@ -101,12 +101,12 @@ impl Logs {
         for (value, sent) in &self.sent {
             let outcome = ops[sent.op].outcome;
             let is_read = read.contains(value);
-            let (of_op, of_op_read) = parts.entry(sent.op).or_default();
-            *of_op += 1;
-            *of_op_read += usize::from(is_read);
+            let (sent_count, read_count) = parts.entry(sent.op).or_default();
+            *sent_count += 1;
+            *read_count += usize::from(is_read);
             let end = furthest.get(&sent.partition).copied().unwrap_or(-1);
             let is_passed = sent.offset.is_some_and(|offset| offset <= end);
-            let what = || {
+            let description = || {
                 let Sent {
                     op,
                     partition,
@@ -115,18 +115,18 @@ impl Logs {
                 format!("{value} of op {op} in {partition} at {offset:?}, read up to {end}")
             };
             match (outcome, is_read) {
-                (Outcome::Failed, true) => report.found(Kind::G1a, what()),
-                (Outcome::Ok, false) if is_passed => report.found(Kind::LostWrite, what()),
+                (Outcome::Failed, true) => report.add_anomaly(Kind::G1a, description()),
+                (Outcome::Ok, false) if is_passed => report.add_anomaly(Kind::LostWrite, description()),
                 (Outcome::Ok, false) if rules.read_to_the_end => {
-                    report.found(Kind::Unseen, what());
+                    report.add_anomaly(Kind::Unseen, description());
                 }
                 _ => {}
             }
         }
         for (op, (sent, read)) in parts {
-            let is_part = read > 0 && read < sent;
-            if is_part && ops[op].outcome == Outcome::Unknown && rules.read_to_the_end {
-                report.found(Kind::Torn, format!("{read} of the {sent} of op {op}"));
+            let is_partial = read > 0 && read < sent;
+            if is_partial && ops[op].outcome == Outcome::Unknown && rules.read_to_the_end {
+                report.add_anomaly(Kind::Torn, format!("{read} of the {sent} of op {op}"));
             }
         }
     }

@@ -29,8 +29,8 @@ pub struct Op {
     /// The client process. The operations of one process are sequential.
     pub process: u32,
     /// The invocation and completion times, on a clock shared by all processes.
-    pub began: u64,
-    pub ended: u64,
+    pub started_at: u64,
+    pub ended_at: u64,
     pub outcome: Outcome,
     pub steps: Vec<Step>,
 }
@@ -67,7 +67,7 @@ pub fn check(ops: &[Op], rules: Rules) -> Report {
     let mut report = Report::of(ops);
     let logs = logs::Logs::of(ops);
     logs.check_offsets(&mut report);
-    logs.check_fates(ops, rules, &mut report);
+    logs.check_outcomes(ops, rules, &mut report);
     walk::check_order(ops, &logs, rules, &mut report);
     cycles::check(ops, &logs, &mut report);
     report

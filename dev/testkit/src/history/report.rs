@@ -61,7 +61,7 @@ impl fmt::Display for Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
     pub kind: Kind,
-    pub what: String,
+    pub description: String,
 }
 
 /// See [`super::check`].
@@ -104,9 +104,9 @@ impl Report {
         report
     }
 
-    pub(super) fn found(&mut self, kind: Kind, what: impl Into<String>) {
-        let what = what.into();
-        self.anomalies.push(Anomaly { kind, what });
+    pub(super) fn add_anomaly(&mut self, kind: Kind, description: impl Into<String>) {
+        let description = description.into();
+        self.anomalies.push(Anomaly { kind, description });
     }
 }
 
@@ -125,8 +125,8 @@ impl fmt::Display for Report {
             self.allowed,
             self.anomalies.len()
         )?;
-        for Anomaly { kind, what } in self.anomalies.iter().take(20) {
-            write!(f, "\n  {kind}: {what}")?;
+        for Anomaly { kind, description } in self.anomalies.iter().take(20) {
+            write!(f, "\n  {kind}: {description}")?;
         }
         Ok(())
     }

@@ -32,22 +32,22 @@ pub(super) fn check_order(ops: &[Op], logs: &Logs, rules: Rules, report: &mut Re
                 } => {
                     if let Some(offset) = *offset {
                         let at = Position { offset, op: index };
-                        sent(process, *partition, at, report);
+                        check_send(process, *partition, at, report);
                     }
                 }
                 Step::Poll { partition, records } => {
-                    precommitted(ops, logs, index, records, report);
+                    check_precommitted(ops, logs, index, records, report);
                     for (offset, _) in records {
                         let at = Position {
                             offset: *offset,
                             op: index,
                         };
-                        polled(process, logs, *partition, at, rules, report);
+                        check_poll(process, logs, *partition, at, rules, report);
                     }
                     let furthest = process.furthest.entry(*partition).or_insert(-1);
                     let last = records.last().map_or(-1, |(offset, _)| *offset);
                     *furthest = last.max(*furthest);
-                    let lag = acknowledged.lag(*partition, *furthest, op.began);
+                    let lag = acknowledged.lag(*partition, *furthest, op.started_at);
                     report.worst_realtime_lag = report.worst_realtime_lag.max(lag);
                 }
                 Step::Seek { partition } => drop(process.polled.remove(partition)),
@@ -56,7 +56,7 @@ pub(super) fn check_order(ops: &[Op], logs: &Logs, rules: Rules, report: &mut Re
     }
 }
 
-fn sent(process: &mut Process, partition: u32, at: Position, report: &mut Report) {
+fn check_send(process: &mut Process, partition: u32, at: Position, report: &mut Report) {
     let Some(before) = process.sent.insert(partition, at) else {
         return;
     };
@@ -68,10 +68,10 @@ fn sent(process: &mut Process, partition: u32, at: Position, report: &mut Report
     } else {
         Kind::NonmonotonicSend
     };
-    report.found(kind, after(partition, before, at));
+    report.add_anomaly(kind, describe_order(partition, before, at));
 }
 
-fn polled(
+fn check_poll(
     process: &mut Process,
     logs: &Logs,
     partition: u32,
@@ -92,28 +92,28 @@ fn polled(
         } else {
             Kind::NonmonotonicPoll
         };
-        return report.found(kind, after(partition, before, at));
+        return report.add_anomaly(kind, describe_order(partition, before, at));
     }
     let between = (partition, before.offset + 1)..(partition, at.offset);
-    if let Some(((_, left_out), _)) = logs.read.range(between).next() {
+    if let Some(((_, skipped), _)) = logs.read.range(between).next() {
         let kind = if is_internal {
             Kind::InternalPollSkip
         } else {
             Kind::PollSkip
         };
-        let what = after(partition, before, at);
-        report.found(kind, format!("{what}: {left_out} is left out"));
+        let description = describe_order(partition, before, at);
+        report.add_anomaly(kind, format!("{description}: {skipped} is left out"));
     }
 }
 
-fn after(partition: u32, before: Position, at: Position) -> String {
+fn describe_order(partition: u32, before: Position, at: Position) -> String {
     format!(
         "{partition}: {} (op {}) after {} (op {})",
         at.offset, at.op, before.offset, before.op
     )
 }
 
-fn precommitted(
+fn check_precommitted(
     ops: &[Op],
     logs: &Logs,
     index: usize,
@@ -121,11 +121,11 @@ fn precommitted(
     report: &mut Report,
 ) {
     for (offset, value) in records {
-        let own = logs.sent.get(value).is_some_and(|sent| sent.op == index);
-        if own {
+        let is_own_write = logs.sent.get(value).is_some_and(|sent| sent.op == index);
+        if is_own_write {
             let process = ops[index].process;
-            let what = format!("{value} at {offset} by op {index} of process {process}");
-            report.found(Kind::PrecommittedRead, what);
+            let description = format!("{value} at {offset} by op {index} of process {process}");
+            report.add_anomaly(Kind::PrecommittedRead, description);
         }
     }
 }
@@ -139,14 +139,14 @@ impl Acknowledged {
         for sent in logs.sent.values() {
             let op = &ops[sent.op];
             if let (Some(offset), Outcome::Ok) = (sent.offset, op.outcome) {
-                first.insert((sent.partition, offset), op.ended);
+                first.insert((sent.partition, offset), op.ended_at);
             }
         }
-        let mut least: Option<(u32, u64)> = None;
+        let mut earliest: Option<(u32, u64)> = None;
         for ((partition, _), ended) in first.iter_mut().rev() {
-            let behind = least.filter(|(of, _)| of == partition);
-            *ended = behind.map_or(*ended, |(_, behind)| behind.min(*ended));
-            least = Some((*partition, *ended));
+            let later = earliest.filter(|(later_partition, _)| later_partition == partition);
+            *ended = later.map_or(*ended, |(_, later)| later.min(*ended));
+            earliest = Some((*partition, *ended));
         }
         Acknowledged(first)
     }

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use super::Scratch;
 use crate::files;
-use crate::release::{succeed, version};
+use crate::release::{run_checked, version};
 
 /// Where the scripts in `bin/` look for the binary in the source tree, and where it is in an archive.
 const BINARY: (&str, &str) = ("$here/../target/release/milena", "$here/milena");
@@ -25,7 +25,7 @@ pub fn make(platform: &str, binary: &Path, tools: &Path, dir: &Path) -> Result<P
     let scratch = Scratch::new()?;
     let root = scratch.0.join(&name);
     fill(&root, binary, tools).map_err(|error| format!("{name}: {error}"))?;
-    succeed(
+    run_checked(
         Command::new("chmod")
             .args(["-R", "+x"])
             .arg(root.join("bin")),
@@ -39,7 +39,7 @@ pub fn make(platform: &str, binary: &Path, tools: &Path, dir: &Path) -> Result<P
         "--numeric-owner",
         "--mode=u=rwX,go=rX",
     ]);
-    succeed(
+    run_checked(
         tar.arg("-czf")
             .arg(&archive)
             .arg("-C")

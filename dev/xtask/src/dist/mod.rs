@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::release::{Binaries, Platform, debug_binary, succeed, version};
+use crate::release::{Binaries, Platform, debug_binary, run_checked, version};
 use crate::{executable, files, image, macos, package};
 use options::Options;
 
@@ -28,7 +28,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     // An earlier list must not vouch for the files of a build that fails halfway.
     let _ = fs::remove_file(dir.join(CHECKSUMS));
     let mut artifacts = Vec::new();
-    if options.wants("chart") {
+    if options.includes("chart") {
         artifacts.push(chart(dir)?);
     }
     if needs_binaries(&options) {
@@ -64,7 +64,7 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
             "root, dpkg and systemd-nspawn",
         ),
     ] {
-        let is_built = options.wants(kind) && (has_linux || kind == "chart");
+        let is_built = options.includes(kind) && (has_linux || kind == "chart");
         if is_built && package::output(test, &files::root()).is_err() {
             return Err(format!(
                 "the {kind} needs {requirement}; --only selects other artifacts"
@@ -96,12 +96,12 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
         };
         binaries.insert(name, binary);
     }
-    let own = binaries.get(format!("linux/{}", Platform::own().arch).as_str());
-    let tools = own.cloned().map_or_else(|| debug_binary("milena"), Ok)?;
+    let host_binary = binaries.get(format!("linux/{}", Platform::host().arch).as_str());
+    let tools = host_binary.cloned().map_or_else(|| debug_binary("milena"), Ok)?;
     let (mut artifacts, mut linux) = (Vec::new(), Vec::new());
     for name in &options.platforms {
         let binary = binaries[name].clone();
-        if options.wants("archive") {
+        if options.includes("archive") {
             artifacts.push(archive::make(name, &binary, &tools, dir)?);
         }
         if let Ok(Platform { arch, .. }) = Platform::find(name) {
@@ -113,10 +113,10 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
             });
         }
     }
-    for built in linux.iter().filter(|_| options.wants("package")) {
+    for built in linux.iter().filter(|_| options.includes("package")) {
         artifacts.push(package::make(built, "xz", dir)?);
     }
-    if options.wants("image") && !linux.is_empty() {
+    if options.includes("image") && !linux.is_empty() {
         let output = dir.join(format!("milena-{}-image.tar", version()?));
         image::make(&linux, &output)?;
         artifacts.push(output);
@@ -135,7 +135,7 @@ fn chart(dir: &Path) -> Result<PathBuf, String> {
         "--app-version",
         &version,
     ]);
-    succeed(helm.arg("--destination").arg(dir))?;
+    run_checked(helm.arg("--destination").arg(dir))?;
     Ok(dir.join(format!("milena-{version}.tgz")))
 }
 
@@ -151,7 +151,7 @@ fn write_checksums(dir: &Path, artifacts: &[PathBuf]) -> Result<(), String> {
         &format!("cd \"$0\" && sha256sum \"$@\" > {CHECKSUMS}"),
     ])
     .arg(dir);
-    succeed(sum.args(artifacts.iter().filter_map(|path| path.file_name())))
+    run_checked(sum.args(artifacts.iter().filter_map(|path| path.file_name())))
 }
 
 /// A temporary directory outside the checkout.

@@ -53,7 +53,7 @@ impl Options {
         })
     }
 
-    pub fn wants(&self, kind: &str) -> bool {
+    pub fn includes(&self, kind: &str) -> bool {
         self.kinds.contains(&kind)
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::{CHECKSUMS, Scratch};
-use crate::release::{Platform, succeed};
+use crate::release::{Platform, run_checked};
 use crate::{files, package};
 
 /// The last line of a successful check.
@@ -56,14 +56,14 @@ pub fn all(dir: &Path) -> Result<(), String> {
     let commands = commands(&files::read("README.md")?)?;
     for (_, name) in sums.lines().filter_map(|line| line.split_once("  ")) {
         let artifact = dir.join(name);
-        let verdict = check(name, &artifact, &commands).map_err(|reason| format!("{name}: {reason}"))?;
-        println!("dist: {}: {verdict}", artifact.display());
+        let result = check(name, &artifact, &commands).map_err(|reason| format!("{name}: {reason}"))?;
+        println!("dist: {}: {result}", artifact.display());
     }
     Ok(())
 }
 
 fn check(name: &str, artifact: &Path, commands: &str) -> Result<String, String> {
-    let arch = Platform::own().arch;
+    let arch = Platform::host().arch;
     let scratch = Scratch::new()?;
     let output = if name.ends_with(&format!("-linux-{arch}.tar.gz")) {
         isolated(ARCHIVE, artifact, commands, &scratch.0)?
@@ -75,7 +75,7 @@ fn check(name: &str, artifact: &Path, commands: &str) -> Result<String, String> 
     } else if name.ends_with("-image.tar") && has_architecture(artifact, arch)? {
         isolated(IMAGE, artifact, commands, &scratch.0)?
     } else if name.ends_with(".tgz") {
-        succeed(Command::new("helm").args(["lint", "--quiet"]).arg(artifact))?;
+        run_checked(Command::new("helm").args(["lint", "--quiet"]).arg(artifact))?;
         return Ok("passes helm lint".into());
     } else {
         return Ok(format!("NOT RUN, because this machine is linux/{arch}"));
@@ -141,7 +141,7 @@ fn isolated(script: &str, artifact: &Path, commands: &str, dir: &Path) -> Result
         .args((!is_root).then_some("--map-root-user"))
         .args(["bash", "-c", &script, "check"])
         .arg(artifact)
-        .args([commands, Platform::own().arch])
+        .args([commands, Platform::host().arch])
         // Neither MILENA_BIN nor the user's PATH may supply what the artifact lacks.
         .env_clear()
         .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")

@@ -67,36 +67,36 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
     if arguments.iter().any(|argument| argument == "--update") {
         return ratchet::update(&files);
     }
-    let wrong = check(&files)?;
-    if wrong.is_empty() {
+    let violations = check(&files)?;
+    if violations.is_empty() {
         Ok(())
     } else {
         Err(format!(
             "{} lines to fix:\n{}",
-            wrong.len(),
-            wrong.join("\n")
+            violations.len(),
+            violations.join("\n")
         ))
     }
 }
 
 /// Returns one line for each violation.
 fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for file in files {
-        wrong.extend(machine_paths(file));
-        wrong.extend(dialect::check(file));
+        violations.extend(machine_paths(file));
+        violations.extend(dialect::check(file));
         if file.is_rust() {
-            wrong.extend(banned_words(file));
-            wrong.extend(identifiers::check(file));
-            wrong.extend(opening(file));
-            wrong.extend(unauthorized_access(file));
+            violations.extend(banned_words(file));
+            violations.extend(identifiers::check(file));
+            violations.extend(crate_header(file));
+            violations.extend(unauthorized_access(file));
         }
     }
-    wrong.extend(ratchet::check(files)?);
-    wrong.extend(documents()?);
+    violations.extend(ratchet::check(files)?);
+    violations.extend(documents()?);
     let documents = files.iter().filter(|file| file.path.ends_with(".md"));
-    wrong.extend(documents.flat_map(missing_files));
-    Ok(wrong)
+    violations.extend(documents.flat_map(missing_files));
+    Ok(violations)
 }
 
 fn machine_paths(file: &TextFile) -> Vec<String> {
@@ -124,16 +124,16 @@ fn banned_words(file: &TextFile) -> Vec<String> {
     };
     let threads = if below_edge && !tests { THREADS } else { &[] };
     let is_tool = file.krate().is_some_and(|krate| TOOLS.contains(&krate));
-    let loud = if is_tool && !tests { PRINT_MACROS } else { &[] };
+    let print_macros = if is_tool && !tests { PRINT_MACROS } else { &[] };
     let code = source::code(&file.text);
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for (at, line) in code.lines().enumerate() {
-        let words = BANNED.iter().chain(edge_words).chain(threads).chain(loud);
+        let words = BANNED.iter().chain(edge_words).chain(threads).chain(print_macros);
         for word in words.chain(futures).filter(|word| contains_word(line, word)) {
-            wrong.push(format!("{}:{}: {word} may not be here", file.path, at + 1));
+            violations.push(format!("{}:{}: {word} may not be here", file.path, at + 1));
         }
     }
-    wrong
+    violations
 }
 
 fn unauthorized_access(file: &TextFile) -> Vec<String> {
@@ -161,25 +161,25 @@ fn contains_word(line: &str, word: &str) -> bool {
 }
 
 /// Checks that a crate starts with a doc comment on its responsibility and forbids unsafe code.
-fn opening(file: &TextFile) -> Vec<String> {
+fn crate_header(file: &TextFile) -> Vec<String> {
     let Some(krate) = file.krate() else {
         return Vec::new();
     };
     if !matches!(file.path_in_crate(), Some("src/lib.rs" | "src/main.rs")) {
         return Vec::new();
     }
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     if !file.text.starts_with("//! ") {
-        wrong.push(format!(
+        violations.push(format!(
             "{}: it should open with //! and what it decides",
             file.path
         ));
     }
     let forbids = file.text.contains("#![forbid(unsafe_code)]");
     if !forbids && !MAY_BE_UNSAFE.contains(&krate) {
-        wrong.push(format!("{}: #![forbid(unsafe_code)] is missing", file.path));
+        violations.push(format!("{}: #![forbid(unsafe_code)] is missing", file.path));
     }
-    wrong
+    violations
 }
 
 /// Reports files that a document names in backticks but that do not exist.
@@ -198,17 +198,17 @@ fn missing_files(document: &TextFile) -> Vec<String> {
 
 /// Checks that the README explains how to test and that ARCHITECTURE.md lists every crate.
 fn documents() -> Result<Vec<String>, String> {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     if !files::read("README.md")?.contains("cargo test --workspace") {
-        wrong.push("README.md: the command that tests is missing".into());
+        violations.push("README.md: the command that tests is missing".into());
     }
     let map = files::read("ARCHITECTURE.md")?;
     for krate in arrows::shipped_crates().chain(arrows::DEV_CRATES.iter().copied()) {
         if !map.contains(&format!("`{krate}`")) {
-            wrong.push(format!("ARCHITECTURE.md: `{krate}` is not on the map"));
+            violations.push(format!("ARCHITECTURE.md: `{krate}` is not on the map"));
         }
     }
-    Ok(wrong)
+    Ok(violations)
 }
 
 #[cfg(test)]
@@ -217,12 +217,12 @@ mod tests {
 
     #[test]
     fn the_project_is_tidy() {
-        let wrong = check(&files::all().unwrap()).unwrap();
-        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        let violations = check(&files::all().unwrap()).unwrap();
+        assert!(violations.is_empty(), "{}", violations.join("\n"));
     }
 
     #[test]
-    fn words_are_whole() {
+    fn only_whole_words_match() {
         assert!(contains_word("use std::thread::spawn;", "thread::"));
         assert!(!contains_word("operand::new()", "rand::"));
         assert!(!contains_word("MyHashMap::new()", "HashMap"));
@@ -240,7 +240,7 @@ mod tests {
             "fn f() { let t = Instant::now(); }",
         );
         assert_eq!(banned_words(&bad).len(), 1);
-        assert_eq!(opening(&bad).len(), 2);
+        assert_eq!(crate_header(&bad).len(), 2);
         let edge = file(
             "crates/server/node/src/x.rs",
             "// todo!\nfn f() { Instant::now(); }",

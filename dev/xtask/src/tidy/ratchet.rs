@@ -74,14 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_smaller() {
+    fn listed_sizes_may_only_shrink() {
         let sizes = |all: &[(&str, usize)]| all.iter().map(|(n, l)| ((*n).into(), *l)).collect();
         let listed: Sizes = sizes(&[("a f", 90), ("b g", 80), ("c h", 75)]);
         let found: Sizes = sizes(&[("a f", 90), ("b g", 81), ("d i", 71)]);
-        let wrong = compare(&found, &listed);
-        assert_eq!(wrong.len(), 3, "{wrong:?}");
-        assert!(wrong[0].starts_with("b g: grew"), "{wrong:?}");
-        assert!(wrong[1].starts_with("d i: grew"), "{wrong:?}");
-        assert!(wrong[2].starts_with("c h: shrank"), "{wrong:?}");
+        let violations = compare(&found, &listed);
+        assert_eq!(violations.len(), 3, "{violations:?}");
+        assert!(violations[0].starts_with("b g: grew"), "{violations:?}");
+        assert!(violations[1].starts_with("d i: grew"), "{violations:?}");
+        assert!(violations[2].starts_with("c h: shrank"), "{violations:?}");
     }
 }

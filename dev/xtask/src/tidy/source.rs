@@ -132,11 +132,11 @@ mod tests {
     #[test]
     fn only_code_is_left() {
         let text = "a(\"x // \\\" y\"); // c\nlet c = '\"'; let r = r#\"q\"w\"#; /* a /* b */ c */ fn f<'a>() {}";
-        let left = code(text);
-        let words: Vec<&str> = left.split_whitespace().collect();
+        let blanked = code(text);
+        let words: Vec<&str> = blanked.split_whitespace().collect();
         let expected = "a( ); let c = ; let r = ; fn f<'a>() {}";
         assert_eq!(words.join(" "), expected);
-        assert_eq!(left.lines().count(), text.lines().count());
+        assert_eq!(blanked.lines().count(), text.lines().count());
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl<'a> Admission<'a> {
     pub fn new(state: &'a State, sizes: &Sizes, rate: u64) -> Admission<'a> {
         Admission {
             state,
-            space: Space::of(state, sizes),
+            space: Space::from_state(state, sizes),
             bytes_max: rate.saturating_mul(IN_FLIGHT_SECONDS_MAX),
             moves: 0,
             internal_moves: 0,
@@ -93,9 +93,9 @@ impl<'a> Admission<'a> {
     }
 
     fn count_marks(&mut self, key: &TopicPartition, reassignment: &Reassignment) {
-        let left = self.mark_chars_left.entry(key.0.clone());
-        let left = left.or_insert_with(|| self.state.mark_chars_max(&key.0));
-        *left = left.saturating_sub(marks::chars(key.1, reassignment));
+        let remaining = self.mark_chars_left.entry(key.0.clone());
+        let remaining = remaining.or_insert_with(|| self.state.mark_chars_max(&key.0));
+        *remaining = remaining.saturating_sub(marks::chars(key.1, reassignment));
     }
 
     fn count_copies(&mut self, topic: &str, brokers: &[i32], bytes: u64) {
@@ -106,62 +106,62 @@ impl<'a> Admission<'a> {
         }
     }
 
-    pub fn admit(&mut self, moved: &Move) -> Verdict {
-        if self.must_wait(moved) {
+    pub fn admit(&mut self, planned_move: &Move) -> Verdict {
+        if self.must_wait(planned_move) {
             return Verdict::Wait;
         }
-        if !is_current(self.state, moved) {
+        if !is_current(self.state, planned_move) {
             return Verdict::Outdated;
         }
-        let dir = |id: BrokerId| moved.log_dirs.get(&id).map(String::as_str);
-        let mut added = moved.added();
-        if let Some(id) = added.find(|id| !self.space.fits(id.0, dir(*id), moved.bytes)) {
-            return self.lack_of_space(id.0, dir(id), &key(moved));
+        let dir = |id: BrokerId| planned_move.log_dirs.get(&id).map(String::as_str);
+        let mut added = planned_move.added();
+        if let Some(id) = added.find(|id| !self.space.fits(id.0, dir(*id), planned_move.bytes)) {
+            return self.lack_of_space(id.0, dir(id), &key(planned_move));
         }
-        for id in moved.added() {
-            self.space.reserve(id.0, dir(id), moved.bytes);
+        for id in planned_move.added() {
+            self.space.reserve(id.0, dir(id), planned_move.bytes);
         }
-        let reassignment = reassignment(moved);
-        self.count_marks(&key(moved), &reassignment);
-        self.count_copies(&moved.topic, &reassignment.adding, moved.bytes);
+        let reassignment = reassignment(planned_move);
+        self.count_marks(&key(planned_move), &reassignment);
+        self.count_copies(&planned_move.topic, &reassignment.adding, planned_move.bytes);
         Verdict::Start
     }
 
-    fn must_wait(&self, moved: &Move) -> bool {
+    fn must_wait(&self, planned_move: &Move) -> bool {
         let is_busy =
-            |id: BrokerId| self.is_busy(self.incoming.get(&id.0), COPIES_MIN, moved.bytes);
+            |id: BrokerId| self.is_busy(self.incoming.get(&id.0), COPIES_MIN, planned_move.bytes);
         self.moves >= MOVES_MAX
-            || self.internal_moves >= INTERNAL_MOVES_MAX && self.state.is_internal(&moved.topic)
-            || moved.added().any(is_busy)
-            || self.mark_chars_left.get(&moved.topic) == Some(&0)
+            || self.internal_moves >= INTERNAL_MOVES_MAX && self.state.is_internal(&planned_move.topic)
+            || planned_move.added().any(is_busy)
+            || self.mark_chars_left.get(&planned_move.topic) == Some(&0)
     }
 
     fn is_busy(&self, in_flight: Option<&InFlight>, copies_min: usize, bytes: u64) -> bool {
         in_flight.is_some_and(|it| it.copies >= copies_min && it.bytes + bytes > self.bytes_max)
     }
 
-    pub fn admit_dir_move(&mut self, moved: &DirMove) -> Verdict {
-        let (broker, key) = (moved.replica.0, (moved.replica.1.clone(), moved.replica.2));
+    pub fn admit_dir_move(&mut self, planned_move: &DirMove) -> Verdict {
+        let (broker, key) = (planned_move.replica.0, (planned_move.replica.1.clone(), planned_move.replica.2));
         let in_flight = self.between_dirs.get(&broker);
-        if self.is_busy(in_flight, DIR_COPIES_MIN, moved.bytes)
+        if self.is_busy(in_flight, DIR_COPIES_MIN, planned_move.bytes)
             || in_flight.is_some_and(|it| it.copies >= DIR_MOVES_PER_BROKER_MAX)
         {
             return Verdict::Wait;
         }
         if !self.state.snapshot.is_live(broker)
             || self.state.ongoing.contains_key(&key)
-            || has_future_copy(self.state, &moved.replica)
+            || has_future_copy(self.state, &planned_move.replica)
         {
             return Verdict::Outdated;
         }
-        if !self.space.fits(broker, Some(&moved.to), moved.bytes) {
-            return self.lack_of_space(broker, Some(&moved.to), &key);
+        if !self.space.fits(broker, Some(&planned_move.to), planned_move.bytes) {
+            return self.lack_of_space(broker, Some(&planned_move.to), &key);
         }
-        self.space.reserve(broker, Some(&moved.to), moved.bytes);
+        self.space.reserve(broker, Some(&planned_move.to), planned_move.bytes);
         self.between_dirs
             .entry(broker)
             .or_default()
-            .add(moved.bytes);
+            .add(planned_move.bytes);
         Verdict::Start
     }
 
@@ -189,18 +189,18 @@ pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
 }
 
 /// Whether the assumptions of a planned move still hold.
-pub(super) fn is_current(state: &State, moved: &Move) -> bool {
-    let partition = state.snapshot.partition(&key(moved));
+pub(super) fn is_current(state: &State, planned_move: &Move) -> bool {
+    let partition = state.snapshot.partition(&key(planned_move));
     let state_of = |id: BrokerId| proposal::broker_state(state, id.0);
     partition.is_some_and(|partition| {
-        partition.replicas == ids(&moved.from) && partition.leader.is_some()
-    }) && !state.ongoing.contains_key(&key(moved))
-        && moved
+        partition.replicas == ids(&planned_move.from) && partition.leader.is_some()
+    }) && !state.ongoing.contains_key(&key(planned_move))
+        && planned_move
             .added()
             .all(|id| state_of(id) == BrokerState::Available)
-        && moved
+        && planned_move
             .to
             .iter()
             .all(|id| state_of(*id) != BrokerState::Cordoned)
-        && proposal::check_in_sync(state, moved).is_ok()
+        && proposal::check_in_sync(state, planned_move).is_ok()
 }

@@ -121,7 +121,7 @@ pub(super) fn reason_to_yield(
     settings: &Settings,
     stable_for: Duration,
 ) -> Option<String> {
-    let status = Status::of(state);
+    let status = Status::from_state(state);
     let Some(stall) = status.describe_stall() else {
         return Some("a command is moving replicas".into());
     };
@@ -142,7 +142,7 @@ pub async fn run(host: &dyn Host) {
         client: None,
         epochs: host.broker_epochs(),
         stable_since: Instant::now(),
-        next_look: Instant::now(),
+        next_check: Instant::now(),
         execution: None,
         idle_command: None,
         last_message: String::new(),
@@ -168,7 +168,7 @@ struct Balancer<'a> {
     client: Option<Client>,
     epochs: BTreeMap<i32, Option<i64>>,
     stable_since: Instant,
-    next_look: Instant,
+    next_check: Instant,
     /// With the settings that it was started under.
     execution: Option<(Execution, Settings)>,
     /// The marks of a command that had no move in progress at the last look.
@@ -176,7 +176,7 @@ struct Balancer<'a> {
     last_message: String,
 }
 
-fn look_interval(settings: &Settings) -> Duration {
+fn check_interval(settings: &Settings) -> Duration {
     settings
         .settle_time
         .clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
@@ -198,7 +198,7 @@ impl Balancer<'_> {
             .take_if(|(_, started_under)| started_under != settings);
         let is_off = settings.mode == Mode::Off;
         if !is_off && self.stable_since.elapsed() < settings.settle_time
-            || Instant::now() < self.next_look
+            || Instant::now() < self.next_check
         {
             return Ok(false);
         }
@@ -206,7 +206,7 @@ impl Balancer<'_> {
         let mut client = self.client.take().map_or_else(|| self.host.client(), Ok)?;
         let state = State::fetch(&mut client).await?;
         let owner = state.our_rate().map(|(owner, _)| owner);
-        self.next_look = Instant::now() + look_interval(settings);
+        self.next_check = Instant::now() + check_interval(settings);
         if is_off {
             if owner == Some(Owner::Automatic) {
                 marks::release(&mut client, &state).await?;
@@ -238,7 +238,7 @@ impl Balancer<'_> {
                 info!("automatic balancing has finished");
                 self.execution = None;
             } else {
-                (self.client, self.next_look) = (Some(client), Instant::now() + state.cost * 2);
+                (self.client, self.next_check) = (Some(client), Instant::now() + state.fetch_time * 2);
             }
         }
         Ok(false)
@@ -261,7 +261,7 @@ impl Balancer<'_> {
                 marks::update(client, state, &Marks::new(), &state.marks_in_use()).await
             }
             Decision::Unrepairable(message) => {
-                if self.is_news(&message) {
+                if self.is_new_message(&message) {
                     warn!("{message}");
                 }
                 marks::release(client, state).await
@@ -300,10 +300,10 @@ impl Balancer<'_> {
         let pause = if was_cancelled {
             PAUSE_AFTER_CANCELLATION
         } else {
-            look_interval(settings)
+            check_interval(settings)
         };
-        (self.execution, self.next_look) = (None, Instant::now() + pause);
-        if self.is_news(&failure.to_string()) {
+        (self.execution, self.next_check) = (None, Instant::now() + pause);
+        if self.is_new_message(&failure.to_string()) {
             warn!(
                 "automatic balancing pauses for {} s: {failure}",
                 pause.as_secs()
@@ -312,12 +312,12 @@ impl Balancer<'_> {
     }
 
     fn log_hold(&mut self, reason: &str) {
-        if self.is_news(reason) {
+        if self.is_new_message(reason) {
             info!("automatic balancing is on hold: {reason}");
         }
     }
 
-    fn is_news(&mut self, message: &str) -> bool {
+    fn is_new_message(&mut self, message: &str) -> bool {
         std::mem::replace(&mut self.last_message, message.to_owned()) != message
     }
 }

@@ -144,7 +144,7 @@ pub(super) fn check_revert(
 
 /// A move between directories is cancelled by moving the replica to the directory that it is still in.
 fn original_dirs(state: &State) -> BTreeMap<Replica, String> {
-    let ours = state.our_dir_moves();
+    let our_moves = state.our_dir_moves();
     let current = state
         .snapshot
         .stored_replicas()
@@ -156,6 +156,6 @@ fn original_dirs(state: &State) -> BTreeMap<Replica, String> {
                 dir.path.clone(),
             )
         })
-        .filter(|(replica, _)| ours.contains_key(replica))
+        .filter(|(replica, _)| our_moves.contains_key(replica))
         .collect()
 }

@@ -11,7 +11,7 @@ use milena_protocol::{UnregisterBrokerRequest, UnregisterControllerRequest};
 use tokio::time::Instant;
 
 use super::cancel::{Cancelled, cancel_moves};
-use super::marks::{DRAINING, is_draining, own_config};
+use super::marks::{DRAINING, is_draining, broker_override};
 use super::{Event, Failure, Goal, OUTAGE_MAX, Proposal, State, execute, propose};
 use crate::configs::{Change, Resource, alter_one};
 use crate::controller;
@@ -44,7 +44,7 @@ pub struct DecommissionStatus {
 }
 
 impl DecommissionStatus {
-    pub fn of(state: &State, broker: i32) -> Result<DecommissionStatus, Failure> {
+    pub fn from_state(state: &State, broker: i32) -> Result<DecommissionStatus, Failure> {
         let registered = state.snapshot.brokers.get(&broker);
         let is_adding = |key, replicas: &[i32]| {
             let partition = state.snapshot.partition(key);
@@ -107,7 +107,7 @@ fn runs_unlisted(state: &State, node: i32) -> bool {
     let Ok(quorum) = &state.snapshot.quorum else {
         return false;
     };
-    let now = leaders_time(quorum);
+    let now = leader_time(quorum);
     let is_fetching = |replica: &ReplicaState| {
         replica.replica_id == node && now - replica.last_fetch_timestamp <= VOTER_SILENCE_MS_MAX
     };
@@ -116,7 +116,7 @@ fn runs_unlisted(state: &State, node: i32) -> bool {
 }
 
 /// The timestamps are all from the leader's clock, and its own entry has the current time.
-fn leaders_time(quorum: &Quorum) -> i64 {
+fn leader_time(quorum: &Quorum) -> i64 {
     let times = quorum.voters.iter().map(|voter| voter.last_fetch_timestamp);
     times.max().unwrap_or(0)
 }
@@ -163,14 +163,14 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
     if state.snapshot.feature("kraft.version") == 0 {
         return Err(Failure::StaticVoter(node));
     }
-    let now = leaders_time(quorum);
+    let now = leader_time(quorum);
     let is_running = |voter: &&ReplicaState| {
         // A node that has just died is not fenced yet, and its last fetch is still recent.
         let is_down = state
             .snapshot
             .brokers
             .get(&voter.replica_id)
-            .is_some_and(|broker| broker.is_fenced || broker.reached.is_err());
+            .is_some_and(|broker| broker.is_fenced || broker.connectivity.is_err());
         voter.replica_id == quorum.leader
             || !is_down && now - voter.last_caught_up_timestamp <= VOTER_SILENCE_MS_MAX
     };
@@ -186,7 +186,7 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
 
 /// Plans the drain, or names what makes the decommission impossible. It changes nothing.
 pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Proposal, Failure> {
-    let status = DecommissionStatus::of(state, broker)?;
+    let status = DecommissionStatus::from_state(state, broker)?;
     if runs_unlisted(state, broker) {
         return Err(Failure::NotListed(broker));
     }
@@ -205,7 +205,7 @@ pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Propos
         .snapshot
         .brokers
         .get(&broker)
-        .and_then(|broker| own_config(broker, CORDON));
+        .and_then(|broker| broker_override(broker, CORDON));
     if state.snapshot.feature("metadata.version") < CORDONS_SINCE {
         let note = "This metadata.version has no cordons. New topics can use the broker until it has stopped, and are moved away again.";
         proposal.notes.push(note.into());
@@ -226,9 +226,9 @@ pub async fn run(
     report: &mut dyn FnMut(Event),
 ) -> Result<(), Failure> {
     let mut state = State::fetch(client).await?;
-    let began = Instant::now();
+    let started_at = Instant::now();
     while let Some(topic) = hidden_topic(&state, broker) {
-        if began.elapsed() >= DELETION_TIME_MAX {
+        if started_at.elapsed() >= DELETION_TIME_MAX {
             return Err(Failure::HiddenTopic(topic));
         }
         state = state.next(client).await?;
@@ -237,7 +237,7 @@ pub async fn run(
     let silence = Duration::from_millis(VOTER_SILENCE_MS_MAX as u64);
     while !state.snapshot.lists_fenced_brokers
         && runs_unlisted(&state, broker)
-        && began.elapsed() < 2 * silence
+        && started_at.elapsed() < 2 * silence
     {
         state = state.next(client).await?;
     }
@@ -258,7 +258,7 @@ pub async fn run(
             Err(failure) if failure.is_transient() && last_success.elapsed() < OUTAGE_MAX => {}
             Err(failure) => {
                 if failure.is_refusal() {
-                    removal.withdraw(client, &state, report).await;
+                    removal.roll_back(client, &state, report).await;
                 }
                 return Err(failure);
             }
@@ -309,7 +309,7 @@ impl Removal {
         state: &State,
         report: &mut dyn FnMut(Event),
     ) -> Result<bool, Failure> {
-        let (id, status) = (self.broker, DecommissionStatus::of(state, self.broker)?);
+        let (id, status) = (self.broker, DecommissionStatus::from_state(state, self.broker)?);
         let reachable = state
             .snapshot
             .brokers
@@ -364,8 +364,8 @@ impl Removal {
         if let Some(error) = log_dirs_error(state, id)
             && !self.done.contains(&Step::Announce)
         {
-            let what = format!("the log directories of broker {id}");
-            return Err(Failure::incomplete(what, error));
+            let description = format!("the log directories of broker {id}");
+            return Err(Failure::incomplete(description, error));
         }
         self.finish(client, status.is_running, report).await
     }
@@ -404,13 +404,13 @@ impl Removal {
     ) -> Result<(), Error> {
         let (key, value) = if state.snapshot.feature("metadata.version") >= CORDONS_SINCE {
             (CORDON, "*")
-        } else if own_config(broker, DIR_RATE).is_none() {
+        } else if broker_override(broker, DIR_RATE).is_none() {
             (DIR_RATE, DRAINING)
         } else {
             return Ok(());
         };
         // A request that fails may still take effect, so this is recorded first.
-        let previous = own_config(broker, key).map_or(Change::Delete, |it| Change::Set(it.into()));
+        let previous = broker_override(broker, key).map_or(Change::Delete, |it| Change::Set(it.into()));
         self.undo.get_or_insert((key, previous));
         alter_one(
             client,
@@ -426,7 +426,7 @@ impl Removal {
     }
 
     /// After a refusal, restores the cordon that this run has found, unless replicas are still leaving the broker.
-    async fn withdraw(
+    async fn roll_back(
         &mut self,
         client: &mut Client,
         state: &State,
@@ -502,8 +502,8 @@ pub async fn cancel(client: &mut Client, id: i32) -> Result<Cancelled, Failure> 
     }
     let mut notes = Vec::new();
     if let Some(broker) = broker.filter(|broker| broker.configs.is_ok()) {
-        let ours = [(CORDON, "*"), (DIR_RATE, DRAINING)].into_iter();
-        for (key, _) in ours.filter(|(key, value)| own_config(broker, key) == Some(*value)) {
+        let our_configs = [(CORDON, "*"), (DIR_RATE, DRAINING)].into_iter();
+        for (key, _) in our_configs.filter(|(key, value)| broker_override(broker, key) == Some(*value)) {
             alter_one(client, Resource::Broker(id), key, Change::Delete).await?;
             notes.push(format!("Broker {id} accepts replicas again."));
         }

@@ -27,12 +27,12 @@ pub(super) fn time(state: &State, proposal: &Proposal) -> Duration {
     let polls = PLANNING_POLLS + POLLS_PER_ROUND * rounds(state, proposal) as u32;
     let moves = proposal.moves.iter();
     let replicas =
-        moves.map(|moved| moved.added().count()).sum::<usize>() + proposal.dir_moves.len();
+        moves.map(|planned_move| planned_move.added().count()).sum::<usize>() + proposal.dir_moves.len();
     let copies = bytes_by_throttle(state, proposal).into_iter();
     let copies = copies.map(|((broker, key), bytes)| {
         copy_time(bytes, state.effective_rate(broker, key, proposal.throttle))
     });
-    (state.poll_interval() + state.cost) * polls
+    (state.poll_interval() + state.fetch_time) * polls
         + TIME_PER_REPLICA * replicas as u32
         + copies.max().unwrap_or_default()
 }
@@ -53,8 +53,8 @@ fn copy_time(bytes: u64, rate: u64) -> Duration {
 fn bytes_by_throttle(state: &State, proposal: &Proposal) -> BTreeMap<(i32, &'static str), u64> {
     let mut totals = BTreeMap::new();
     let mut add = |broker, key, bytes| *totals.entry((broker, key)).or_default() += bytes;
-    for moved in &proposal.dir_moves {
-        add(moved.replica.0, DIR_RATE, moved.bytes);
+    for planned_move in &proposal.dir_moves {
+        add(planned_move.replica.0, DIR_RATE, planned_move.bytes);
     }
     let is_dir_move = |transfer: &&Transfer| transfer.dir.is_some();
     let (dir_moves, between_brokers): (Vec<_>, Vec<_>) =
@@ -68,10 +68,10 @@ fn bytes_by_throttle(state: &State, proposal: &Proposal) -> BTreeMap<(i32, &'sta
             add(leader, LEADER_RATE, bytes);
         }
     };
-    for moved in &proposal.moves {
-        moved
+    for planned_move in &proposal.moves {
+        planned_move
             .added()
-            .for_each(|id| copy(&key(moved), id.0, moved.bytes));
+            .for_each(|id| copy(&key(planned_move), id.0, planned_move.bytes));
     }
     for transfer in between_brokers {
         let bytes = transfer.bytes_left() / transfer.adding.len().max(1) as u64;
@@ -86,22 +86,22 @@ fn bytes_by_throttle(state: &State, proposal: &Proposal) -> BTreeMap<(i32, &'sta
 /// How many rounds the limits on the number of moves require.
 fn rounds(state: &State, proposal: &Proposal) -> usize {
     let mut mark_chars: BTreeMap<&str, usize> = BTreeMap::new();
-    for moved in &proposal.moves {
-        *mark_chars.entry(&moved.topic).or_default() +=
-            marks::chars(moved.partition, &reassignment(moved));
+    for planned_move in &proposal.moves {
+        *mark_chars.entry(&planned_move.topic).or_default() +=
+            marks::chars(planned_move.partition, &reassignment(planned_move));
     }
     let for_marks = mark_chars.iter();
     let for_marks = for_marks.map(|(topic, chars)| chars.div_ceil(state.mark_chars_max(topic)));
     let internal = proposal
         .moves
         .iter()
-        .filter(|moved| state.is_internal(&moved.topic));
+        .filter(|planned_move| state.is_internal(&planned_move.topic));
     let between_brokers = for_marks
         .fold(proposal.moves.len().div_ceil(MOVES_MAX), usize::max)
         .max(internal.count().div_ceil(INTERNAL_MOVES_MAX));
-    let of_brokers = proposal
+    let by_broker = proposal
         .dir_moves
         .chunk_by(|a, b| a.replica.0 == b.replica.0);
-    let between_dirs = of_brokers.map(|moves| moves.len().div_ceil(DIR_MOVES_PER_BROKER_MAX));
+    let between_dirs = by_broker.map(|moves| moves.len().div_ceil(DIR_MOVES_PER_BROKER_MAX));
     between_brokers + between_dirs.max().unwrap_or(0)
 }

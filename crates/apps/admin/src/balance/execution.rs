@@ -14,7 +14,7 @@ use super::marks::{self, Marks, Owner};
 use super::proposal::{self, Goal};
 use super::status::{Obstacle, Sizes, Transfer};
 use super::{
-    Event, Failure, OUTAGE_MAX, Progress, State, futile, ids, key, name, notes, reassignment,
+    Event, Failure, OUTAGE_MAX, Progress, State, obsolete_moves, ids, key, name, notes, reassignment,
 };
 use crate::reassignments::{self, Reassignment};
 use crate::{Replica, TopicPartition};
@@ -69,7 +69,7 @@ struct StartedMove<T> {
     bytes: u64,
     bytes_done: u64,
     /// The fewest bytes that were left so far, and when.
-    closest: (u64, Instant),
+    min_remaining: (u64, Instant),
     reported: Option<Obstacle>,
     /// Since when the move is neither in progress nor finished.
     missing_since: Option<Instant>,
@@ -77,25 +77,25 @@ struct StartedMove<T> {
 
 impl<T> StartedMove<T> {
     fn new(destination: T, bytes: u64) -> StartedMove<T> {
-        let closest = (u64::MAX, Instant::now());
+        let min_remaining = (u64::MAX, Instant::now());
         StartedMove {
             destination,
             bytes,
             bytes_done: 0,
-            closest,
+            min_remaining,
             reported: None,
             missing_since: None,
         }
     }
 
     fn advance(&mut self, transfer: Transfer, report: &mut dyn FnMut(Event)) {
-        let left = transfer.bytes_left();
+        let remaining = transfer.bytes_left();
         (self.bytes, self.bytes_done, self.missing_since) =
             (transfer.bytes, transfer.bytes_done, None);
-        if left < self.closest.0 || transfer.obstacle.is_some() {
-            self.closest = (left, Instant::now());
+        if remaining < self.min_remaining.0 || transfer.obstacle.is_some() {
+            self.min_remaining = (remaining, Instant::now());
         }
-        let is_stalled = self.closest.1.elapsed() >= STALL_TIME;
+        let is_stalled = self.min_remaining.1.elapsed() >= STALL_TIME;
         let obstacle = transfer
             .obstacle
             .or(is_stalled.then_some(Obstacle::NotCatchingUp));
@@ -135,7 +135,7 @@ pub(super) struct Execution {
     written: Marks,
     has_set_rates: bool,
     /// Whether a snapshot has shown anything but a cancellation. One that was there from the start is a leftover.
-    heeds_cancellation: bool,
+    honors_cancellation: bool,
     has_seen_cordon: bool,
     plans: usize,
     dir_plans: usize,
@@ -160,7 +160,7 @@ impl Execution {
             started_dirs: BTreeMap::new(),
             written: Marks::new(),
             has_set_rates: false,
-            heeds_cancellation: false,
+            honors_cancellation: false,
             has_seen_cordon: false,
             plans: 0,
             dir_plans: 0,
@@ -184,9 +184,9 @@ impl Execution {
         if self.cancel_futile_moves(client, state).await? {
             return Ok(false);
         }
-        let sizes = Sizes::of(state);
-        let misled = self.follow(state, &sizes, report)?;
-        self.follow_dirs(state, &sizes, report)?;
+        let sizes = Sizes::from_state(state);
+        let needs_election = self.track_moves(state, &sizes, report)?;
+        self.track_dir_moves(state, &sizes, report)?;
         if !self.started.values().any(StartedMove::is_blocked) {
             self.target_deadline = Instant::now() + TARGET_OUTAGE_MAX;
         }
@@ -201,7 +201,7 @@ impl Execution {
         } else {
             self.start_moves(client, state, &sizes).await?;
         }
-        reassignments::elect_preferred_leaders(client, &misled).await?;
+        reassignments::elect_preferred_leaders(client, &needs_election).await?;
         report(Event::Progress(self.progress()));
         Ok(is_done)
     }
@@ -210,7 +210,7 @@ impl Execution {
         let is_signalled = state
             .our_rate()
             .is_some_and(|(owner, _)| owner == Owner::Cancellation);
-        self.heeds_cancellation |= !is_signalled;
+        self.honors_cancellation |= !is_signalled;
         let drained = self
             .goal
             .drained_broker()
@@ -218,7 +218,7 @@ impl Execution {
         let drained = drained.filter(|broker| broker.log_dirs.is_ok() && broker.configs.is_ok());
         let is_cordoned = drained.map(marks::is_draining);
         self.has_seen_cordon |= is_cordoned == Some(true);
-        if is_signalled && self.heeds_cancellation
+        if is_signalled && self.honors_cancellation
             || self.has_seen_cordon && is_cordoned == Some(false)
         {
             return Err(Failure::Cancelled);
@@ -248,9 +248,9 @@ impl Execution {
         let drained = self.goal.drained_broker();
         self.started_dirs
             .retain(|replica, _| Some(replica.0) != drained);
-        let mut keys = futile::to_drained_broker(state, &self.goal, self.started.keys());
+        let mut keys = obsolete_moves::to_drained_broker(state, &self.goal, self.started.keys());
         if Instant::now() >= self.target_deadline {
-            keys.extend(futile::to_offline_broker(
+            keys.extend(obsolete_moves::to_offline_broker(
                 state,
                 &self.goal,
                 self.started.keys(),
@@ -260,20 +260,20 @@ impl Execution {
             return Ok(false);
         }
         let targets = keys.iter().map(|key| (key.clone(), None)).collect();
-        let refused = reassignments::alter(client, &targets, true).await?;
-        keys.retain(|key| !refused.contains_key(key));
+        let rejected = reassignments::alter(client, &targets, true).await?;
+        keys.retain(|key| !rejected.contains_key(key));
         self.started.retain(|key, _| !keys.contains(key));
         Ok(!keys.is_empty())
     }
 
     /// Updates the started reassignments. Returns the finished partitions that their preferred replica does not lead.
-    fn follow(
+    fn track_moves(
         &mut self,
         state: &State,
         sizes: &Sizes,
         report: &mut dyn FnMut(Event),
     ) -> Result<Vec<TopicPartition>, Failure> {
-        let (mut ended, mut misled) = (Vec::new(), Vec::new());
+        let (mut finished, mut needs_election) = (Vec::new(), Vec::new());
         for (key, started) in &mut self.started {
             let target = started.destination.target();
             match (state.ongoing.get(key), state.snapshot.partition(key)) {
@@ -284,11 +284,11 @@ impl Execution {
                     );
                 }
                 (Some(_), _) => return Err(Failure::Overridden(name(key))),
-                (None, None) => ended.push(key.clone()),
+                (None, None) => finished.push(key.clone()),
                 (None, Some(partition)) if partition.replicas == target => {
-                    ended.push(key.clone());
+                    finished.push(key.clone());
                     if partition.leader != target.first().copied() {
-                        misled.push(key.clone());
+                        needs_election.push(key.clone());
                     }
                 }
                 (None, Some(_)) if started.is_overdue() => {
@@ -297,20 +297,20 @@ impl Execution {
                 (None, Some(_)) => {}
             }
         }
-        for key in ended {
+        for key in finished {
             let bytes = self.started.remove(&key).map_or(0, |started| started.bytes);
             self.count_finished(bytes);
         }
-        Ok(misled)
+        Ok(needs_election)
     }
 
-    fn follow_dirs(
+    fn track_dir_moves(
         &mut self,
         state: &State,
         sizes: &Sizes,
         report: &mut dyn FnMut(Event),
     ) -> Result<(), Failure> {
-        let mut ended = Vec::new();
+        let mut finished = Vec::new();
         for (replica, started) in &mut self.started_dirs {
             let key = (replica.1.clone(), replica.2);
             let dirs = state
@@ -330,14 +330,14 @@ impl Execution {
                 .partition(&key)
                 .is_some_and(|partition| partition.replicas.contains(&replica.0));
             if !is_assigned || stored.is_some_and(|stored| !stored.is_future) {
-                ended.push(replica.clone());
+                finished.push(replica.clone());
             } else if stored.is_some() || dirs.is_none() {
                 started.advance(sizes.dir_move(replica, &started.destination), report);
             } else if started.is_overdue() {
                 return Err(Failure::Overridden(name(&key)));
             }
         }
-        for replica in ended {
+        for replica in finished {
             let bytes = self
                 .started_dirs
                 .remove(&replica)
@@ -395,7 +395,7 @@ impl Execution {
     /// Fills the queue of moves between directories, and returns whether none is needed.
     fn plan_dirs(&mut self, state: &State) -> Result<bool, Failure> {
         let mut moves = log_dirs::plan(state, &[]);
-        moves.retain(|moved| self.dir_plans == 0 || moved.is_required);
+        moves.retain(|planned_move| self.dir_plans == 0 || planned_move.is_required);
         if !moves.is_empty() && self.dir_plans < BALANCE_PLANS_MAX {
             self.dir_plans += 1;
             self.queued_dirs = moves.into();
@@ -453,7 +453,7 @@ impl Execution {
             if self.has_set_rates || state.our_rate().is_some() {
                 marks::set_rates(client, state, None).await?;
             }
-        } else if !self.has_set_rates || state.lacks_a_rate() {
+        } else if !self.has_set_rates || state.is_rate_missing() {
             // Another execution removes the rates when it finishes, so they may have to be set again.
             marks::set_rates(client, state, Some((self.owner, self.rate))).await?;
             self.has_set_rates = true;
@@ -471,19 +471,19 @@ impl Execution {
         sizes: &Sizes<'_>,
     ) -> Result<(), Failure> {
         let (mut moves, dir_moves) = self.select(state, sizes);
-        self.name_log_dirs(client, &mut moves).await?;
+        self.assign_log_dirs(client, &mut moves).await?;
         let mut starting = Marks::new();
         // A new order of the same replicas takes effect at once, and copies nothing.
-        for moved in moves
+        for planned_move in moves
             .iter()
-            .filter(|moved| moved.added().next().is_some() || moved.to.len() < moved.from.len())
+            .filter(|planned_move| planned_move.added().next().is_some() || planned_move.to.len() < planned_move.from.len())
         {
-            starting.extend(state.marks_for(&key(moved), &reassignment(moved)));
+            starting.extend(state.marks_for(&key(planned_move), &reassignment(planned_move)));
         }
         starting.extend(
             dir_moves
                 .iter()
-                .filter_map(|moved| state.mark_for_dir_move(&moved.replica)),
+                .filter_map(|planned_move| state.mark_for_dir_move(&planned_move.replica)),
         );
         self.throttle(client, state, starting, false).await?;
         if !moves.is_empty() {
@@ -491,30 +491,30 @@ impl Execution {
         }
         let targets = dir_moves
             .iter()
-            .map(|moved| (moved.replica.clone(), moved.to.clone()))
+            .map(|planned_move| (planned_move.replica.clone(), planned_move.to.clone()))
             .collect();
         let accepted = reassignments::move_dirs(client, &targets).await?;
-        for moved in dir_moves
+        for planned_move in dir_moves
             .into_iter()
-            .filter(|moved| accepted.contains(&moved.replica))
+            .filter(|planned_move| accepted.contains(&planned_move.replica))
         {
             self.started_dirs
-                .insert(moved.replica, StartedMove::new(moved.to, moved.bytes));
+                .insert(planned_move.replica, StartedMove::new(planned_move.to, planned_move.bytes));
         }
         Ok(())
     }
 
     /// Names the directory of each new replica to its broker, and drops the moves whose directory is refused.
-    async fn name_log_dirs(
+    async fn assign_log_dirs(
         &mut self,
         client: &mut Client,
         moves: &mut Vec<Move>,
     ) -> Result<(), Error> {
-        let targets = moves.iter().flat_map(|moved| {
-            let dirs = moved.log_dirs.iter();
-            dirs.map(|(id, path)| ((id.0, moved.topic.clone(), moved.partition), path.clone()))
+        let targets = moves.iter().flat_map(|planned_move| {
+            let dirs = planned_move.log_dirs.iter();
+            dirs.map(|(id, path)| ((id.0, planned_move.topic.clone(), planned_move.partition), path.clone()))
         });
-        let mut refused = BTreeSet::new();
+        let mut rejected = BTreeSet::new();
         for ((broker, topic, index), error) in
             reassignments::prefer_dirs(client, &targets.collect()).await?
         {
@@ -523,9 +523,9 @@ impl Execution {
                 "broker {broker} refused the directory for {}: {error}",
                 name(&key)
             );
-            refused.insert(key);
+            rejected.insert(key);
         }
-        moves.retain(|moved| !refused.contains(&key(moved)));
+        moves.retain(|planned_move| !rejected.contains(&key(planned_move)));
         Ok(())
     }
 
@@ -536,16 +536,16 @@ impl Execution {
         let changes_factor = matches!(self.goal, Goal::ReplicationFactor { .. });
         let targets = moves
             .iter()
-            .map(|moved| (key(moved), Some(ids(&moved.to))))
+            .map(|planned_move| (key(planned_move), Some(ids(&planned_move.to))))
             .collect();
-        let mut refused =
+        let mut rejected =
             reassignments::alter(client, &targets, changes_factor || !can_guard).await?;
-        for moved in moves {
-            match refused.remove(&key(&moved)) {
-                Some(error) => self.last_refusal = format!("{}: {error}", name(&key(&moved))),
+        for planned_move in moves {
+            match rejected.remove(&key(&planned_move)) {
+                Some(error) => self.last_refusal = format!("{}: {error}", name(&key(&planned_move))),
                 None => drop(self.started.insert(
-                    key(&moved),
-                    StartedMove::new(reassignment(&moved), moved.bytes_copied()),
+                    key(&planned_move),
+                    StartedMove::new(reassignment(&planned_move), planned_move.bytes_copied()),
                 )),
             }
         }
@@ -571,7 +571,7 @@ impl Execution {
                 admission.admit(it)
             });
         }
-        let admit = |moved: &DirMove| admission.admit_dir_move(moved);
+        let admit = |planned_move: &DirMove| admission.admit_dir_move(planned_move);
         (
             moves,
             take_admitted(&mut self.queued_dirs, &mut self.last_refusal, admit),
@@ -603,7 +603,7 @@ impl Execution {
             .queued
             .iter()
             .map(Move::bytes_copied)
-            .chain(self.queued_dirs.iter().map(|moved| moved.bytes));
+            .chain(self.queued_dirs.iter().map(|planned_move| planned_move.bytes));
         let mut progress = Progress {
             moves: self.finished.moves_done,
             bytes: self.finished.bytes_done,
@@ -628,10 +628,10 @@ fn take_admitted<T>(
     mut admit: impl FnMut(&T) -> Verdict,
 ) -> Vec<T> {
     let mut admitted = Vec::new();
-    for moved in std::mem::take(queue) {
-        match admit(&moved) {
-            Verdict::Start => admitted.push(moved),
-            Verdict::Wait => queue.push_back(moved),
+    for planned_move in std::mem::take(queue) {
+        match admit(&planned_move) {
+            Verdict::Start => admitted.push(planned_move),
+            Verdict::Wait => queue.push_back(planned_move),
             Verdict::Outdated => {}
             Verdict::Refused(reason) => *last_refusal = reason,
         }

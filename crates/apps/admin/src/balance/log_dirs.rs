@@ -93,13 +93,13 @@ pub(super) fn cordoned_in_use(state: &State) -> impl Iterator<Item = (i32, &str)
 /// Plans the moves within the brokers whose replicas are not about to change, through `moves` or moves in progress.
 pub(super) fn plan(state: &State, moves: &[Move]) -> Vec<DirMove> {
     let mut changing: BTreeSet<i32> = BTreeSet::new();
-    for moved in moves {
-        let removed = moved
+    for planned_move in moves {
+        let removed = planned_move
             .from
             .iter()
             .copied()
-            .filter(|id| !moved.to.contains(id));
-        changing.extend(moved.added().chain(removed).map(|id| id.0));
+            .filter(|id| !planned_move.to.contains(id));
+        changing.extend(planned_move.added().chain(removed).map(|id| id.0));
     }
     let ongoing = state.ongoing.values();
     changing.extend(ongoing.flat_map(|ongoing| ongoing.adding.iter().chain(&ongoing.removing)));

@@ -152,13 +152,13 @@ impl State {
 
     /// How long our marks in one of a topic's lists may become beside the operator's entries.
     pub(super) fn mark_chars_max(&self, topic: &str) -> usize {
-        let operators = LISTS.map(|key| {
+        let operator_chars = LISTS.map(|key| {
             let items = self.throttled_replicas(topic, key);
             let foreign = items.filter(|item| Mark::parse(topic, key, item).is_none());
             foreign.map(|item| item.len() + 1).sum::<usize>()
         });
         LIST_CHARS_MAX
-            .saturating_sub(operators[0].max(operators[1]))
+            .saturating_sub(operator_chars[0].max(operator_chars[1]))
             .max(1)
     }
 
@@ -285,32 +285,32 @@ impl State {
     }
 
     /// The operator's cluster-wide rate for a key.
-    pub(super) fn operators_rate(&self, key: &str) -> Option<&str> {
+    pub(super) fn operator_rate(&self, key: &str) -> Option<&str> {
         self.default_rate(key)
             .filter(|value| parse_rate(value).is_none())
     }
 
-    /// The rate that applies to a broker if we set `ours`.
-    pub(super) fn effective_rate(&self, broker: i32, key: &str, ours: u64) -> u64 {
-        let own = self
+    /// The rate that applies to a broker if we set `our_rate`.
+    pub(super) fn effective_rate(&self, broker: i32, key: &str, our_rate: u64) -> u64 {
+        let broker_rate = self
             .snapshot
             .brokers
             .get(&broker)
-            .and_then(|broker| own_config(broker, key));
-        let set = own.or(self.operators_rate(key));
-        set.and_then(|rate| rate.trim().parse().ok())
-            .unwrap_or(ours)
+            .and_then(|broker| broker_override(broker, key));
+        let configured = broker_rate.or(self.operator_rate(key));
+        configured.and_then(|rate| rate.trim().parse().ok())
+            .unwrap_or(our_rate)
     }
 
     /// The rate keys that we may set and delete.
     pub(super) fn free_rates(&self) -> impl Iterator<Item = &'static str> {
         RATES
             .into_iter()
-            .filter(|key| self.operators_rate(key).is_none())
+            .filter(|key| self.operator_rate(key).is_none())
     }
 
     /// Whether a rate that we may set is missing.
-    pub(super) fn lacks_a_rate(&self) -> bool {
+    pub(super) fn is_rate_missing(&self) -> bool {
         self.free_rates()
             .any(|key| self.default_rate(key).is_none())
     }
@@ -339,13 +339,13 @@ pub fn is_our_rate(value: &str) -> bool {
 }
 
 /// The value that is set for this broker alone.
-pub(super) fn own_config<'a>(broker: &'a Broker, key: &str) -> Option<&'a str> {
+pub(super) fn broker_override<'a>(broker: &'a Broker, key: &str) -> Option<&'a str> {
     broker.configs.as_ref().ok()?.set_at(Level::Broker, key)
 }
 
 /// Whether a broker must get no new replicas.
 pub fn is_draining(broker: &Broker) -> bool {
-    broker.is_cordoned() || own_config(broker, DIR_RATE) == Some(DRAINING)
+    broker.is_cordoned() || broker_override(broker, DIR_RATE) == Some(DRAINING)
 }
 
 /// Sets the rates that the operator has not set, or deletes them (`None`).
@@ -384,13 +384,13 @@ fn by_list<'a>(
 /// old to show.
 pub(super) fn changes(state: &State, written: &Marks, needed: &Marks) -> [Changes; 2] {
     let present = state.marks();
-    let kept = by_list(needed.iter());
+    let retained = by_list(needed.iter());
     let [mut removals, mut additions] = [Changes::new(), Changes::new()];
     let stale = present.union(written).filter(|mark| !needed.contains(mark));
     for ((topic, key), items) in by_list(stale) {
         let mut listed = state.throttled_replicas(topic, key);
         let is_shared = listed.any(|item| Mark::parse(topic, key, item).is_none());
-        let change = if is_shared || kept.contains_key(&(topic, key)) {
+        let change = if is_shared || retained.contains_key(&(topic, key)) {
             Change::Subtract(items.join(","))
         } else {
             Change::Delete

@@ -11,7 +11,7 @@ mod cancel;
 pub mod decommission;
 mod estimate;
 mod execution;
-mod futile;
+mod obsolete_moves;
 mod log_dirs;
 mod marks;
 mod notes;
@@ -55,8 +55,8 @@ pub enum Failure {
     Impossible(#[from] PlanError),
     #[error(transparent)]
     DirMove(#[from] DirMoveError),
-    #[error("cannot fetch {what}: {error}")]
-    Incomplete { what: String, error: Error },
+    #[error("cannot fetch {description}: {error}")]
+    Incomplete { description: String, error: Error },
     #[error(
         "partition {partition} would have {in_sync} in-sync replicas, fewer than min.insync.replicas={minimum}"
     )]
@@ -131,9 +131,9 @@ impl Failure {
         )
     }
 
-    fn incomplete(what: impl Into<String>, error: &Error) -> Failure {
+    fn incomplete(description: impl Into<String>, error: &Error) -> Failure {
         Failure::Incomplete {
-            what: what.into(),
+            description: description.into(),
             error: error.clone(),
         }
     }
@@ -170,7 +170,7 @@ pub struct State {
     pub snapshot: Snapshot,
     ongoing: Reassignments,
     /// How long the snapshot took.
-    cost: Duration,
+    fetch_time: Duration,
 }
 
 impl State {
@@ -192,7 +192,7 @@ impl State {
         let state = State {
             snapshot,
             ongoing,
-            cost: Duration::ZERO,
+            fetch_time: Duration::ZERO,
         };
         state.check_mark_versions()?;
         Ok(state)
@@ -206,12 +206,12 @@ impl State {
     async fn fetch_within(client: &mut Client, timeout: Duration) -> Result<State, Failure> {
         let deadline = Instant::now() + timeout;
         loop {
-            let began = Instant::now();
+            let started_at = Instant::now();
             let snapshot = Snapshot::take(client, SNAPSHOT_TIMEOUT.min(timeout)).await;
             match snapshot.map_err(Failure::from).and_then(State::new) {
                 Ok(state) => {
                     return Ok(State {
-                        cost: began.elapsed(),
+                        fetch_time: started_at.elapsed(),
                         ..state
                     });
                 }
@@ -225,7 +225,7 @@ impl State {
 
     /// The pause between two snapshots grows with the cluster, so that polling does not load it.
     fn poll_interval(&self) -> Duration {
-        (self.cost * 2).max(POLL_INTERVAL_MIN)
+        (self.fetch_time * 2).max(POLL_INTERVAL_MIN)
     }
 
     /// Waits and fetches the state again.
@@ -253,8 +253,8 @@ pub fn name((topic, index): &TopicPartition) -> String {
     format!("{topic}-{index}")
 }
 
-fn key(moved: &Move) -> TopicPartition {
-    (moved.topic.clone(), moved.partition)
+fn key(planned_move: &Move) -> TopicPartition {
+    (planned_move.topic.clone(), planned_move.partition)
 }
 
 fn ids(brokers: &[BrokerId]) -> Vec<i32> {
@@ -262,16 +262,16 @@ fn ids(brokers: &[BrokerId]) -> Vec<i32> {
 }
 
 /// The reassignment as the controller will list it.
-fn reassignment(moved: &Move) -> Reassignment {
-    let removing: Vec<i32> = moved
+fn reassignment(planned_move: &Move) -> Reassignment {
+    let removing: Vec<i32> = planned_move
         .from
         .iter()
-        .filter(|id| !moved.to.contains(id))
+        .filter(|id| !planned_move.to.contains(id))
         .map(|id| id.0)
         .collect();
     Reassignment {
-        replicas: [ids(&moved.to), removing.clone()].concat(),
-        adding: moved.added().map(|id| id.0).collect(),
+        replicas: [ids(&planned_move.to), removing.clone()].concat(),
+        adding: planned_move.added().map(|id| id.0).collect(),
         removing,
     }
 }

@@ -9,7 +9,7 @@ use super::{Goal, State, Status, ids, key, log_dirs, marks, name};
 use crate::TopicPartition;
 use crate::racks::{count_racks, crowding};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
-use crate::wording::{abbreviated, counted};
+use crate::wording::{abbreviated, pluralize};
 
 /// `cancelled` are the moves in progress that the goal cancels. `state` no longer has them.
 pub(super) fn all(
@@ -63,14 +63,14 @@ fn log_dirs_of(state: &State, goal: &Goal) -> Vec<String> {
 fn throttles(state: &State, moves: &[Move]) -> Vec<String> {
     let mut notes = Vec::new();
     for key in [LEADER_RATE, FOLLOWER_RATE, DIR_RATE] {
-        if let Some(rate) = state.operators_rate(key) {
+        if let Some(rate) = state.operator_rate(key) {
             notes.push(format!(
                 "The cluster has its own {key}={rate}, which applies instead of the throttle."
             ));
         }
         for broker in state.snapshot.live_brokers() {
             if let Some(rate) =
-                marks::own_config(broker, key).filter(|rate| *rate != marks::DRAINING)
+                marks::broker_override(broker, key).filter(|rate| *rate != marks::DRAINING)
             {
                 let id = broker.id;
                 notes.push(format!(
@@ -87,7 +87,7 @@ fn throttles(state: &State, moves: &[Move]) -> Vec<String> {
 }
 
 fn moves_in_progress(state: &State, cancelled: &BTreeSet<TopicPartition>) -> Vec<String> {
-    let (status, mut notes) = (Status::of(state), Vec::new());
+    let (status, mut notes) = (Status::from_state(state), Vec::new());
     if !cancelled.is_empty() {
         notes.push(format!(
             "These moves are cancelled and planned again, because their target is offline or drained: {}.",
@@ -95,7 +95,7 @@ fn moves_in_progress(state: &State, cancelled: &BTreeSet<TopicPartition>) -> Vec
         ));
     }
     if !status.transfers.is_empty() {
-        let moves = counted(
+        let moves = pluralize(
             status.transfers.len(),
             "earlier move is",
             "earlier moves are",
@@ -123,13 +123,13 @@ pub(super) fn shared_racks(state: &State, moves: &[Move]) -> Option<String> {
     let crowding = |replicas| crowding(&state.snapshot, &ids(replicas), racks);
     let crowded = moves
         .iter()
-        .filter(|moved| crowding(&moved.to) > crowding(&moved.from));
-    let names: Vec<String> = crowded.map(|moved| name(&key(moved))).collect();
+        .filter(|planned_move| crowding(&planned_move.to) > crowding(&planned_move.from));
+    let names: Vec<String> = crowded.map(|planned_move| name(&key(planned_move))).collect();
     (!names.is_empty()).then(|| {
         format!(
             "Warning: {} several replicas in one rack ({}), because the brokers of another rack are offline, \
              cordoned, full or leaving. Run `milena balance` when that rack has a broker with free space.",
-            counted(names.len(), "partition gets", "partitions get"),
+            pluralize(names.len(), "partition gets", "partitions get"),
             abbreviated(&names)
         )
     })
@@ -140,7 +140,7 @@ pub(super) fn skipped(partitions: &BTreeMap<TopicPartition, PlanError>) -> Optio
     (!partitions.is_empty()).then(|| {
         format!(
             "{} cannot be repaired ({}): {}.",
-            counted(partitions.len(), "partition", "partitions"),
+            pluralize(partitions.len(), "partition", "partitions"),
             abbreviated(partitions.keys().map(name)),
             abbreviated(reasons)
         )

@@ -11,7 +11,7 @@ use milena_base::BrokerId;
 use super::log_dirs::{self, DirMove, capacity, usable_dirs};
 use super::marks::is_draining;
 use super::status::{Status, Transfer};
-use super::{DEFAULT_THROTTLE, Failure, State, estimate, futile, name, notes};
+use super::{DEFAULT_THROTTLE, Failure, State, estimate, obsolete_moves, name, notes};
 use crate::TopicPartition;
 use crate::reassignments::Reassignment;
 use crate::throttles::FOLLOWER_RATE;
@@ -72,7 +72,7 @@ pub struct Proposal {
 impl Proposal {
     pub fn bytes(&self) -> u64 {
         let between_brokers: u64 = self.moves.iter().map(Move::bytes_copied).sum();
-        between_brokers + self.dir_moves.iter().map(|moved| moved.bytes).sum::<u64>()
+        between_brokers + self.dir_moves.iter().map(|planned_move| planned_move.bytes).sum::<u64>()
     }
 
     /// The sentence that stands in place of a list of moves if [`Proposal::is_empty`].
@@ -91,33 +91,33 @@ impl Proposal {
 
 /// Plans the moves for a goal, or names what makes it impossible. It changes nothing.
 pub fn propose(state: &State, goal: &Goal, throttle: Option<u64>) -> Result<Proposal, Failure> {
-    let ours = state.our_reassignments();
-    let mut cancelled = futile::to_drained_broker(state, goal, ours.keys().copied());
-    cancelled.extend(futile::to_offline_broker(
+    let our_moves = state.our_reassignments();
+    let mut cancelled = obsolete_moves::to_drained_broker(state, goal, our_moves.keys().copied());
+    cancelled.extend(obsolete_moves::to_offline_broker(
         state,
         goal,
-        ours.keys().copied(),
+        our_moves.keys().copied(),
     )?);
-    let state = &*futile::reverted(state, &cancelled);
+    let state = &*obsolete_moves::reverted(state, &cancelled);
     let plan = plan(state, goal, matches!(goal, Goal::Replace(_)))?;
-    let operators = state
-        .operators_rate(FOLLOWER_RATE)
+    let operator_rate = state
+        .operator_rate(FOLLOWER_RATE)
         .and_then(|rate| rate.trim().parse().ok());
     let mut proposal = Proposal {
         dir_moves: match goal {
             Goal::Balance => log_dirs::plan(state, &plan.moves),
             _ => Vec::new(),
         },
-        in_progress: Status::of(state).transfers,
+        in_progress: Status::from_state(state).transfers,
         notes: notes::all(state, goal, &plan, &cancelled),
         moves: plan.moves,
         brokers: plan.brokers,
         deferred: plan.deferred,
         skipped: plan.skipped,
-        throttle: operators.unwrap_or(rate(state, throttle)),
+        throttle: operator_rate.unwrap_or(rate(state, throttle)),
         estimated_time: Duration::ZERO,
     };
-    proposal.deferred.retain(|key| !ours.contains_key(key));
+    proposal.deferred.retain(|key| !our_moves.contains_key(key));
     proposal.estimated_time = estimate::time(state, &proposal);
     Ok(proposal)
 }
@@ -147,7 +147,7 @@ pub(super) fn plan(state: &State, goal: &Goal, allows_skipping: bool) -> Result<
     let plan = planner::plan(&cluster, &request)?;
     plan.moves
         .iter()
-        .try_for_each(|moved| check_in_sync(state, moved))?;
+        .try_for_each(|planned_move| check_in_sync(state, planned_move))?;
     Ok(plan)
 }
 
@@ -155,16 +155,16 @@ pub(super) fn plan(state: &State, goal: &Goal, allows_skipping: bool) -> Result<
 fn check_log_dirs_are_known(state: &State) -> Result<(), Failure> {
     for broker in state.snapshot.live_brokers() {
         if let Err(error) = &broker.log_dirs {
-            let what = format!("the log directories of broker {}", broker.id);
-            return Err(Failure::incomplete(what, error));
+            let description = format!("the log directories of broker {}", broker.id);
+            return Err(Failure::incomplete(description, error));
         }
     }
     Ok(())
 }
 
 /// A resumed execution keeps its earlier rate, unless a new one is given.
-pub(super) fn rate(state: &State, given: Option<u64>) -> u64 {
-    given
+pub(super) fn rate(state: &State, requested: Option<u64>) -> u64 {
+    requested
         .or(state.our_rate().map(|(_, rate)| rate))
         .unwrap_or(DEFAULT_THROTTLE)
 }
@@ -238,21 +238,21 @@ fn topics(state: &State) -> Result<Vec<planner::Topic>, Failure> {
 
 /// Refuses a move that would take in-sync replicas from a partition and leave it below `min.insync.replicas`. New
 /// replicas count as in sync, because the controller completes a reassignment only when they are.
-pub(super) fn check_in_sync(state: &State, moved: &Move) -> Result<(), Failure> {
-    let key = (moved.topic.clone(), moved.partition);
+pub(super) fn check_in_sync(state: &State, planned_move: &Move) -> Result<(), Failure> {
+    let key = (planned_move.topic.clone(), planned_move.partition);
     let (Some(topic), Some(partition)) = (
         state.snapshot.topics.get(&key.0),
         state.snapshot.partition(&key),
     ) else {
         return Ok(());
     };
-    let staying = moved
+    let staying = planned_move
         .to
         .iter()
         .filter(|id| partition.isr.contains(&id.0))
         .count();
     let (in_sync, minimum) = (
-        staying + moved.added().count(),
+        staying + planned_move.added().count(),
         topic.min_insync_replicas()?,
     );
     if in_sync < minimum.min(partition.isr.len()) {

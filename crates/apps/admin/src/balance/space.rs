@@ -15,7 +15,7 @@ pub(super) struct Space<'a>(BTreeMap<i32, BTreeMap<&'a str, u64>>);
 
 impl<'a> Space<'a> {
     /// The moves of other clients count too.
-    pub fn of(state: &'a State, sizes: &Sizes) -> Space<'a> {
+    pub fn from_state(state: &'a State, sizes: &Sizes) -> Space<'a> {
         let mut space = Space(BTreeMap::new());
         for broker in state.snapshot.live_brokers() {
             let free = usable_dirs(broker).map(|dir| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::marks::Owner;
 use super::{State, name};
-use crate::wording::counted;
+use crate::wording::pluralize;
 use crate::{Replica, TopicPartition};
 
 /// Why a move does not finish.
@@ -63,7 +63,7 @@ pub(super) struct Sizes<'a> {
 }
 
 impl<'a> Sizes<'a> {
-    pub fn of(state: &'a State) -> Sizes<'a> {
+    pub fn from_state(state: &'a State) -> Sizes<'a> {
         let stored = state.snapshot.stored_replicas();
         Sizes {
             state,
@@ -127,9 +127,9 @@ impl<'a> Sizes<'a> {
 }
 
 impl Status {
-    pub fn of(state: &State) -> Status {
-        let (ours, sizes) = (state.our_reassignments(), Sizes::of(state));
-        let between_brokers = ours
+    pub fn from_state(state: &State) -> Status {
+        let (our_moves, sizes) = (state.our_reassignments(), Sizes::from_state(state));
+        let between_brokers = our_moves
             .iter()
             .map(|(key, ongoing)| sizes.reassignment(key, &ongoing.adding, &ongoing.removing));
         let mut transfers: Vec<Transfer> = between_brokers.collect();
@@ -148,7 +148,7 @@ impl Status {
             others: state
                 .ongoing
                 .keys()
-                .filter(|key| !ours.contains_key(key))
+                .filter(|key| !our_moves.contains_key(key))
                 .cloned()
                 .collect(),
             throttle: rate.map(|(_, rate)| rate),
@@ -167,7 +167,7 @@ impl Status {
         let transfers = self.transfers.iter();
         let mut stalled = transfers.filter_map(|it| Some((&it.partition, it.obstacle?)));
         let (first, obstacle) = stalled.next()?;
-        let moves = counted(1 + stalled.count(), "move", "moves");
+        let moves = pluralize(1 + stalled.count(), "move", "moves");
         Some(format!(
             "{moves}, such as that of {} ({obstacle})",
             name(first)

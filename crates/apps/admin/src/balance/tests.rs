@@ -48,7 +48,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             address: Address::new("localhost", 9092),
             rack: None,
             is_fenced: false,
-            reached: Ok(()),
+            connectivity: Ok(()),
             configs: Ok(Configs::default()),
             log_dirs: Ok(vec![dir]),
             remote_failure: None,
@@ -153,7 +153,7 @@ fn a_reassignment_is_ours_only_if_the_marks_name_exactly_its_replicas() {
         set_list(&mut snapshot, LEADER_REPLICAS, leaders);
         set_list(&mut snapshot, FOLLOWER_REPLICAS, followers);
         reassign(&mut snapshot, target);
-        let status = Status::of(&state(&snapshot));
+        let status = Status::from_state(&state(&snapshot));
         assert_eq!(status.transfers.len() + status.others.len(), 1);
         status.others.is_empty()
     };
@@ -204,7 +204,7 @@ fn only_our_throttles_are_removed() {
         state.free_rates().collect::<Vec<_>>(),
         [FOLLOWER_RATE, DIR_RATE]
     );
-    assert!(Status::of(&state).has_idle_throttles);
+    assert!(Status::from_state(&state).has_idle_throttles);
 }
 
 #[test]
@@ -236,15 +236,15 @@ fn a_lower_replication_factor_keeps_min_insync_replicas() {
         factor: 2,
     };
     let mut snapshot = cluster(3, &[&[1, 2, 3]]);
-    let moved = propose(&state(&snapshot), &goal, None)
+    let planned_move = propose(&state(&snapshot), &goal, None)
         .unwrap()
         .moves
         .remove(0);
-    assert!(admission::is_current(&state(&snapshot), &moved));
+    assert!(admission::is_current(&state(&snapshot), &planned_move));
     partition(&mut snapshot, 0)
         .isr
-        .retain(|id| *id != moved.to[1].0);
-    assert!(!admission::is_current(&state(&snapshot), &moved));
+        .retain(|id| *id != planned_move.to[1].0);
+    assert!(!admission::is_current(&state(&snapshot), &planned_move));
     let replanned = propose(&state(&snapshot), &goal, None).unwrap();
     assert_eq!(ids(&replanned.moves[0].to), partition(&mut snapshot, 0).isr);
 }
@@ -282,7 +282,7 @@ fn an_impossible_decommission_is_refused() {
     assert!(refusal(&snapshot, 2).contains("no broker has room"));
     snapshot.quorum = Ok(voters(&[1, 2, 3]));
     let mut just_died = snapshot.clone();
-    just_died.brokers.get_mut(&3).unwrap().reached = Err(Error::NotKnown("refused".into()));
+    just_died.brokers.get_mut(&3).unwrap().connectivity = Err(Error::NotKnown("refused".into()));
     assert!(refusal(&just_died, 2).contains("no majority"));
     snapshot.quorum.as_mut().unwrap().voters[2].last_caught_up_timestamp = 0;
     assert!(refusal(&snapshot, 2).contains("no majority"));
@@ -297,7 +297,7 @@ fn an_impossible_decommission_is_refused() {
 #[test]
 fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop() {
     let is_safe =
-        |snapshot: &Snapshot| DecommissionStatus::of(&state(snapshot), 3).unwrap().is_safe_to_stop();
+        |snapshot: &Snapshot| DecommissionStatus::from_state(&state(snapshot), 3).unwrap().is_safe_to_stop();
     let mut snapshot = cluster(3, &[&[1, 2]]);
     assert!(is_safe(&snapshot));
     let mut hidden = snapshot.clone();
@@ -468,7 +468,7 @@ fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
                 ..Default::default()
             });
         let state = state(&snapshot);
-        assert_eq!(DecommissionStatus::of(&state, 3).unwrap().is_running, is_running);
+        assert_eq!(DecommissionStatus::from_state(&state, 3).unwrap().is_running, is_running);
         let checked = decommission::check(&state, 3, None);
         assert_eq!(matches!(checked, Err(Failure::NotListed(3))), is_running);
     }
@@ -503,8 +503,8 @@ fn drain(snapshot: &Snapshot, broker: i32) -> Proposal {
 /// The verdicts on `moves` if they are admitted in order.
 fn verdicts(snapshot: &Snapshot, moves: &[Move], rate: u64) -> Vec<Verdict> {
     let state = state(snapshot);
-    let mut admission = Admission::new(&state, &Sizes::of(&state), rate);
-    moves.iter().map(|moved| admission.admit(moved)).collect()
+    let mut admission = Admission::new(&state, &Sizes::from_state(&state), rate);
+    moves.iter().map(|planned_move| admission.admit(planned_move)).collect()
 }
 
 fn count_started(verdicts: &[Verdict]) -> usize {
@@ -519,7 +519,7 @@ fn space_is_planned_and_checked_for_each_directory() {
     assert!(
         moves
             .iter()
-            .all(|moved| moved.log_dirs[&BrokerId(3)] == "/a")
+            .all(|planned_move| planned_move.log_dirs[&BrokerId(3)] == "/a")
     );
     dirs(&mut snapshot, 3)[0].usable_bytes = Some(2 * GIB);
     assert_eq!(
@@ -579,7 +579,7 @@ fn a_cordoned_directory_is_emptied_within_its_broker_or_to_others() {
     dirs(&mut snapshot, 1)[0].is_cordoned = true;
     let within = propose(&state(&snapshot), &Goal::Balance, None).unwrap();
     assert_eq!((within.moves.len(), within.dir_moves.len()), (0, 2));
-    assert!(within.dir_moves.iter().all(|moved| moved.to == "/b"));
+    assert!(within.dir_moves.iter().all(|planned_move| planned_move.to == "/b"));
     assert_eq!(decision(&snapshot, Mode::OnJoin, HOUR), Decision::Idle);
     assert_eq!(
         decision(&snapshot, Mode::Continuous, HOUR),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::Error;
 
-use super::{CommandLine, Report, abbreviated, counted, quorum};
+use super::{CommandLine, Report, abbreviated, pluralize, quorum};
 use crate::Snapshot;
 use crate::snapshot::Broker;
 
@@ -36,7 +36,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     for broker in snapshot.live_brokers() {
         let (id, address) = (broker.id, &broker.address);
         by_address.entry(address.to_string()).or_default().push(id);
-        match (&broker.reached, &broker.configs) {
+        match (&broker.connectivity, &broker.configs) {
             (Err(error), _) => unreachable(snapshot, broker, error, report),
             (_, Err(error)) if error.to_string().contains("Unexpected broker id") => report
                 .problem(
@@ -70,7 +70,7 @@ fn fenced(snapshot: &Snapshot, id: i32, command: CommandLine<'_>, report: &mut R
     } else {
         format!(
             "reassign its {} and unregister it",
-            counted(replicas, "replica", "replicas")
+            pluralize(replicas, "replica", "replicas")
         )
     };
     report.problem(

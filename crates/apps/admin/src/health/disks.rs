@@ -20,7 +20,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     for broker in snapshot.live_brokers() {
         let id = broker.id;
         match &broker.log_dirs {
-            Err(_) if broker.reached.is_err() => {
+            Err(_) if broker.connectivity.is_err() => {
                 report.not_checked(CHECK, format!("broker {id} is unreachable"))
             }
             Err(error) => report.not_checked(CHECK, error),

@@ -24,7 +24,7 @@ pub use report::{Finding, Level, Report, Unchecked};
 pub use safe_to_stop::safe_to_stop;
 
 use crate::Snapshot;
-pub use crate::wording::{abbreviated, counted};
+pub use crate::wording::{abbreviated, pluralize};
 
 /// Writes the command line for a tool, given its name (`kafka-topics`, `balance`) and its arguments. It adds the
 /// options that connect to the cluster.

@@ -3,7 +3,7 @@
 use milena_base::{ErrorCode, Uuid};
 use milena_client::Error;
 
-use super::{CommandLine, Report, counted};
+use super::{CommandLine, Report, pluralize};
 use crate::Snapshot;
 use crate::snapshot::{Quorum, ReplicaState};
 
@@ -61,7 +61,7 @@ pub(super) fn is_unavailable(snapshot: &Snapshot) -> bool {
 }
 
 /// Returns the quorum, or reports why it is unknown.
-pub(super) fn described<'a>(snapshot: &'a Snapshot, report: &mut Report) -> Option<&'a Quorum> {
+pub(super) fn quorum_or_report<'a>(snapshot: &'a Snapshot, report: &mut Report) -> Option<&'a Quorum> {
     match &snapshot.quorum {
         Ok(quorum) => return Some(quorum),
         Err(_) if is_unavailable(snapshot) => report.problem(
@@ -94,7 +94,7 @@ fn addresses(snapshot: &Snapshot) -> String {
 }
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
-    let Some(quorum) = described(snapshot, report) else {
+    let Some(quorum) = quorum_or_report(snapshot, report) else {
         return;
     };
     let statuses = quorum
@@ -111,7 +111,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
             CHECK,
             format!(
                 "The cluster has {}: if one stops, no leader can be elected and no topic can be changed.",
-                counted(voters, "controller", "controllers")
+                pluralize(voters, "controller", "controllers")
             ),
             "Run three controllers. In a dynamic quorum, add each with kafka-metadata-quorum add-controller.",
         );

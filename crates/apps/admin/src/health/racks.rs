@@ -58,11 +58,11 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
 }
 
 fn missing_racks(snapshot: &Snapshot, report: &mut Report) {
-    let without = snapshot
+    let rackless = snapshot
         .brokers
         .values()
         .filter(|broker| broker.rack.is_none());
-    let ids: Vec<i32> = without.map(|broker| broker.id).collect();
+    let ids: Vec<i32> = rackless.map(|broker| broker.id).collect();
     if !ids.is_empty() && ids.len() < snapshot.brokers.len() {
         report.advice(
             CHECK,

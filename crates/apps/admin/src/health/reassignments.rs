@@ -21,19 +21,19 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         Err(error) => return report.not_checked(CHECK, error),
     };
     let status = match State::new(snapshot.clone()) {
-        Ok(state) => Status::of(&state),
+        Ok(state) => Status::from_state(&state),
         Err(failure) => {
             report.not_checked(CHECK, format!("the moves of milena balance: {failure}"));
             Status::default()
         }
     };
-    let ours: BTreeSet<&TopicPartition> = status
+    let our_moves: BTreeSet<&TopicPartition> = status
         .transfers
         .iter()
         .map(|transfer| &transfer.partition)
         .collect();
     let mut others = ongoing.clone();
-    others.retain(|partition, _| !ours.contains(partition));
+    others.retain(|partition, _| !our_moves.contains(partition));
     let remedies = [
         "cancel the reassignment with kafka-reassign-partitions --cancel".to_owned(),
         command("kafka-reassign-partitions", "--list"),
@@ -49,7 +49,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     let moves = moves
         .map(|transfer| (&transfer.partition, &transfer.adding[..]))
         .collect();
-    let what = if status.is_automatic {
+    let description = if status.is_automatic {
         "a move of the automatic balancer"
     } else {
         "a move of milena balance or decommission"
@@ -59,7 +59,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         format!("cancel all moves with `{cancel}`"),
         command("balance", "--status"),
     ];
-    in_progress(snapshot, moves, what, remedies, report);
+    in_progress(snapshot, moves, description, remedies, report);
     if status.has_idle_throttles {
         report.advice(
             CHECK,
@@ -85,7 +85,7 @@ fn targets(reassignments: &Reassignments) -> Targets<'_> {
 fn in_progress(
     snapshot: &Snapshot,
     moves: Targets<'_>,
-    what: &str,
+    description: &str,
     [cancel, list]: [String; 2],
     report: &mut Report,
 ) {
@@ -106,7 +106,7 @@ fn in_progress(
         report.problem(
             CHECK,
             format!(
-                "{} {what} to broker {missing}, which is offline.",
+                "{} {description} to broker {missing}, which is offline.",
                 partitions_have(&blocked)
             ),
             format!("Start broker {missing}, or {cancel}."),
@@ -115,7 +115,7 @@ fn in_progress(
     if !moving.is_empty() {
         report.advice(
             CHECK,
-            format!("{} {what} in progress.", partitions_have(&moving)),
+            format!("{} {description} in progress.", partitions_have(&moving)),
             format!(
                 "No action is needed. If `{list}` shows no progress, check the throttles and disks."
             ),
@@ -141,11 +141,11 @@ fn leftover_throttles(snapshot: &Snapshot, command: CommandLine<'_>, report: &mu
     let mut throttled = BTreeMap::new();
     for broker in snapshot.brokers.values() {
         if let Ok(configs) = &broker.configs {
-            let own = (
+            let entry = (
                 format!("--entity-name {}", broker.id),
                 keys(configs, Level::Broker),
             );
-            throttled.insert(format!("broker {}", broker.id), own);
+            throttled.insert(format!("broker {}", broker.id), entry);
         }
     }
     if let Ok(configs) = &snapshot.default_configs {

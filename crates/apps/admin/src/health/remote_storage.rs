@@ -141,14 +141,14 @@ fn is_lagging(configs: &Configs, pending_bytes: u64) -> bool {
 }
 
 fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
-    let with = |key: &str, value: bool| -> Vec<&Broker> {
+    let brokers_with = |key: &str, value: bool| -> Vec<&Broker> {
         let brokers = snapshot.live_brokers();
         brokers
             .filter(|broker| setting(broker, key) == Some(value))
             .collect()
     };
     let ids = |brokers: &[&Broker]| abbreviated(brokers.iter().map(|broker| broker.id));
-    let read_only = with(READ_ONLY, true);
+    let read_only = brokers_with(READ_ONLY, true);
     if !read_only.is_empty() {
         report.advice(
             CHECK,
@@ -156,7 +156,7 @@ fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut
             "Keep this setting if the cluster is a copy of another one. Two clusters must never write to one location.",
         );
     }
-    let mut disabled = with(DELETION, false);
+    let mut disabled = brokers_with(DELETION, false);
     disabled
         .retain(|broker| has_remote_storage(broker) && setting(broker, READ_ONLY) != Some(true));
     let Some(first) = disabled.first() else {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::report::partitions_have;
-use super::{CommandLine, Report, abbreviated, brokers, counted, quorum};
+use super::{CommandLine, Report, abbreviated, brokers, pluralize, quorum};
 use crate::snapshot::Partition;
 use crate::{Fetched, Snapshot};
 
@@ -60,7 +60,7 @@ pub(super) fn incomplete_topics(snapshot: &Snapshot, report: &mut Report) {
         |name: &&str| !snapshot.topics.contains_key(*name) && *name != "__cluster_metadata";
     let hidden: BTreeSet<&str> = stored.filter(is_hidden).collect();
     if !hidden.is_empty() {
-        let topics = counted(hidden.len(), "topic", "topics");
+        let topics = pluralize(hidden.len(), "topic", "topics");
         report.not_checked(
             CHECK,
             format!("{topics} that this user may not describe, or just created or deleted"),
@@ -221,7 +221,7 @@ fn single_replicas(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut R
             format!(
                 "{} replication factor 1 ({}): the records are unavailable while their broker is down, and lost if \
                  its disk fails.",
-                counted(topics.len(), "topic has", "topics have"),
+                pluralize(topics.len(), "topic has", "topics have"),
                 abbreviated(topics)
             ),
             format!("Add replicas to each, as in `{raise}`, and set default.replication.factor for new topics."),

@@ -1,6 +1,6 @@
 //! The result of health checks: the findings, and the checks that could not be run.
 
-use crate::wording::{abbreviated, counted};
+use crate::wording::{abbreviated, pluralize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
@@ -14,7 +14,7 @@ pub enum Level {
 pub struct Finding {
     pub level: Level,
     /// The name of the check.
-    pub about: &'static str,
+    pub check: &'static str,
     pub message: String,
     /// How to fix it. Command lines are enclosed in backticks.
     pub remedy: String,
@@ -23,7 +23,7 @@ pub struct Finding {
 /// A check that could not be run, or only in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unchecked {
-    pub about: &'static str,
+    pub check: &'static str,
     pub reason: String,
 }
 
@@ -36,35 +36,35 @@ pub struct Report {
 impl Report {
     pub fn problem(
         &mut self,
-        about: &'static str,
+        check: &'static str,
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.add(Level::Problem, about, message.into(), remedy.into());
+        self.add(Level::Problem, check, message.into(), remedy.into());
     }
 
     pub fn advice(
         &mut self,
-        about: &'static str,
+        check: &'static str,
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.add(Level::Advice, about, message.into(), remedy.into());
+        self.add(Level::Advice, check, message.into(), remedy.into());
     }
 
-    fn add(&mut self, level: Level, about: &'static str, message: String, remedy: String) {
+    fn add(&mut self, level: Level, check: &'static str, message: String, remedy: String) {
         self.findings.push(Finding {
             level,
-            about,
+            check,
             message,
             remedy,
         });
     }
 
     /// Records that a check could not be run. A repeated reason is recorded once.
-    pub fn not_checked(&mut self, about: &'static str, reason: impl ToString) {
+    pub fn not_checked(&mut self, check: &'static str, reason: impl ToString) {
         let reason = reason.to_string().trim_end_matches('.').to_owned();
-        let unchecked = Unchecked { about, reason };
+        let unchecked = Unchecked { check, reason };
         if !self.unchecked.contains(&unchecked) {
             self.unchecked.push(unchecked);
         }
@@ -94,11 +94,11 @@ impl Report {
         let mut summary = match self.count(Level::Problem) {
             0 if self.unchecked.is_empty() => "No problems found".to_owned(),
             0 => "No problems found by the checks that could be run".to_owned(),
-            problems => counted(problems, "problem", "problems"),
+            problems => pluralize(problems, "problem", "problems"),
         };
         let advice = self.count(Level::Advice);
         if advice > 0 {
-            summary += &format!(", {}", counted(advice, "recommendation", "recommendations"));
+            summary += &format!(", {}", pluralize(advice, "recommendation", "recommendations"));
         }
         summary
     }
@@ -107,6 +107,6 @@ impl Report {
 /// `1 partition (t-0) has`, `2 partitions (t-0, t-1) have`.
 pub(super) fn partitions_have(names: &[String]) -> String {
     let verb = if names.len() == 1 { "has" } else { "have" };
-    let count = counted(names.len(), "partition", "partitions");
+    let count = pluralize(names.len(), "partition", "partitions");
     format!("{count} ({}) {verb}", abbreviated(names))
 }

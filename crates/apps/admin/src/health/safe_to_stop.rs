@@ -3,7 +3,7 @@
 use milena_client::Error;
 
 use super::report::partitions_have;
-use super::{Report, counted, quorum, replication};
+use super::{Report, pluralize, quorum, replication};
 use crate::Snapshot;
 use crate::snapshot::{Quorum, ReplicaState};
 
@@ -15,7 +15,7 @@ pub fn safe_to_stop(snapshot: &Snapshot, node: i32, report: &mut Report) {
     let broker = snapshot.brokers.get(&node);
     // A cluster that uses ZooKeeper has no quorum to describe.
     if !matches!(snapshot.quorum, Err(Error::Unsupported { .. }))
-        && let Some(quorum) = quorum::described(snapshot, report)
+        && let Some(quorum) = quorum::quorum_or_report(snapshot, report)
     {
         majority(snapshot, quorum, node, report);
     }
@@ -51,7 +51,7 @@ fn is_unreachable(snapshot: &Snapshot, id: i32) -> bool {
     snapshot
         .brokers
         .get(&id)
-        .is_some_and(|broker| !broker.is_fenced && broker.reached.is_err())
+        .is_some_and(|broker| !broker.is_fenced && broker.connectivity.is_err())
 }
 
 fn majority(snapshot: &Snapshot, quorum: &Quorum, node: i32, report: &mut Report) {
@@ -69,7 +69,7 @@ fn majority(snapshot: &Snapshot, quorum: &Quorum, node: i32, report: &mut Report
             "quorum",
             format!(
                 "Without node {node}, the quorum would have {} and needs {required}.",
-                counted(remaining, "available controller", "available controllers")
+                pluralize(remaining, "available controller", "available controllers")
             ),
             if quorum.voters.len() < 3 {
                 "Add controllers until there are three, or accept the downtime."

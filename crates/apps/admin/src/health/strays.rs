@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Report, abbreviated, counted};
+use super::{Report, abbreviated, pluralize};
 use crate::Snapshot;
 
 const CHECK: &str = "stray logs";
@@ -10,7 +10,7 @@ const CHECK: &str = "stray logs";
 const RECOVERED_EPOCH_MIN: i32 = 10_000_000;
 
 pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
-    let (mut count, mut places) = (0, BTreeSet::new());
+    let (mut count, mut locations) = (0, BTreeSet::new());
     for broker in snapshot.live_brokers() {
         for dir in broker
             .log_dirs
@@ -19,7 +19,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
             .filter(|dir| dir.strays > 0)
         {
             count += dir.strays;
-            places.insert(format!("{} on broker {}", dir.path, broker.id));
+            locations.insert(format!("{} on broker {}", dir.path, broker.id));
         }
     }
     if count == 0 {
@@ -27,8 +27,8 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
     }
     let message = format!(
         "No topic claims {} named *-stray, in {}.",
-        counted(count, "directory", "directories"),
-        abbreviated(places)
+        pluralize(count, "directory", "directories"),
+        abbreviated(locations)
     );
     let remedy = "If the topic was deleted or reassigned while the broker was down, remove them. Otherwise, they may be \
                   the only copy of their records: follow \"Serve stray logs again\" in docs/operations/recover-quorum.md.";

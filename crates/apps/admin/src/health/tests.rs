@@ -35,7 +35,7 @@ fn cluster(nodes: i32) -> Snapshot {
         address: Address::new(format!("kafka{id}"), 9092),
         rack: None,
         is_fenced: false,
-        reached: Ok(()),
+        connectivity: Ok(()),
         configs: Ok(Configs::default()),
         log_dirs: Ok(vec![dir.clone()]),
         remote_failure: None,
@@ -96,7 +96,7 @@ fn dir(snapshot: &mut Snapshot, id: i32) -> &mut LogDir {
     &mut broker(snapshot, id).log_dirs.as_mut().unwrap()[0]
 }
 
-fn checked(snapshot: &Snapshot) -> Report {
+fn run_checks(snapshot: &Snapshot) -> Report {
     let mut report = Report::default();
     check(
         snapshot,
@@ -106,7 +106,7 @@ fn checked(snapshot: &Snapshot) -> Report {
     report
 }
 
-fn stopping(snapshot: &Snapshot, node: i32) -> Report {
+fn check_safe_to_stop(snapshot: &Snapshot, node: i32) -> Report {
     let mut report = Report::default();
     safe_to_stop(snapshot, node, &mut report);
     report
@@ -129,31 +129,31 @@ fn a_backup_is_healthy_only_if_it_is_recent_and_every_broker_writes_its_part() {
         let interval = config("remote.storage.backup.interval.ms", "60000");
         broker(&mut snapshot, id).configs = Ok(interval);
     }
-    assert_findings(&checked(&snapshot), &["Broker 1 writes no backups"]);
+    assert_findings(&run_checks(&snapshot), &["Broker 1 writes no backups"]);
     broker(&mut snapshot, 1).configs = broker(&mut snapshot, 2).configs.clone();
-    assert_eq!(checked(&snapshot).unchecked[0].about, "backups");
+    assert_eq!(run_checks(&snapshot).unchecked[0].check, "backups");
     broker(&mut snapshot, 1).backup.age_ms = Some(300_000);
     let old = "There has been no complete backup for 300 s";
-    assert_findings(&checked(&snapshot), &[old]);
+    assert_findings(&run_checks(&snapshot), &[old]);
     broker(&mut snapshot, 2).backup.age_ms = Some(100_000);
-    assert!(checked(&snapshot).is_healthy());
+    assert!(run_checks(&snapshot).is_healthy());
     broker(&mut snapshot, 3).backup.second_writer = Some("a copy".into());
-    assert_findings(&checked(&snapshot), &["Remote storage has a second writer"]);
+    assert_findings(&run_checks(&snapshot), &["Remote storage has a second writer"]);
 }
 
 #[test]
 fn stray_logs_are_a_problem_after_a_recovery() {
     let mut snapshot = cluster(3);
     dir(&mut snapshot, 2).strays = 2;
-    assert_findings(&checked(&snapshot), &["No topic claims 2 directories"]);
-    assert!(checked(&snapshot).is_healthy());
+    assert_findings(&run_checks(&snapshot), &["No topic claims 2 directories"]);
+    assert!(run_checks(&snapshot).is_healthy());
     snapshot.quorum.as_mut().unwrap().leader_epoch = 10_000_005;
-    assert!(!checked(&snapshot).is_healthy());
+    assert!(!run_checks(&snapshot).is_healthy());
 }
 
 #[test]
 fn a_missing_part_is_never_healthy() {
-    assert!(checked(&cluster(3)).is_healthy());
+    assert!(run_checks(&cluster(3)).is_healthy());
     fn denied<T>() -> Result<T, Error> {
         Err(Error::refused(ErrorCode::ClusterAuthorizationFailed, None))
     }
@@ -168,7 +168,7 @@ fn a_missing_part_is_never_healthy() {
     for lose in losses {
         let mut snapshot = cluster(3);
         lose(&mut snapshot);
-        let report = checked(&snapshot);
+        let report = run_checks(&snapshot);
         assert_findings(&report, &[]);
         assert!(!report.is_healthy());
         assert_ne!(report.summary(), "No problems found");
@@ -181,11 +181,11 @@ fn replicas_that_share_a_rack_needlessly_are_reported() {
     add_topic(&mut snapshot, "spread", &[1, 2, 3], &[1, 2, 3], "2");
     add_topic(&mut snapshot, "exposed", &[2, 1, 4], &[2, 1, 4], "2");
     add_topic(&mut snapshot, "crowded", &[3, 2, 5], &[3, 2, 5], "1");
-    assert_findings(&checked(&snapshot), &[]);
+    assert_findings(&run_checks(&snapshot), &[]);
     for id in 1..=5 {
         broker(&mut snapshot, id).rack = Some(format!("rack-{}", id % 3));
     }
-    let report = checked(&snapshot);
+    let report = run_checks(&snapshot);
     assert_findings(
         &report,
         &[
@@ -196,7 +196,7 @@ fn replicas_that_share_a_rack_needlessly_are_reported() {
     assert_eq!(report.count(Level::Problem), 1);
     broker(&mut snapshot, 4).rack = None;
     assert_findings(
-        &checked(&snapshot),
+        &run_checks(&snapshot),
         &["Broker 4 has no rack", "1 partition (crowded-0)"],
     );
 }
@@ -215,7 +215,7 @@ fn each_partition_is_reported_under_its_most_severe_state() {
         "1 partition (c-0) has only one in-sync replica",
         "1 partition (d-0) has replicas that are not in sync",
     ];
-    assert_findings(&checked(&snapshot), &expected);
+    assert_findings(&run_checks(&snapshot), &expected);
 }
 
 #[test]
@@ -228,18 +228,18 @@ fn a_reassignment_is_a_problem_only_if_its_target_is_offline() {
         removing: Vec::new(),
     };
     snapshot.reassignments = Ok(BTreeMap::from([(("t".into(), 0), ongoing)]));
-    assert!(checked(&snapshot).is_healthy());
+    assert!(run_checks(&snapshot).is_healthy());
     broker(&mut snapshot, 3).is_fenced = true;
     let expected = [
         "Broker 3 is fenced",
         "1 partition (t-0) has a reassignment to broker 3",
     ];
-    assert_findings(&checked(&snapshot), &expected);
+    assert_findings(&run_checks(&snapshot), &expected);
 }
 
 #[test]
 fn voters_are_lagging_offline_or_replaced() {
-    assert_findings(&checked(&cluster(2)), &["The cluster has 2 controllers"]);
+    assert_findings(&run_checks(&cluster(2)), &["The cluster has 2 controllers"]);
     let mut snapshot = cluster(3);
     let quorum = snapshot.quorum.as_mut().unwrap();
     let replacement = ReplicaState {
@@ -247,9 +247,9 @@ fn voters_are_lagging_offline_or_replaced() {
         ..quorum.voters[2].clone()
     };
     quorum.voters[2].last_caught_up_timestamp = -1;
-    assert_findings(&checked(&snapshot), &["Controller 3 has not caught up"]);
+    assert_findings(&run_checks(&snapshot), &["Controller 3 has not caught up"]);
     snapshot.quorum.as_mut().unwrap().voters[2].last_fetch_timestamp = -1;
-    assert_findings(&checked(&snapshot), &["Controller 3 is offline"]);
+    assert_findings(&run_checks(&snapshot), &["Controller 3 is offline"]);
     snapshot
         .quorum
         .as_mut()
@@ -257,7 +257,7 @@ fn voters_are_lagging_offline_or_replaced() {
         .observers
         .push(replacement);
     assert_findings(
-        &checked(&snapshot),
+        &run_checks(&snapshot),
         &["Controller 3 is running with a new metadata directory"],
     );
 }
@@ -277,7 +277,7 @@ fn disks_addresses_and_replication_factors_are_checked() {
         "Almost no disk space is left in /data of broker 2 (2.0 GiB, 2 % free)",
         "Little disk space is left in /data of broker 3",
     ];
-    assert_findings(&checked(&snapshot), &expected);
+    assert_findings(&run_checks(&snapshot), &expected);
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn a_lowered_factor_is_reported_once_more_brokers_join() {
     ] {
         let mut snapshot = cluster(brokers);
         broker(&mut snapshot, 1).configs = Ok(config("offsets.topic.replication.factor", "1"));
-        assert_findings(&checked(&snapshot), expected);
+        assert_findings(&run_checks(&snapshot), expected);
     }
 }
 
@@ -296,27 +296,27 @@ fn a_lowered_factor_is_reported_once_more_brokers_join() {
 fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
     let mut snapshot = cluster(3);
     add_topic(&mut snapshot, "t", ALL, ALL, "2");
-    assert!(stopping(&snapshot, 1).is_healthy());
-    assert!(!stopping(&snapshot, 9).is_healthy(), "an unknown node");
+    assert!(check_safe_to_stop(&snapshot, 1).is_healthy());
+    assert!(!check_safe_to_stop(&snapshot, 9).is_healthy(), "an unknown node");
     // Node 3 has died, and the controller has not noticed yet.
-    broker(&mut snapshot, 3).reached = Err(Error::NotKnown("refused".into()));
+    broker(&mut snapshot, 3).connectivity = Err(Error::NotKnown("refused".into()));
     add_topic(&mut snapshot, "single", &[1], &[1], "2");
     let expected = [
         "Without node 1, the quorum would have 1 available controller and needs 2",
         "1 partition (single-0) has no other in-sync replica",
         "1 partition (t-0) has too few other in-sync replicas",
     ];
-    assert_findings(&stopping(&snapshot, 1), &expected);
+    assert_findings(&check_safe_to_stop(&snapshot, 1), &expected);
 }
 
 #[test]
 fn the_partitions_of_a_broker_without_the_clients_listener_are_checked() {
     let mut snapshot = cluster(3);
     snapshot.brokers.remove(&3);
-    assert!(stopping(&snapshot, 3).is_healthy(), "only a controller");
+    assert!(check_safe_to_stop(&snapshot, 3).is_healthy(), "only a controller");
     add_topic(&mut snapshot, "t", ALL, &[3], "1");
     let expected = ["1 partition (t-0) has no other in-sync replica"];
-    assert_findings(&stopping(&snapshot, 3), &expected);
+    assert_findings(&check_safe_to_stop(&snapshot, 3), &expected);
 }
 
 #[test]
@@ -332,7 +332,7 @@ fn the_bucket_is_not_blamed_for_a_corrupt_local_batch() {
         duration_ms: 0,
         last_error: "t-0: cannot read the local segment: the batch at position 0 is corrupt".into(),
     });
-    let report = format!("{:?}", checked(&snapshot).findings);
+    let report = format!("{:?}", run_checks(&snapshot).findings);
     assert!(report.contains("broker's disk") && !report.contains("Check the bucket"));
 }
 
@@ -357,7 +357,7 @@ fn a_failing_store_and_disabled_deletion_are_reported() {
         let url = config("remote.storage.url", "file:///bucket");
         configs.0.extend(url.0);
     }
-    let report = checked(&snapshot);
+    let report = run_checks(&snapshot);
     assert_findings(&report, &expected);
     assert_eq!(report.count(Level::Problem), 1);
     assert!(
@@ -369,7 +369,7 @@ fn a_failing_store_and_disabled_deletion_are_reported() {
 
 #[test]
 fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
-    let with = |pending_upload_bytes, key, value| {
+    let report_with = |pending_upload_bytes, key, value| {
         let mut snapshot = cluster(3);
         add_topic(&mut snapshot, "t", ALL, ALL, "2");
         let configs = snapshot
@@ -386,12 +386,12 @@ fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
             pending_upload_bytes,
             ..StoredReplica::default()
         });
-        checked(&snapshot)
+        run_checks(&snapshot)
     };
-    let apache_kafka = with(None, "segment.bytes", "1073741824");
+    let apache_kafka = report_with(None, "segment.bytes", "1073741824");
     assert!(!apache_kafka.is_healthy());
-    assert_eq!(apache_kafka.unchecked[0].about, "remote storage");
-    let lagging = with(Some(4 << 30), "segment.bytes", "1073741824");
+    assert_eq!(apache_kafka.unchecked[0].check, "remote storage");
+    let lagging = report_with(Some(4 << 30), "segment.bytes", "1073741824");
     assert_findings(
         &lagging,
         &["1 partition (t-0) has more than 3 segments that wait"],
@@ -401,7 +401,7 @@ fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
         ("remote.log.copy.disable", "true"),
         ("remote.copy.lag.ms", "-1"),
     ] {
-        let report = with(Some(4 << 30), key, value);
+        let report = report_with(Some(4 << 30), key, value);
         assert_findings(&report, &[]);
         assert!(report.is_healthy());
     }

@@ -81,7 +81,7 @@ impl Consumer {
             self.revoke(None);
         }
         let request = self.join_request();
-        let within = self.config.poll_interval_max + JOIN_GRACE;
+        let timeout = self.config.poll_interval_max + JOIN_GRACE;
         let sent = match self
             .client
             .connection(Target::Coordinator(coordinator))
@@ -99,7 +99,7 @@ impl Consumer {
                 group.join_number += 1;
                 let join_number = group.join_number;
                 self.in_flight.spawn(async move {
-                    Event::Joined(join_number, pending.within(within).response().await)
+                    Event::Joined(join_number, pending.with_timeout(timeout).response().await)
                 });
             }
             Err(error) => {
@@ -168,7 +168,7 @@ impl Consumer {
     fn group_failed(&mut self, error: &Error) -> Result<(), Error> {
         match error.code() {
             Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => {
-                self.group().forget_membership();
+                self.group().reset_membership();
                 self.revoke(None);
                 self.group().rejoin(Instant::now());
                 Ok(())
@@ -214,7 +214,7 @@ impl Consumer {
         };
         let (coordinator, join_number) = (group.coordinator.unwrap_or(-1), group.join_number);
         group.phase = Phase::Syncing;
-        let within = self.config.poll_interval_max;
+        let timeout = self.config.poll_interval_max;
         let pending = match self
             .client
             .connection(Target::Coordinator(coordinator))
@@ -226,7 +226,7 @@ impl Consumer {
         match pending {
             Ok(pending) => {
                 self.in_flight.spawn(async move {
-                    Event::Synced(join_number, pending.within(within).response().await)
+                    Event::Synced(join_number, pending.with_timeout(timeout).response().await)
                 });
                 Ok(())
             }
@@ -242,13 +242,13 @@ impl Consumer {
     ) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
         let assignor = Assignor::from_name(protocol).ok_or_else(|| Error::Unsupported {
             peer: "this consumer".into(),
-            what: format!("the assignor {protocol} that the group chose"),
+            description: format!("the assignor {protocol} that the group chose"),
         })?;
         let mut members = Vec::new();
-        for one in &joined.members {
-            let read = member::member(assignor, one).map_err(|error| Error::Malformed {
-                peer: format!("the member {}", one.member_id),
-                what: format!("a malformed subscription: {error}"),
+        for joined_member in &joined.members {
+            let read = member::member(assignor, joined_member).map_err(|error| Error::Malformed {
+                peer: format!("the member {}", joined_member.member_id),
+                description: format!("a malformed subscription: {error}"),
             })?;
             members.push(read);
         }
@@ -290,7 +290,7 @@ impl Consumer {
             Error::check(response.error_code, None)?;
             member::assigned(&response.assignment).map_err(|error| Error::Malformed {
                 peer: "the leader of the group".into(),
-                what: format!("a malformed assignment: {error}"),
+                description: format!("a malformed assignment: {error}"),
             })
         });
         let assigned = match checked {

@@ -109,7 +109,7 @@ impl ConsumerConfig {
 fn protocol(read: &Properties) -> Result<Protocol, Error> {
     let key = "group.protocol";
     let name = read.text(key).unwrap_or("classic").to_ascii_uppercase();
-    let (protocol, not_for_it): (_, &[&str]) = match name.as_str() {
+    let (protocol, forbidden): (_, &[&str]) = match name.as_str() {
         "CLASSIC" => (Protocol::Classic, &["group.remote.assignor"]),
         "CONSUMER" => (
             Protocol::Consumer,
@@ -124,7 +124,7 @@ fn protocol(read: &Properties) -> Result<Protocol, Error> {
             return Err(invalid(key, read.text(key).unwrap_or_default(), reason));
         }
     };
-    match not_for_it.iter().find(|key| read.text(key).is_some()) {
+    match forbidden.iter().find(|key| read.text(key).is_some()) {
         Some(key) => Err(Error::Config(format!(
             "{key} cannot be set when group.protocol={name}"
         ))),

@@ -26,14 +26,14 @@ impl Consumer {
             if position.offset.is_none() || buffered >= BUFFERED_MAX {
                 continue;
             }
-            if position.resume > now {
-                wake = wake.min(position.resume);
+            if position.resume_at > now {
+                wake = wake.min(position.resume_at);
                 continue;
             }
             match self.client.leader(&tp.0, tp.1) {
                 Ok(leader) => {
-                    let of_leader = by_leader.entry(leader.node).or_default();
-                    of_leader.insert(tp.clone(), position.fetch_offset);
+                    let offsets = by_leader.entry(leader.node).or_default();
+                    offsets.insert(tp.clone(), position.fetch_offset);
                 }
                 Err(_) => {
                     let at = *self
@@ -60,10 +60,10 @@ impl Consumer {
         match sent {
             Ok(pending) => {
                 self.fetching.insert(leader);
-                let since = Instant::now();
+                let sent_at = Instant::now();
                 self.in_flight.spawn(async move {
                     let response = pending.response().await;
-                    Event::Fetched(leader, partitions, since.elapsed(), response)
+                    Event::Fetched(leader, partitions, sent_at.elapsed(), response)
                 });
             }
             Err(error) => {
@@ -77,7 +77,7 @@ impl Consumer {
         let resume = self.retry_time();
         for tp in partitions {
             if let Some(position) = self.positions.get_mut(tp) {
-                position.resume = resume;
+                position.resume_at = resume;
             }
         }
     }
@@ -170,16 +170,16 @@ impl Consumer {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => {
                 let (topic, partition) = &tp;
-                let refused = |next: &str| {
+                let out_of_range = |next: &str| {
                     let message =
                         format!("Offset {offset} is out of range for {topic}-{partition}, {next}");
                     Error::refused(ErrorCode::OffsetOutOfRange, Some(&message))
                 };
                 let start = self.config.reset.timestamp();
-                position.start = start.ok_or_else(|| refused("and auto.offset.reset is none"))?;
+                position.start = start.ok_or_else(|| out_of_range("and auto.offset.reset is none"))?;
                 position.offset = None;
                 // Report the reset, because records may be skipped.
-                self.client.report(&refused(
+                self.client.report(&out_of_range(
                     "so the position is reset according to auto.offset.reset",
                 ));
                 return Ok(());
@@ -215,6 +215,6 @@ impl Consumer {
 /// The offset after the last whole batch.
 fn end_of(records: &Bytes) -> Option<i64> {
     let batches = milena_records::batches(records.clone());
-    let whole = batches.map_while(Result::ok);
-    whole.last().map(|batch| batch.header().next_offset().0)
+    let complete = batches.map_while(Result::ok);
+    complete.last().map(|batch| batch.header().next_offset().0)
 }

@@ -110,20 +110,20 @@ impl Fetched {
             if let Some((record, is_omitted)) = self.current.pop_front() {
                 if record.offset.0 >= self.next_offset {
                     self.next_offset = record.offset.0 + 1;
-                    return Ok(Some(self.handed_out(record, is_omitted)));
+                    return Ok(Some(self.consumer_record(record, is_omitted)));
                 }
                 continue;
             }
             if let Some((batch, position)) = self.unfinished.take() {
                 let read = self.read_part(&batch, position);
-                read.map_err(|error| self.broken(&error.to_string()))?;
+                read.map_err(|error| self.corrupt_batch(&error.to_string()))?;
                 continue;
             }
             self.next_offset = self.next_offset.max(self.batch_end);
             let Some(batch) = self.batches.next() else {
                 return Ok(None);
             };
-            let batch = batch.map_err(|error| self.broken(&error.to_string()))?;
+            let batch = batch.map_err(|error| self.corrupt_batch(&error.to_string()))?;
             self.open(&batch)?;
         }
     }
@@ -138,7 +138,7 @@ impl Fetched {
         if self.check_crcs {
             batch
                 .check_crc()
-                .map_err(|error| self.broken(&error.to_string()))?;
+                .map_err(|error| self.corrupt_batch(&error.to_string()))?;
         }
         self.batch_end = header.next_offset().0;
         self.leader_epoch = header.leader_epoch_raw();
@@ -149,7 +149,7 @@ impl Fetched {
             return Ok(());
         }
         let read = self.read_part(batch, 0);
-        read.map_err(|error| self.broken(&error.to_string()))
+        read.map_err(|error| self.corrupt_batch(&error.to_string()))
     }
 
     /// Reads the records of a batch that follow the first `position` ones, up to [`PART_BYTES`].
@@ -206,7 +206,7 @@ impl Fetched {
         header.is_transactional() && self.aborting.contains(&producer)
     }
 
-    fn handed_out(&self, record: Record, is_omitted: bool) -> ConsumerRecord {
+    fn consumer_record(&self, record: Record, is_omitted: bool) -> ConsumerRecord {
         ConsumerRecord {
             topic: self.tp.0.clone(),
             partition: self.tp.1,
@@ -223,11 +223,11 @@ impl Fetched {
         }
     }
 
-    fn broken(&self, reason: &str) -> Error {
+    fn corrupt_batch(&self, reason: &str) -> Error {
         let (topic, partition) = &self.tp;
         Error::Malformed {
             peer: format!("the leader of {topic}-{partition}"),
-            what: format!(
+            description: format!(
                 "a corrupt batch at or after offset {}: {reason}",
                 self.next_offset
             ),

@@ -86,7 +86,7 @@ impl Group {
     }
 
     /// Resets the membership after the coordinator has reported an unknown member.
-    pub fn forget_membership(&mut self) {
+    pub fn reset_membership(&mut self) {
         self.member_id = Str::EMPTY;
         self.generation = -1;
     }
@@ -128,14 +128,14 @@ impl Consumer {
         };
         match &self.subscription {
             Subscription::Topics(topics) => topics.iter().filter_map(count).collect(),
-            Subscription::Pattern(takes) => {
+            Subscription::Pattern(matches) => {
                 let exclude = self.config.exclude_internal_topics;
                 let internal =
                     |name: &str| self.client.topic(name).is_some_and(|topic| topic.internal);
-                let taken = |name: &&Str| takes(name) && !(exclude && internal(name));
+                let is_subscribed = |name: &&Str| matches(name) && !(exclude && internal(name));
                 self.client
                     .topic_names()
-                    .filter(taken)
+                    .filter(is_subscribed)
                     .filter_map(count)
                     .collect()
             }
@@ -176,9 +176,9 @@ impl Consumer {
         self.group().rejoin(at);
     }
 
-    /// Revokes all partitions, or those that are not in `kept`.
-    pub(super) fn revoke(&mut self, kept: Option<&BTreeSet<TopicPartition>>) {
-        let stays = |tp: &TopicPartition| kept.is_some_and(|kept| kept.contains(tp));
+    /// Revokes all partitions, or those that are not in `retained`.
+    pub(super) fn revoke(&mut self, retained: Option<&BTreeSet<TopicPartition>>) {
+        let stays = |tp: &TopicPartition| retained.is_some_and(|retained| retained.contains(tp));
         self.positions.retain(|tp, _| stays(tp));
         self.fetched.retain(|fetched| stays(&fetched.tp));
         self.group().owned.retain(|tp| stays(tp));
@@ -195,11 +195,11 @@ impl Consumer {
             .client
             .retry("offsetFetch", async |client: &mut Client| {
                 // After a failed attempt, the coordinator is looked up again.
-                let at = match coordinator.take() {
+                let node = match coordinator.take() {
                     Some(id) => id,
                     None => client.coordinator_once(&group).await?.id,
                 };
-                committed(client, at, &group, Some(added)).await
+                committed(client, node, &group, Some(added)).await
             });
         let offsets = call.await?;
         for tp in added {
@@ -216,7 +216,7 @@ impl Consumer {
                         );
                         Error::refused(ErrorCode::OffsetOutOfRange, Some(&message))
                     };
-                    Position::looked_up(self.config.reset.timestamp().ok_or_else(none)?)
+                    Position::from_timestamp(self.config.reset.timestamp().ok_or_else(none)?)
                 }
             };
             self.positions.insert(tp.clone(), position);

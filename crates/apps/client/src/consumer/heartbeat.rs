@@ -29,7 +29,7 @@ pub struct HeartbeatState {
     /// A new assignment that has not been applied yet.
     target: Option<Vec<consumer_group_heartbeat_response::TopicPartitions>>,
     /// The partitions that this member owns.
-    held: BTreeSet<IdAndPartition>,
+    owned: BTreeSet<IdAndPartition>,
     /// The state sent in the last successful heartbeat. If `None`, the next heartbeat must be a full one.
     reported: Option<Reported>,
     /// The contents of the heartbeat in flight.
@@ -39,12 +39,12 @@ pub struct HeartbeatState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Reported {
     topics: BTreeSet<Str>,
-    held: BTreeSet<IdAndPartition>,
+    owned: BTreeSet<IdAndPartition>,
 }
 
-fn grouped(held: &BTreeSet<IdAndPartition>) -> Vec<TopicPartitions> {
+fn grouped(owned: &BTreeSet<IdAndPartition>) -> Vec<TopicPartitions> {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for (topic_id, partition) in held {
+    for (topic_id, partition) in owned {
         topics.entry(*topic_id).or_default().push(*partition);
     }
     let topic = |(topic_id, partitions)| TopicPartitions {
@@ -113,28 +113,28 @@ impl Consumer {
         }
         let config = self.config.clone();
         let group = self.group();
-        let held = group.heartbeat.held.clone();
-        let reporting = Reported { topics, held };
+        let owned = group.heartbeat.owned.clone();
+        let reporting = Reported { topics, owned };
         let reported = group.heartbeat.reported.take();
         let names = (reported.as_ref().map(|reported| &reported.topics) != Some(&reporting.topics))
             .then(|| reporting.topics.iter().cloned().collect());
-        let partitions = (reported.as_ref().map(|reported| &reported.held)
-            != Some(&reporting.held))
-        .then(|| grouped(&reporting.held));
-        let all = reported.is_none();
+        let partitions = (reported.as_ref().map(|reported| &reported.owned)
+            != Some(&reporting.owned))
+        .then(|| grouped(&reporting.owned));
+        let is_full = reported.is_none();
         group.heartbeat.reporting = Some(reporting);
         ConsumerGroupHeartbeatRequest {
             group_id: group.id.clone(),
             member_id: group.member_id.clone(),
             member_epoch: group.generation.max(0),
             instance_id: config.instance_id.clone(),
-            rebalance_timeout_ms: if all {
+            rebalance_timeout_ms: if is_full {
                 config.poll_interval_max.as_millis() as i32
             } else {
                 -1
             },
             subscribed_topic_names: names,
-            server_assignor: config.remote_assignor.filter(|_| all),
+            server_assignor: config.remote_assignor.filter(|_| is_full),
             topic_partitions: partitions,
             ..Default::default()
         }
@@ -224,22 +224,22 @@ impl Consumer {
             let retry_time = Instant::now() + Duration::from_millis(100);
             self.refresh_metadata.get_or_insert(retry_time);
         }
-        let held = std::mem::take(&mut self.group().heartbeat.held);
-        let stays = partitions.iter().filter(|(at, _)| held.contains(at));
-        let kept: BTreeSet<TopicPartition> = stays.map(|(_, tp)| tp.clone()).collect();
-        if kept.len() < held.len() && self.config.auto_commit {
+        let owned = std::mem::take(&mut self.group().heartbeat.owned);
+        let stays = partitions.iter().filter(|(id, _)| owned.contains(id));
+        let retained: BTreeSet<TopicPartition> = stays.map(|(_, tp)| tp.clone()).collect();
+        if retained.len() < owned.len() && self.config.auto_commit {
             self.commit_now()
                 .await
                 .unwrap_or_else(|error| self.client.report(&error));
         }
-        self.revoke(Some(&kept));
+        self.revoke(Some(&retained));
         let group = self.group();
-        group.heartbeat.held = partitions.keys().copied().collect();
-        if group.heartbeat.held != held {
+        group.heartbeat.owned = partitions.keys().copied().collect();
+        if group.heartbeat.owned != owned {
             group.next_heartbeat = Instant::now();
         }
         group.owned = partitions.into_values().collect();
-        let added: Vec<TopicPartition> = group.owned.difference(&kept).cloned().collect();
+        let added: Vec<TopicPartition> = group.owned.difference(&retained).cloned().collect();
         self.start_partitions(&added).await
     }
 

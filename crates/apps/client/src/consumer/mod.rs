@@ -67,7 +67,7 @@ struct Position {
     /// The last committed offset.
     committed: Option<i64>,
     /// After an error, the partition is not fetched before this time.
-    resume: Instant,
+    resume_at: Instant,
 }
 
 impl Position {
@@ -78,11 +78,11 @@ impl Position {
             start: -1,
             leader_epoch,
             committed: None,
-            resume: Instant::now(),
+            resume_at: Instant::now(),
         }
     }
 
-    fn looked_up(start: i64) -> Position {
+    fn from_timestamp(start: i64) -> Position {
         Position {
             offset: None,
             start,
@@ -127,7 +127,7 @@ pub struct Consumer {
     lookup_resume: Instant,
     failures: u32,
     /// The number of successive metadata responses that lacked a topic.
-    missed: u32,
+    missing_topic_responses: u32,
     totals: Totals,
 }
 
@@ -152,7 +152,7 @@ impl Consumer {
                 for (tp, start) in starts {
                     let position = match *start {
                         Start::Offset(offset) => Position::at(offset, -1),
-                        Start::Timestamp(timestamp) => Position::looked_up(timestamp),
+                        Start::Timestamp(timestamp) => Position::from_timestamp(timestamp),
                     };
                     positions.insert(tp.clone(), position);
                 }
@@ -179,7 +179,7 @@ impl Consumer {
             metadata_since: None,
             lookup_resume: Instant::now(),
             failures: 0,
-            missed: 0,
+            missing_topic_responses: 0,
             totals: Totals::default(),
         })
     }
@@ -206,17 +206,17 @@ impl Consumer {
     /// are none, it waits for some and returns an empty list on timeout.
     pub async fn poll(
         &mut self,
-        within: Duration,
+        timeout: Duration,
         max: usize,
     ) -> Result<Vec<ConsumerRecord>, Error> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let max = max.min(self.config.poll_records_max);
         let (mut records, mut bytes) = (Vec::new(), 0);
         while records.len() < max && bytes < PART_BYTES {
             let until = if records.is_empty() {
-                begun + within
+                started_at + timeout
             } else {
-                begun
+                started_at
             };
             match self.next(until).await? {
                 Some(record) => {
@@ -290,13 +290,13 @@ impl Consumer {
         match timeout_at(wake, self.in_flight.join_next()).await {
             Ok(Some(joined)) => {
                 let event = joined.expect("a request's task does not panic");
-                self.take(event).await
+                self.on_event(event).await
             }
             _ => Ok(()),
         }
     }
 
-    async fn take(&mut self, event: Event) -> Result<(), Error> {
+    async fn on_event(&mut self, event: Event) -> Result<(), Error> {
         match event {
             Event::Fetched(broker, requested, latency, result) => {
                 self.totals.fetch_ms.record(latency.as_secs_f64() * 1000.0);
@@ -327,7 +327,7 @@ impl Consumer {
             while !self.in_flight.is_empty() {
                 match timeout_at(now, self.in_flight.join_next()).await {
                     Ok(Some(joined)) => {
-                        self.take(joined.expect("a request's task does not panic"))
+                        self.on_event(joined.expect("a request's task does not panic"))
                             .await?;
                     }
                     _ => break,
@@ -370,7 +370,7 @@ impl Consumer {
                 let missing = response.topics.iter().any(|topic| topic.error_code != 0);
                 self.refresh_metadata = missing.then(|| self.retry_time());
                 self.failures = if missing { self.failures + 1 } else { 0 };
-                self.missed = if missing { self.missed + 1 } else { 0 };
+                self.missing_topic_responses = if missing { self.missing_topic_responses + 1 } else { 0 };
                 for topic in &response.topics {
                     let name = topic.name.as_deref().unwrap_or_default();
                     match Error::check_topic(name, topic.error_code) {
@@ -392,20 +392,20 @@ impl Consumer {
 
     /// Reports topics that do not exist, because the consumer may wait for them forever.
     fn report_missing(&self) {
-        let report = |what: String| self.client.report(&Error::NotKnown(what));
+        let report = |description: String| self.client.report(&Error::NotKnown(description));
         match &self.subscription {
-            Subscription::Topics(topics) if self.missed == MISSING_REPORTED_AT => {
-                let there = self.subscribed_topics();
-                let missing = topics.iter().filter(|name| !there.contains_key(*name));
+            Subscription::Topics(topics) if self.missing_topic_responses == MISSING_REPORTED_AT => {
+                let existing = self.subscribed_topics();
+                let missing = topics.iter().filter(|name| !existing.contains_key(*name));
                 missing.for_each(|name| report(format!("There is no topic {name}")));
             }
             Subscription::Pattern(_) if self.subscribed_topics().is_empty() => {
                 report("No topic matches the regular expression".into());
             }
-            Subscription::Partitions(starts) if [0, MISSING_REPORTED_AT].contains(&self.missed) => {
+            Subscription::Partitions(starts) if [0, MISSING_REPORTED_AT].contains(&self.missing_topic_responses) => {
                 let leaders = starts
                     .keys()
-                    .map(|(name, at)| self.client.leader(name, *at));
+                    .map(|(name, partition)| self.client.leader(name, *partition));
                 let missing = leaders.filter_map(Result::err);
                 missing.for_each(|error| self.client.report(&error));
             }
@@ -421,8 +421,8 @@ impl Consumer {
 
     /// When to try again.
     fn retry_time(&mut self) -> Instant {
-        let pause = self.client.config().backoff(self.failures);
-        Instant::now() + self.client.jittered(pause)
+        let backoff = self.client.config().backoff(self.failures);
+        Instant::now() + self.client.jittered(backoff)
     }
 
     /// Commits the offsets of the returned records and leaves the group. It gives up after a few seconds.

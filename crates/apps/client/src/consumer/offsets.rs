@@ -114,7 +114,7 @@ pub async fn committed(
     let response = connection.send_capped(&request, 9)?.response().await?;
     Error::check(response.error_code, None)?;
     let mut found = BTreeMap::new();
-    let mut take = |topic: &Str, partition, code, offset: i64, epoch| {
+    let mut collect = |topic: &Str, partition, code, offset: i64, epoch| {
         Error::check(code, None)?;
         if offset >= 0 {
             found.insert((topic.detached(), partition), (offset, epoch));
@@ -126,14 +126,14 @@ pub async fn committed(
         for t in &group.topics {
             for p in &t.partitions {
                 let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-                take(&t.name, p.partition_index, p.error_code, offset, epoch)?;
+                collect(&t.name, p.partition_index, p.error_code, offset, epoch)?;
             }
         }
     }
     for t in &response.topics {
         for p in &t.partitions {
             let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-            take(&t.name, p.partition_index, p.error_code, offset, epoch)?;
+            collect(&t.name, p.partition_index, p.error_code, offset, epoch)?;
         }
     }
     Ok(found)
@@ -161,7 +161,7 @@ impl Consumer {
                     self.fetched.retain(|fetched| fetched.tp != tp);
                     let position = match offset {
                         // All records are older than the timestamp: begin at the end.
-                        ..0 => Position::looked_up(-1),
+                        ..0 => Position::from_timestamp(-1),
                         offset => Position::at(offset, epoch),
                     };
                     self.positions.insert(tp, position);
@@ -252,9 +252,9 @@ impl Consumer {
     /// Commits the offsets of all returned records and waits for the response. If the coordinator has moved, it is
     /// looked up again. The call times out after half the session timeout, because no heartbeats are sent meanwhile.
     pub async fn commit(&mut self) -> Result<(), Error> {
-        let bearable = self.config.session_timeout / 2;
-        let deadline = Instant::now() + self.client.config().api_timeout.min(bearable);
-        for tries in 0.. {
+        let timeout_max = self.config.session_timeout / 2;
+        let deadline = Instant::now() + self.client.config().api_timeout.min(timeout_max);
+        for attempt in 0.. {
             self.wait_for_heartbeat().await?;
             match self.commit_now().await {
                 Err(error) if !error.is_retriable() => return Err(error),
@@ -262,13 +262,13 @@ impl Consumer {
                 Ok(()) if self.uncommitted().is_empty() => return Ok(()),
                 Ok(()) => {}
             }
-            let pause = self.client.config().backoff(tries);
-            let pause = self.client.jittered(pause);
-            if !self.has_lost_coordinator() || Instant::now() + pause >= deadline {
+            let backoff = self.client.config().backoff(attempt);
+            let backoff = self.client.jittered(backoff);
+            if !self.has_lost_coordinator() || Instant::now() + backoff >= deadline {
                 break;
             }
-            tokio::time::sleep(pause).await;
-            self.look_for_coordinator().await?;
+            tokio::time::sleep(backoff).await;
+            self.rediscover_coordinator().await?;
         }
         Err(Error::NotKnown(
             "the offsets were not committed: the group is being rebalanced, or its coordinator has moved".into(),
@@ -288,7 +288,7 @@ impl Consumer {
     }
 
     /// Looks up the coordinator once.
-    async fn look_for_coordinator(&mut self) -> Result<(), Error> {
+    async fn rediscover_coordinator(&mut self) -> Result<(), Error> {
         let Some(group) = &self.group else {
             return Ok(());
         };

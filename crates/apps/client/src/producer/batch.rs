@@ -27,9 +27,9 @@ pub struct QueuedBatch {
     /// Tags and sizes of the records.
     pub records: Vec<(u64, Sizes)>,
     pub created: Instant,
-    pub tries: u32,
+    pub attempts: u32,
     /// After an error, the batch is not sent before this time.
-    pub resume: Instant,
+    pub resume_at: Instant,
     /// Whether no more records are added.
     pub full: bool,
 }
@@ -43,8 +43,8 @@ impl QueuedBatch {
             request: None,
             records: Vec::new(),
             created: now,
-            tries: 0,
-            resume: now,
+            attempts: 0,
+            resume_at: now,
             full: false,
         }
     }
@@ -56,7 +56,7 @@ impl QueuedBatch {
     }
 
     /// Whether a record fits. The first one always does.
-    pub fn takes(&self, record: &Record, batch_bytes: usize) -> bool {
+    pub fn has_capacity_for(&self, record: &Record, batch_bytes: usize) -> bool {
         let fits = || self.size() + record.bytes_max() <= batch_bytes;
         !self.full && self.builder.is_some() && (self.records.is_empty() || fits())
     }
@@ -103,22 +103,22 @@ impl QueuedBatch {
     /// Finishes the batch and returns its bytes. `producer` is the producer id and epoch, and the sequence number of the first record. They
     /// replace those of an earlier producer id.
     pub fn seal(&mut self, producer: Option<(Identity, i32)>) -> Bytes {
-        let given = producer.map(|(identity, _)| identity);
+        let new_identity = producer.map(|(identity, _)| identity);
         if let Some(builder) = self.builder.take() {
             let builder = match producer {
-                Some((of, sequence)) => builder.producer(of.id, of.epoch, sequence),
+                Some((identity, sequence)) => builder.producer(identity.id, identity.epoch, sequence),
                 None => builder,
             };
             self.sealed = Some(builder.build());
-            self.identity = given;
+            self.identity = new_identity;
         }
         let batch = self
             .sealed
             .as_mut()
             .expect("a batch without builder is sealed");
-        if let Some((of, sequence)) = producer.filter(|(of, _)| self.identity != Some(*of)) {
-            batch.stamp_producer(of.id, of.epoch, sequence);
-            self.identity = given;
+        if let Some((identity, sequence)) = producer.filter(|(identity, _)| self.identity != Some(*identity)) {
+            batch.stamp_producer(identity.id, identity.epoch, sequence);
+            self.identity = new_identity;
         }
         batch.to_bytes()
     }
@@ -133,9 +133,9 @@ impl QueuedBatch {
 
     /// A finished batch of the next records, one for each entry of `owners`.
     fn part(&self, codec: Codec, records: &mut Records, owners: &[(u64, Sizes)]) -> QueuedBatch {
-        let whole = self.sealed.as_ref().expect("only a sealed batch is split");
-        let whole = whole.header();
-        let mut builder = BatchBuilder::new(codec).transactional(whole.is_transactional());
+        let original = self.sealed.as_ref().expect("only a sealed batch is split");
+        let original = original.header();
+        let mut builder = BatchBuilder::new(codec).transactional(original.is_transactional());
         let mut sequence = None;
         for (delta, record) in (0..).zip(records.take(owners.len())) {
             let record = record.expect("our own batch can be read");
@@ -144,7 +144,7 @@ impl QueuedBatch {
             appended.expect("the larger batch had it, too");
         }
         let sequence = sequence.expect("each half has a record");
-        let builder = builder.producer(whole.producer_id(), whole.producer_epoch(), sequence);
+        let builder = builder.producer(original.producer_id(), original.producer_epoch(), sequence);
         QueuedBatch {
             builder: None,
             sealed: Some(builder.build()),
@@ -152,8 +152,8 @@ impl QueuedBatch {
             request: None,
             records: owners.to_vec(),
             created: self.created,
-            tries: 0,
-            resume: self.created,
+            attempts: 0,
+            resume_at: self.created,
             full: true,
         }
     }

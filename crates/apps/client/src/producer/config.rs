@@ -80,7 +80,7 @@ fn idempotence(
     if !read.flag("enable.idempotence", true)? {
         return Ok(false);
     }
-    let hindrance = if acks != -1 {
+    let conflict = if acks != -1 {
         "Must set acks to all in order to use the idempotent producer."
     } else if retries_max == 0 {
         "Must set retries to non-zero when using the idempotent producer."
@@ -90,7 +90,7 @@ fn idempotence(
         return Ok(true);
     };
     if is_explicit {
-        Err(Error::Config(hindrance.to_string()))
+        Err(Error::Config(conflict.to_string()))
     } else {
         Ok(false)
     }

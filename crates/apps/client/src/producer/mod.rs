@@ -101,7 +101,7 @@ struct InFlight {
     partitions: Vec<TopicPartition>,
     /// The topic ids in the request. The metadata may have changed when the response comes.
     topic_ids: BTreeMap<Str, Uuid>,
-    since: Instant,
+    sent_at: Instant,
 }
 
 /// Sends records. It does nothing between two calls.
@@ -235,7 +235,7 @@ impl Producer {
         let batch_bytes = self.config.batch_bytes;
         if queue
             .back()
-            .is_none_or(|last| !last.takes(&record, batch_bytes))
+            .is_none_or(|last| !last.has_capacity_for(&record, batch_bytes))
         {
             if let Some(last) = queue.back_mut() {
                 last.full = true;
@@ -315,7 +315,7 @@ impl Producer {
             };
         }
         if let Some(key) = &record.key {
-            return Ok(Partitioner::of_key(key, partitions.len() as i32));
+            return Ok(Partitioner::for_key(key, partitions.len() as i32));
         }
         let with_leader = partitions.iter().filter(|(_, leader)| leader.node >= 0);
         let mut available: Vec<i32> = with_leader.map(|(partition, _)| *partition).collect();
@@ -338,8 +338,8 @@ impl Producer {
                 );
                 return Err(Error::refused(ErrorCode::RequestTimedOut, Some(&message)));
             }
-            let soon = Instant::now() + Duration::from_millis(100);
-            self.step(true, deadline.min(soon)).await?;
+            let next_poll = Instant::now() + Duration::from_millis(100);
+            self.step(true, deadline.min(next_poll)).await?;
         }
         Ok(())
     }
@@ -366,8 +366,8 @@ impl Producer {
     /// Sends all records and waits for the responses.
     pub async fn flush(&mut self) -> Result<(), Error> {
         while !self.is_idle() {
-            let soon = Instant::now() + Duration::from_millis(100);
-            self.step(true, soon).await?;
+            let next_poll = Instant::now() + Duration::from_millis(100);
+            self.step(true, next_poll).await?;
         }
         Ok(())
     }
@@ -378,8 +378,8 @@ impl Producer {
         self.fail_unsent();
         self.refresh_if_needed().await;
         // Batches in flight still have the old producer id: their responses have to come first.
-        let anonymous = self.config.idempotent && self.identity.is_none();
-        if anonymous && self.in_flight.is_empty() && !self.is_idle() {
+        let needs_producer_id = self.config.idempotent && self.identity.is_none();
+        if needs_producer_id && self.in_flight.is_empty() && !self.is_idle() {
             self.init_producer_id().await?;
         }
         self.add_partitions().await?;
@@ -429,7 +429,7 @@ impl Producer {
             ..Default::default()
         };
         let call = "initProducerId";
-        let given = match self.transactions {
+        let response = match self.transactions {
             Some(_) => {
                 let code = |response: &InitProducerIdResponse| response.error_code;
                 self.call_coordinator(call, &request, i16::MAX, code).await?
@@ -444,11 +444,11 @@ impl Producer {
                 self.client.retry(call, attempt).await?
             }
         };
-        self.take_identity(given.producer_id, given.producer_epoch);
+        self.set_identity(response.producer_id, response.producer_epoch);
         Ok(())
     }
 
-    fn take_identity(&mut self, id: i64, epoch: i16) {
+    fn set_identity(&mut self, id: i64, epoch: i16) {
         self.identity = Some(Identity { id, epoch });
         self.sequences.clear();
     }

@@ -20,7 +20,7 @@ struct Sticky {
 
 impl Partitioner {
     /// The partition of a keyed record: Kafka's `toPositive(murmur2(key)) % partitions`.
-    pub fn of_key(key: &[u8], partitions: i32) -> i32 {
+    pub fn for_key(key: &[u8], partitions: i32) -> i32 {
         (murmur2(key) & 0x7fff_ffff) % partitions
     }
 
@@ -43,12 +43,12 @@ impl Partitioner {
         let before = self.sticky.get(topic).map(|sticky| sticky.partition);
         let others = available.iter().filter(|p| Some(**p) != before);
         let others: Vec<i32> = others.copied().collect();
-        let among = if others.is_empty() {
+        let candidates = if others.is_empty() {
             available
         } else {
             &others
         };
-        let partition = among[random.below(among.len() as u64) as usize];
+        let partition = candidates[random.below(candidates.len() as u64) as usize];
         let sticky = Sticky { partition, bytes };
         self.sticky.insert(topic.clone(), sticky);
         partition

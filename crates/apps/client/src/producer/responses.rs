@@ -40,7 +40,7 @@ impl Producer {
             return;
         };
         let partitions = sent.partitions;
-        let waited = sent.since.elapsed();
+        let waited = sent.sent_at.elapsed();
         self.totals.latency_ms.record(waited.as_secs_f64() * 1000.0);
         let response = match completed.result {
             Ok(response) => response,
@@ -109,21 +109,21 @@ impl Producer {
                 | ErrorCode::UnknownProducerId
                 | ErrorCode::InvalidProducerEpoch
         );
-        let Some(at) = self.position(tp, id) else {
+        let Some(index) = self.position(tp, id) else {
             return false;
         };
-        let over = !self.queues[tp][at].is_sealed_for(self.identity);
-        self.config.idempotent && sequence && (at > 0 || over)
+        let has_old_identity = !self.queues[tp][index].is_sealed_for(self.identity);
+        self.config.idempotent && sequence && (index > 0 || has_old_identity)
     }
 
     /// Retries a batch without counting the attempt, because the broker did not validate the batch itself.
     fn retry_uncounted(&mut self, tp: &TopicPartition, id: u64) {
-        let pause = self.client.config().backoff(0);
-        let resume = Instant::now() + self.client.jittered(pause);
+        let backoff = self.client.config().backoff(0);
+        let resume_at = Instant::now() + self.client.jittered(backoff);
         if let Some(batch) = self.batch(tp, id) {
-            batch.tries = batch.tries.saturating_sub(1);
+            batch.attempts = batch.attempts.saturating_sub(1);
             batch.request = None;
-            batch.resume = resume;
+            batch.resume_at = resume_at;
         }
     }
 
@@ -131,22 +131,22 @@ impl Producer {
     fn split(&mut self, tp: &TopicPartition, id: u64) -> bool {
         let codec = self.config.codec;
         let halves = self.batch(tp, id).and_then(|batch| batch.halves(codec));
-        let (Some(halves), Some(at)) = (halves, self.position(tp, id)) else {
+        let (Some(halves), Some(index)) = (halves, self.position(tp, id)) else {
             return false;
         };
         let queue = self.queues.get_mut(tp).expect("it has the batch");
         self.buffered_bytes += halves.iter().map(QueuedBatch::size).sum::<usize>();
-        let whole = queue.remove(at).expect("it was there just now");
-        self.buffered_bytes = self.buffered_bytes.saturating_sub(whole.size());
+        let original = queue.remove(index).expect("it was there just now");
+        self.buffered_bytes = self.buffered_bytes.saturating_sub(original.size());
         for half in halves.into_iter().rev() {
-            queue.insert(at, half);
+            queue.insert(index, half);
         }
         true
     }
 
     fn batch(&mut self, tp: &TopicPartition, id: u64) -> Option<&mut QueuedBatch> {
-        let at = self.position(tp, id)?;
-        self.queues.get_mut(tp)?.get_mut(at)
+        let index = self.position(tp, id)?;
+        self.queues.get_mut(tp)?.get_mut(index)
     }
 
     /// Retries a batch later, or fails it if `retries` is reached.
@@ -155,24 +155,24 @@ impl Producer {
         let Some(batch) = self.batch(tp, id) else {
             return;
         };
-        let tries = batch.tries;
+        let attempts = batch.attempts;
         let final_error = !error.is_retriable() && error.code() != Some(ErrorCode::UnknownTopicId);
-        if final_error || tries > retries_max {
+        if final_error || attempts > retries_max {
             return self.fail(tp, id, error);
         }
         self.client.report(&error);
-        let pause = self.client.config().backoff(tries.saturating_sub(1));
-        let resume = Instant::now() + self.client.jittered(pause);
+        let backoff = self.client.config().backoff(attempts.saturating_sub(1));
+        let resume_at = Instant::now() + self.client.jittered(backoff);
         let batch = self.batch(tp, id).expect("it was there just now");
         batch.request = None;
-        batch.resume = resume;
+        batch.resume_at = resume_at;
         let count = batch.records.len() as u64;
         self.totals.retried_records += count;
     }
 
     fn on_written(&mut self, tp: &TopicPartition, id: u64, base_offset: i64) {
-        let at = self.position(tp, id);
-        let batch = at.and_then(|at| self.take(tp, at));
+        let index = self.position(tp, id);
+        let batch = index.and_then(|index| self.remove_batch(tp, index));
         if let (Some(batch), Some(written)) = (batch, &mut self.written) {
             written.push(WrittenBatch {
                 topic: tp.0.clone(),
@@ -184,9 +184,9 @@ impl Producer {
     }
 
     /// Removes a batch from its queue.
-    fn take(&mut self, tp: &TopicPartition, at: usize) -> Option<QueuedBatch> {
+    fn remove_batch(&mut self, tp: &TopicPartition, index: usize) -> Option<QueuedBatch> {
         let queue = self.queues.get_mut(tp)?;
-        let batch = queue.remove(at);
+        let batch = queue.remove(index);
         if queue.is_empty() {
             self.queues.remove(tp);
         }
@@ -196,15 +196,15 @@ impl Producer {
     }
 
     fn fail(&mut self, tp: &TopicPartition, id: u64, error: Error) {
-        if let Some(at) = self.position(tp, id) {
-            self.fail_batch(tp, at, error);
+        if let Some(index) = self.position(tp, id) {
+            self.fail_batch(tp, index, error);
         }
     }
 
     /// Fails a batch permanently. The gap in sequence numbers would make the broker reject later batches, so the
     /// producer requests a new id. In a transaction, the whole transaction fails.
-    pub(super) fn fail_batch(&mut self, tp: &TopicPartition, at: usize, error: Error) {
-        let Some(batch) = self.take(tp, at) else {
+    pub(super) fn fail_batch(&mut self, tp: &TopicPartition, index: usize, error: Error) {
+        let Some(batch) = self.remove_batch(tp, index) else {
             return;
         };
         match &mut self.transactions {

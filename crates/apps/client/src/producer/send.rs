@@ -29,16 +29,16 @@ impl Producer {
             return None;
         }
         loop {
-            let (by_leader, look_again) = self.due_batches(all);
+            let (by_leader, next_due) = self.due_batches(all);
             let mut sent = false;
             for (broker, partitions) in by_leader {
-                let in_flight = self.in_flight.values().filter(|one| one.broker == broker);
+                let in_flight = self.in_flight.values().filter(|request| request.broker == broker);
                 if in_flight.count() < self.config.in_flight_max {
                     sent |= self.send(broker, partitions).await;
                 }
             }
             if !sent {
-                return look_again;
+                return next_due;
             }
         }
     }
@@ -46,7 +46,7 @@ impl Producer {
     /// The partitions with a batch that is due, by leader, and the time when the next batch is due.
     fn due_batches(&mut self, all: bool) -> (BTreeMap<i32, Vec<TopicPartition>>, Option<Instant>) {
         let now = Instant::now();
-        let mut look_again: Option<Instant> = None;
+        let mut next_due: Option<Instant> = None;
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         for (tp, queue) in &mut self.queues {
             let length = queue.len();
@@ -58,13 +58,13 @@ impl Producer {
             let Some((at, batch)) = first_unsent(queue) else {
                 continue;
             };
-            let mut due = batch.resume;
+            let mut due = batch.resume_at;
             if !all && !batch.full && at + 1 == length {
                 due = due.max(batch.created + self.config.linger);
             }
             let topic = self.client.topic(&tp.0);
             match topic.and_then(|topic| topic.partitions.get(&tp.1)) {
-                _ if due > now => look_again = Some(look_again.map_or(due, |at| at.min(due))),
+                _ if due > now => next_due = Some(next_due.map_or(due, |at| at.min(due))),
                 Some(leader) if leader.node >= 0 => {
                     let partitions = by_leader.entry(leader.node).or_default();
                     partitions.push(tp.clone());
@@ -72,7 +72,7 @@ impl Producer {
                 _ => self.refresh_metadata = true,
             }
         }
-        (by_leader, look_again)
+        (by_leader, next_due)
     }
 
     /// Returns whether a request was sent.
@@ -100,12 +100,12 @@ impl Producer {
                 broker,
                 partitions,
                 topic_ids: topics.map(|t| (t.name.clone(), t.topic_id)).collect(),
-                since: Instant::now(),
+                sent_at: Instant::now(),
             },
         );
         match response {
             Ok(Some(pending)) => {
-                let pending = pending.within(self.config.request_timeout);
+                let pending = pending.with_timeout(self.config.request_timeout);
                 self.responses.spawn(async move {
                     let result = pending.response().await;
                     CompletedRequest {
@@ -134,11 +134,11 @@ impl Producer {
     fn wait_for_broker(&mut self, partitions: &[TopicPartition], error: &Error) {
         self.client.report(error);
         self.refresh_metadata = true;
-        let pause = self.client.config().backoff(0);
-        let resume = Instant::now() + self.client.jittered(pause);
+        let backoff = self.client.config().backoff(0);
+        let resume_at = Instant::now() + self.client.jittered(backoff);
         for tp in partitions {
             if let Some((_, batch)) = self.queues.get_mut(tp).and_then(first_unsent) {
-                batch.resume = resume;
+                batch.resume_at = resume_at;
             }
         }
     }
@@ -164,7 +164,7 @@ impl Producer {
                 }
                 (identity, first)
             });
-            batch.tries += 1;
+            batch.attempts += 1;
             batch.request = Some(id);
             let before = batch.size();
             let records = batch.seal(producer);

@@ -125,8 +125,8 @@ impl Producer {
             let first_unsent = |queue: &VecDeque<QueuedBatch>| {
                 queue.iter().position(|batch| batch.request.is_none())
             };
-            while let Some(at) = self.queues.get(&tp).and_then(first_unsent) {
-                self.fail_batch(&tp, at, error.clone());
+            while let Some(index) = self.queues.get(&tp).and_then(first_unsent) {
+                self.fail_batch(&tp, index, error.clone());
             }
         }
     }
@@ -159,11 +159,11 @@ impl Producer {
             topics.entry(topic.clone()).or_default().push(*partition);
         }
         let topic = |(name, partitions)| AddPartitionsToTxnTopic { name, partitions };
-        let of = self.identity.ok_or_else(|| not_initialized("send"))?;
+        let identity = self.identity.ok_or_else(|| not_initialized("send"))?;
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.config.transactional_id.clone().unwrap_or_default(),
-            v3_and_below_producer_id: of.id,
-            v3_and_below_producer_epoch: of.epoch,
+            v3_and_below_producer_id: identity.id,
+            v3_and_below_producer_epoch: identity.epoch,
             v3_and_below_topics: topics.into_iter().map(topic).collect(),
             ..Default::default()
         };
@@ -188,22 +188,22 @@ impl Producer {
         let txn = txn.ok_or_else(|| not_initialized("end a transaction"))?;
         // The coordinator does not know of an empty transaction.
         if !txn.added.is_empty() {
-            let of = self
+            let identity = self
                 .identity
                 .ok_or_else(|| not_initialized("end a transaction"))?;
             let request = EndTxnRequest {
                 transactional_id: txn.id.clone(),
-                producer_id: of.id,
-                producer_epoch: of.epoch,
+                producer_id: identity.id,
+                producer_epoch: identity.epoch,
                 committed,
             };
-            let second = txn.has_version_2;
-            let version_max = if second { i16::MAX } else { END_VERSION_MAX };
+            let has_version_2 = txn.has_version_2;
+            let version_max = if has_version_2 { i16::MAX } else { END_VERSION_MAX };
             let response = self
                 .call_coordinator("endTxn", &request, version_max, |response| response.error_code)
                 .await?;
-            if second {
-                self.take_identity(response.producer_id, response.producer_epoch);
+            if has_version_2 {
+                self.set_identity(response.producer_id, response.producer_epoch);
             }
         }
         if let Some(txn) = &mut self.transactions {
@@ -230,13 +230,13 @@ impl Producer {
         self.client
             .retry(call, async |client: &mut Client| {
                 loop {
-                    let at = match *coordinator {
-                        Some(at) => at,
+                    let node = match *coordinator {
+                        Some(node) => node,
                         None => client.transaction_coordinator_once(&id).await?.id,
                     };
                     // After any error the coordinator is looked up again.
                     *coordinator = None;
-                    let connection = client.connection(Target::Node(at)).await?;
+                    let connection = client.connection(Target::Node(node)).await?;
                     let response = connection
                         .send_capped(request, version_max)?
                         .response()
@@ -244,12 +244,12 @@ impl Producer {
                     let checked = Error::check(code(&response), None);
                     match checked {
                         Err(error) if error.code() == Some(ErrorCode::ConcurrentTransactions) => {
-                            *coordinator = Some(at);
+                            *coordinator = Some(node);
                             sleep(CONCURRENT_BACKOFF).await;
                         }
                         Err(error) => return Err(error),
                         Ok(()) => {
-                            *coordinator = Some(at);
+                            *coordinator = Some(node);
                             return Ok(response);
                         }
                     }
@@ -259,8 +259,8 @@ impl Producer {
     }
 }
 
-fn not_initialized(what: &str) -> Error {
+fn not_initialized(action: &str) -> Error {
     Error::Config(format!(
-        "Cannot {what} before completing a call to initTransactions"
+        "Cannot {action} before completing a call to initTransactions"
     ))
 }

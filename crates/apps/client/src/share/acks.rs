@@ -28,7 +28,7 @@ pub enum Acknowledge {
 /// The result of acknowledgements for one partition.
 #[derive(Clone, Debug)]
 pub struct AckResult {
-    pub place: TopicPartition,
+    pub partition: TopicPartition,
     pub offsets: BTreeMap<i64, Acknowledge>,
     pub result: Result<(), Error>,
 }
@@ -38,8 +38,8 @@ pub struct AckResult {
 pub(super) struct Acks(pub BTreeMap<TopicIdPartition, BTreeMap<i64, Acknowledge>>);
 
 impl Acks {
-    pub fn add(&mut self, part: TopicIdPartition, offset: i64, what: Acknowledge) {
-        self.0.entry(part).or_default().insert(offset, what);
+    pub fn add(&mut self, part: TopicIdPartition, offset: i64, ack_type: Acknowledge) {
+        self.0.entry(part).or_default().insert(offset, ack_type);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -49,18 +49,18 @@ impl Acks {
     /// Whether any lock is renewed, which the request must indicate.
     pub fn renews(&self) -> bool {
         let mut all = self.0.values().flat_map(BTreeMap::values);
-        all.any(|what| *what == Acknowledge::Renew)
+        all.any(|ack_type| *ack_type == Acknowledge::Renew)
     }
 }
 
 /// Runs of adjacent offsets with the same acknowledgement: first offset, last offset, type.
 pub(super) fn runs(offsets: &BTreeMap<i64, Acknowledge>) -> Vec<(i64, i64, i8)> {
     let mut runs: Vec<(i64, i64, i8)> = Vec::new();
-    for (offset, what) in offsets {
-        let what = *what as i8;
+    for (offset, ack_type) in offsets {
+        let ack_type = *ack_type as i8;
         match runs.last_mut() {
-            Some((_, last, same)) if *last + 1 == *offset && *same == what => *last = *offset,
-            _ => runs.push((*offset, *offset, what)),
+            Some((_, last, run_type)) if *last + 1 == *offset && *run_type == ack_type => *last = *offset,
+            _ => runs.push((*offset, *offset, ack_type)),
         }
     }
     runs

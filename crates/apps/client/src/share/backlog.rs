@@ -19,7 +19,7 @@ pub struct BacklogRecords {
     /// The offset of the oldest record.
     pub first_offset: Option<i64>,
     /// The oldest record's timestamp. `None` if the log no longer contains it.
-    pub first_made: Option<i64>,
+    pub first_timestamp: Option<i64>,
 }
 
 /// A share group's backlog in a partition.
@@ -51,9 +51,9 @@ pub async fn backlog(
     client
         .retry(call, async |client: &mut Client| {
             while let Some(topic) = missing.first().map(|(topic, _)| topic.clone()) {
-                let its = missing.iter().filter(|(name, _)| *name == topic);
-                let its: Vec<i32> = its.map(|(_, partition)| *partition).collect();
-                for (partition, backlog) in of_topic(client, &group, &topic, its).await? {
+                let indexes = missing.iter().filter(|(name, _)| *name == topic);
+                let indexes: Vec<i32> = indexes.map(|(_, partition)| *partition).collect();
+                for (partition, backlog) in topic_backlog(client, &group, &topic, indexes).await? {
                     found.insert((topic.clone(), partition), backlog);
                 }
                 // This includes partitions missing from the response, which would otherwise be requested forever.
@@ -87,7 +87,7 @@ async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartiti
 }
 
 /// Queries the leaders of these partitions.
-async fn of_topic(
+async fn topic_backlog(
     client: &mut Client,
     group: &Str,
     topic: &Str,
@@ -121,16 +121,16 @@ async fn of_topic(
 }
 
 fn parse_backlog(part: &PartitionResponse) -> Option<Backlog> {
-    let pile = |reported: &ShareRecords| BacklogRecords {
+    let convert = |reported: &ShareRecords| BacklogRecords {
         records: reported.records,
         first_offset: Some(reported.first_offset).filter(|offset| *offset >= 0),
-        first_made: Some(reported.first_timestamp).filter(|made| *made >= 0),
+        first_timestamp: Some(reported.first_timestamp).filter(|timestamp| *timestamp >= 0),
     };
     let [ready, locked, delayed, dead] = part.share_backlog.first_chunk::<4>()?;
     Some(Backlog {
-        ready: pile(ready),
-        locked: pile(locked),
-        delayed: pile(delayed),
-        dead: pile(dead),
+        ready: convert(ready),
+        locked: convert(locked),
+        delayed: convert(delayed),
+        dead: convert(dead),
     })
 }

@@ -33,15 +33,15 @@ pub(super) struct Session {
 }
 
 impl Session {
-    fn goes_on(&mut self) {
+    fn next_epoch(&mut self) {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
     }
 }
 
 fn by_topic<T>(parts: impl IntoIterator<Item = (TopicIdPartition, T)>) -> BTreeMap<Uuid, Vec<(i32, T)>> {
     let mut topics: BTreeMap<Uuid, Vec<(i32, T)>> = BTreeMap::new();
-    for ((topic, partition), with) in parts {
-        topics.entry(topic).or_default().push((partition, with));
+    for ((topic, partition), value) in parts {
+        topics.entry(topic).or_default().push((partition, value));
     }
     topics
 }
@@ -60,7 +60,7 @@ impl ShareConsumer {
             match leader {
                 Some(leader) => drop(by_leader.entry(leader.node).or_default().insert(*part)),
                 None => {
-                    self.refresh = self.refresh.min(now + Duration::from_millis(100));
+                    self.refresh_at = self.refresh_at.min(now + Duration::from_millis(100));
                 }
             }
         }
@@ -85,7 +85,7 @@ impl ShareConsumer {
         if session.epoch == INITIAL_EPOCH && !acks.is_empty() {
             // The leader has released the acquired records.
             let error = Error::NotKnown("The share session with the leader was closed".into());
-            self.settle(std::mem::take(&mut acks), &|_| Err(error.clone()));
+            self.complete_acks(std::mem::take(&mut acks), &|_| Err(error.clone()));
         }
         let request = self.fetch_request(node, parts, &acks);
         let sent = match self.client.connection(Target::Node(node)).await {
@@ -95,12 +95,12 @@ impl ShareConsumer {
         match sent {
             Ok(pending) => {
                 self.fetching.insert(node);
-                self.under_way
+                self.in_flight
                     .spawn(async move { Event::Fetched(node, acks, pending.response().await) });
             }
             Err(error) => {
-                self.settle(acks, &|_| Err(error.clone()));
-                self.lost(node, &error);
+                self.complete_acks(acks, &|_| Err(error.clone()));
+                self.on_session_lost(node, &error);
             }
         }
     }
@@ -118,10 +118,10 @@ impl ShareConsumer {
             .map(|part| (*part, Vec::new()))
             .collect();
         for (part, offsets) in &acks.0 {
-            let batch = |(first_offset, last_offset, what)| AcknowledgementBatch {
+            let batch = |(first_offset, last_offset, ack_type)| AcknowledgementBatch {
                 first_offset,
                 last_offset,
-                acknowledge_types: vec![what],
+                acknowledge_types: vec![ack_type],
             };
             batches.insert(*part, runs(offsets).into_iter().map(batch).collect());
         }
@@ -159,7 +159,7 @@ impl ShareConsumer {
         }
     }
 
-    pub(super) fn take_fetch(
+    pub(super) fn on_fetch_response(
         &mut self,
         node: i32,
         acks: Acks,
@@ -173,8 +173,8 @@ impl ShareConsumer {
         let response = match checked {
             Ok(response) => response,
             Err(error) => {
-                self.settle(acks, &|_| Err(error.clone()));
-                self.lost(node, &error);
+                self.complete_acks(acks, &|_| Err(error.clone()));
+                self.on_session_lost(node, &error);
                 return if error.is_retriable() {
                     Ok(())
                 } else {
@@ -182,35 +182,35 @@ impl ShareConsumer {
                 };
             }
         };
-        self.sessions.entry(node).or_default().goes_on();
+        self.sessions.entry(node).or_default().next_epoch();
         self.failures = 0;
         let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize = parts.map(|part| part.records.len()).sum();
-        self.figures.fetch_bytes.record(bytes as f64);
-        let mut refused = BTreeMap::new();
+        self.totals.fetch_bytes.record(bytes as f64);
+        let mut errors = BTreeMap::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let part = (topic.topic_id, data.partition_index);
                 let message = data.acknowledge_error_message.as_deref();
                 if let Err(error) = Error::check(data.acknowledge_error_code, message) {
-                    refused.insert(part, error);
+                    errors.insert(part, error);
                 }
-                self.take_partition(node, part, data)?;
+                self.on_partition_response(node, part, data)?;
             }
         }
-        self.settle(acks, &|part| {
-            refused.get(part).map_or(Ok(()), |error| Err(error.clone()))
+        self.complete_acks(acks, &|part| {
+            errors.get(part).map_or(Ok(()), |error| Err(error.clone()))
         });
         self.fill_ready()
     }
 
-    fn take_partition(&mut self, node: i32, part: TopicIdPartition, data: PartitionData) -> Result<(), Error> {
+    fn on_partition_response(&mut self, node: i32, part: TopicIdPartition, data: PartitionData) -> Result<(), Error> {
         match Error::check(data.error_code, data.error_message.as_deref()) {
             Ok(()) => {}
             Err(error) if error.is_retriable() => {
                 self.client.report(&error);
-                self.fetch_resume = self.soon();
-                self.refresh = self.fetch_resume;
+                self.fetch_resume = self.retry_time();
+                self.refresh_at = self.fetch_resume;
                 return Ok(());
             }
             Err(error) => return Err(error),
@@ -227,15 +227,15 @@ impl ShareConsumer {
     }
 
     /// Handles the loss of a session and its acquired records.
-    fn lost(&mut self, node: i32, error: &Error) {
+    fn on_session_lost(&mut self, node: i32, error: &Error) {
         self.sessions.remove(&node);
         let acks = self.acks.remove(&node).unwrap_or_default();
-        self.settle(acks, &|_| Err(error.clone()));
+        self.complete_acks(acks, &|_| Err(error.clone()));
         self.ready.retain(|delivery| delivery.node != node);
         self.acquired.forget(node);
         self.client.report(error);
-        self.fetch_resume = self.soon();
-        self.refresh = self.fetch_resume;
+        self.fetch_resume = self.retry_time();
+        self.refresh_at = self.fetch_resume;
     }
 
     /// Sends the pending acknowledgements to this leader and waits for the response.
@@ -252,10 +252,10 @@ impl ShareConsumer {
             _ => self.call_acknowledge(node, epoch, &acks).await,
         };
         match &response {
-            Ok(_) => self.sessions.entry(node).or_default().goes_on(),
-            Err(error) => self.lost(node, error),
+            Ok(_) => self.sessions.entry(node).or_default().next_epoch(),
+            Err(error) => self.on_session_lost(node, error),
         }
-        self.settle_by(acks, response);
+        self.on_acknowledge_response(acks, response);
     }
 
     /// Closes the session, which releases its unacknowledged records.
@@ -265,7 +265,7 @@ impl ShareConsumer {
         self.sessions.remove(&node);
         self.ready.retain(|delivery| delivery.node != node);
         self.acquired.forget(node);
-        self.settle_by(acks, response);
+        self.on_acknowledge_response(acks, response);
     }
 
     async fn call_acknowledge(
@@ -275,10 +275,10 @@ impl ShareConsumer {
         acks: &Acks,
     ) -> Result<ShareAcknowledgeResponse, Error> {
         let batch =
-            |(first_offset, last_offset, what)| share_acknowledge_request::AcknowledgementBatch {
+            |(first_offset, last_offset, ack_type)| share_acknowledge_request::AcknowledgementBatch {
                 first_offset,
                 last_offset,
-                acknowledge_types: vec![what],
+                acknowledge_types: vec![ack_type],
             };
         let parts = acks.0.iter().map(|(part, offsets)| (*part, runs(offsets)));
         let topics = by_topic(parts).into_iter();
@@ -305,10 +305,10 @@ impl ShareConsumer {
         Ok(response)
     }
 
-    fn settle_by(&mut self, acks: Acks, response: Result<ShareAcknowledgeResponse, Error>) {
+    fn on_acknowledge_response(&mut self, acks: Acks, response: Result<ShareAcknowledgeResponse, Error>) {
         let response = match response {
             Ok(response) => response,
-            Err(error) => return self.settle(acks, &|_| Err(error.clone())),
+            Err(error) => return self.complete_acks(acks, &|_| Err(error.clone())),
         };
         let topics = response.responses.iter();
         let parts = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p)));
@@ -318,26 +318,26 @@ impl ShareConsumer {
                 ((id, p.partition_index), result)
             })
             .collect();
-        self.settle(acks, &|part| results.get(part).cloned().unwrap_or(Ok(())));
+        self.complete_acks(acks, &|part| results.get(part).cloned().unwrap_or(Ok(())));
     }
 
     /// Records the results of acknowledgements. Renewed records are returned to the caller again.
-    fn settle(&mut self, acks: Acks, result: &dyn Fn(&TopicIdPartition) -> Result<(), Error>) {
+    fn complete_acks(&mut self, acks: Acks, result: &dyn Fn(&TopicIdPartition) -> Result<(), Error>) {
         for (part, offsets) in acks.0 {
             let result = result(&part);
             for (offset, _) in offsets.iter().filter(|(_, w)| **w == Acknowledge::Renew) {
-                let kept = self.renewing.remove(&(part, *offset));
-                self.ready.extend(kept.filter(|_| result.is_ok()));
+                let renewed = self.renewing.remove(&(part, *offset));
+                self.ready.extend(renewed.filter(|_| result.is_ok()));
             }
             let name = self.client.name_of_topic(part.0).cloned();
             let acknowledged = offsets.into_iter().filter(|(_, w)| *w != Acknowledge::Gap);
-            let settled = AckResult {
-                place: (name.unwrap_or_default(), part.1),
+            let ack_result = AckResult {
+                partition: (name.unwrap_or_default(), part.1),
                 offsets: acknowledged.collect(),
                 result,
             };
-            if !settled.offsets.is_empty() {
-                self.settled.push(settled);
+            if !ack_result.offsets.is_empty() {
+                self.ack_results.push(ack_result);
             }
         }
     }

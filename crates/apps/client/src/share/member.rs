@@ -65,9 +65,9 @@ impl ShareConsumer {
             }
         };
         self.member.coordinator = Some(coordinator);
-        let joins = self.member.epoch == JOIN_EPOCH;
+        let is_joining = self.member.epoch == JOIN_EPOCH;
         let request = ShareGroupHeartbeatRequest {
-            subscribed_topic_names: joins.then(|| self.topics.clone()),
+            subscribed_topic_names: is_joining.then(|| self.topics.clone()),
             ..self.heartbeat(self.member.epoch)
         };
         let connection = self
@@ -78,7 +78,7 @@ impl ShareConsumer {
         self.member.heartbeat_in_flight = true;
         // The response has the actual interval.
         self.member.next_heartbeat = Instant::now() + Duration::from_secs(1);
-        self.under_way
+        self.in_flight
             .spawn(async move { Event::Heartbeat(pending.response().await) });
         Ok(())
     }
@@ -92,7 +92,7 @@ impl ShareConsumer {
         }
     }
 
-    pub(super) fn take_heartbeat(
+    pub(super) fn on_heartbeat_response(
         &mut self,
         result: Result<ShareGroupHeartbeatResponse, Error>,
     ) -> Result<(), Error> {
@@ -119,7 +119,7 @@ impl ShareConsumer {
 
     /// Handles a heartbeat error as Kafka's clients do.
     fn heartbeat_failed(&mut self, error: &Error) -> Result<(), Error> {
-        let at = self.soon();
+        let at = self.retry_time();
         self.member.next_heartbeat = at;
         match error.code() {
             Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {

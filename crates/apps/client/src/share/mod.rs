@@ -57,24 +57,24 @@ pub struct ShareConsumer {
     sessions: BTreeMap<i32, Session>,
     /// Leaders with a fetch in flight.
     fetching: BTreeSet<i32>,
-    under_way: JoinSet<Event>,
+    in_flight: JoinSet<Event>,
     /// Acquired records that are not decompressed yet. They follow those in `ready`.
     acquired: Acquired,
     ready: VecDeque<Delivery>,
     /// Records that were returned to the caller and are not acknowledged yet.
-    held: BTreeMap<(TopicIdPartition, i64), Delivery>,
+    unacknowledged: BTreeMap<(TopicIdPartition, i64), Delivery>,
     /// Records to return again once their lock is renewed.
     renewing: BTreeMap<(TopicIdPartition, i64), Delivery>,
     /// Pending acknowledgements by leader.
     acks: BTreeMap<i32, Acks>,
-    settled: Vec<AckResult>,
+    ack_results: Vec<AckResult>,
     /// The time of the next metadata refresh.
-    refresh: Instant,
+    refresh_at: Instant,
     fetch_resume: Instant,
     failures: u32,
     /// The number of consecutive metadata responses that lacked a topic.
-    missed: u32,
-    figures: Totals,
+    missing_topic_responses: u32,
+    totals: Totals,
 }
 
 /// Totals for the metrics.
@@ -95,30 +95,30 @@ impl ShareConsumer {
             member: Membership::new(id.into()),
             sessions: BTreeMap::new(),
             fetching: BTreeSet::new(),
-            under_way: JoinSet::new(),
+            in_flight: JoinSet::new(),
             acquired: Acquired::default(),
             ready: VecDeque::new(),
-            held: BTreeMap::new(),
+            unacknowledged: BTreeMap::new(),
             renewing: BTreeMap::new(),
             acks: BTreeMap::new(),
-            settled: Vec::new(),
-            refresh: Instant::now(),
+            ack_results: Vec::new(),
+            refresh_at: Instant::now(),
             fetch_resume: Instant::now(),
             failures: 0,
-            missed: 0,
-            figures: Totals::default(),
+            missing_topic_responses: 0,
+            totals: Totals::default(),
         }
     }
 
     /// Kafka's `consumer-share-fetch-manager-metrics`.
     pub fn metrics(&self) -> Vec<Metric> {
-        let figures = &self.figures;
+        let totals = &self.totals;
         let values = [
-            ("bytes-consumed-total", figures.fetch_bytes.sum()),
-            ("fetch-size-avg", figures.fetch_bytes.mean()),
-            ("fetch-size-max", figures.fetch_bytes.max()),
-            ("fetch-total", figures.fetch_bytes.count()),
-            ("records-consumed-total", figures.records as f64),
+            ("bytes-consumed-total", totals.fetch_bytes.sum()),
+            ("fetch-size-avg", totals.fetch_bytes.mean()),
+            ("fetch-size-max", totals.fetch_bytes.max()),
+            ("fetch-total", totals.fetch_bytes.count()),
+            ("records-consumed-total", totals.records as f64),
         ];
         let group = "consumer-share-fetch-manager-metrics";
         let metric = |(name, value)| Metric { group, name, value };
@@ -127,16 +127,16 @@ impl ShareConsumer {
 
     /// Returns the first records that arrive within the timeout, if any. Unless acknowledgement is explicit, the
     /// records of the previous call are accepted.
-    pub async fn poll(&mut self, within: Duration) -> Result<Vec<Delivery>, Error> {
-        let until = Instant::now() + within;
-        self.accept_held();
+    pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<Delivery>, Error> {
+        let until = Instant::now() + timeout;
+        self.accept_unacknowledged();
         if self.acks.values().any(Acks::renews) {
             self.commit().await?;
         }
         loop {
             self.fill_ready()?;
             if !self.ready.is_empty() {
-                return Ok(self.hand_out());
+                return Ok(self.take_ready());
             }
             let wake = self.tick().await?.min(until);
             self.wait(wake).await?;
@@ -154,37 +154,37 @@ impl ShareConsumer {
         self.acquired.read_part(&mut self.ready, &mut self.acks)
     }
 
-    fn hand_out(&mut self) -> Vec<Delivery> {
+    fn take_ready(&mut self) -> Vec<Delivery> {
         let max = self.ready.len().min(self.config.poll_records_max as usize);
-        let given: Vec<Delivery> = self.ready.drain(..max).collect();
-        let keys = given.iter().map(|one| (one.part, one.record.offset));
-        self.held.extend(keys.zip(given.iter().cloned()));
-        self.figures.records += given.len() as u64;
-        given
+        let deliveries: Vec<Delivery> = self.ready.drain(..max).collect();
+        let keys = deliveries.iter().map(|delivery| (delivery.part, delivery.record.offset));
+        self.unacknowledged.extend(keys.zip(deliveries.iter().cloned()));
+        self.totals.records += deliveries.len() as u64;
+        deliveries
     }
 
-    fn accept_held(&mut self) {
+    fn accept_unacknowledged(&mut self) {
         if !self.config.is_explicit {
-            for delivery in std::mem::take(&mut self.held).into_values() {
+            for delivery in std::mem::take(&mut self.unacknowledged).into_values() {
                 self.acknowledge(&delivery, Acknowledge::Accept);
             }
         }
     }
 
     /// Acknowledges a record. The acknowledgement is sent with the next poll, or by [`ShareConsumer::commit`].
-    pub fn acknowledge(&mut self, delivery: &Delivery, what: Acknowledge) {
+    pub fn acknowledge(&mut self, delivery: &Delivery, ack_type: Acknowledge) {
         let key = (delivery.part, delivery.record.offset);
-        self.held.remove(&key);
-        if what == Acknowledge::Renew {
+        self.unacknowledged.remove(&key);
+        if ack_type == Acknowledge::Renew {
             self.renewing.insert(key, delivery.clone());
         }
         let acks = self.acks.entry(delivery.node).or_default();
-        acks.add(delivery.part, delivery.record.offset, what);
+        acks.add(delivery.part, delivery.record.offset, ack_type);
     }
 
-    /// Sends the pending acknowledgements and waits for the results, which [`ShareConsumer::settled`] returns.
+    /// Sends the pending acknowledgements and waits for the results, which [`ShareConsumer::take_ack_results`] returns.
     pub async fn commit(&mut self) -> Result<(), Error> {
-        self.accept_held();
+        self.accept_unacknowledged();
         while let Some(node) = self.acks.keys().next().copied() {
             if self.fetching.contains(&node) {
                 // A session's requests are numbered, so only one may be in flight.
@@ -197,8 +197,8 @@ impl ShareConsumer {
     }
 
     /// The results of acknowledgements since the last call.
-    pub fn settled(&mut self) -> Vec<AckResult> {
-        std::mem::take(&mut self.settled)
+    pub fn take_ack_results(&mut self) -> Vec<AckResult> {
+        std::mem::take(&mut self.ack_results)
     }
 
     /// Sends pending acknowledgements, releases the remaining records and leaves the group. Exceeding `limit` is not an
@@ -206,7 +206,7 @@ impl ShareConsumer {
     pub async fn close(&mut self, limit: Duration) -> Result<(), Error> {
         let deadline = Instant::now() + limit;
         let leaving = async {
-            self.accept_held();
+            self.accept_unacknowledged();
             for node in self.sessions.keys().copied().collect::<Vec<_>>() {
                 self.end_session(node).await;
             }
@@ -224,28 +224,28 @@ impl ShareConsumer {
 
     /// Waits for the next response until `wake`.
     async fn wait(&mut self, wake: Instant) -> Result<(), Error> {
-        if self.under_way.is_empty() {
+        if self.in_flight.is_empty() {
             tokio::time::sleep_until(wake).await;
             return Ok(());
         }
-        let Ok(Some(joined)) = timeout_at(wake, self.under_way.join_next()).await else {
+        let Ok(Some(joined)) = timeout_at(wake, self.in_flight.join_next()).await else {
             return Ok(());
         };
         match joined.expect("a request's task does not panic") {
-            Event::Fetched(node, acks, result) => self.take_fetch(node, acks, result),
-            Event::Heartbeat(result) => self.take_heartbeat(result),
+            Event::Fetched(node, acks, result) => self.on_fetch_response(node, acks, result),
+            Event::Heartbeat(result) => self.on_heartbeat_response(result),
         }
     }
 
     /// When to try again.
-    fn soon(&mut self) -> Instant {
-        let pause = self.client.config().backoff(self.failures);
+    fn retry_time(&mut self) -> Instant {
+        let backoff = self.client.config().backoff(self.failures);
         self.failures += 1;
-        Instant::now() + self.client.jittered(pause)
+        Instant::now() + self.client.jittered(backoff)
     }
 
     async fn refresh_if_needed(&mut self) -> Result<(), Error> {
-        if self.refresh > Instant::now() {
+        if self.refresh_at > Instant::now() {
             return Ok(());
         }
         let create = self.config.auto_create_topics;
@@ -254,25 +254,25 @@ impl ShareConsumer {
             Ok(response) => response,
             Err(error) if error.is_retriable() => {
                 self.client.report(&error);
-                self.refresh = self.soon();
+                self.refresh_at = self.retry_time();
                 return Ok(());
             }
             Err(error) => return Err(error),
         };
-        self.refresh = Instant::now() + self.client.config().metadata_age_max;
+        self.refresh_at = Instant::now() + self.client.config().metadata_age_max;
         for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             match Error::check_topic(name, topic.error_code) {
                 Err(error) if !error.is_retriable() => return Err(error),
                 Err(_) => {
-                    self.missed += 1;
-                    if self.missed == MISSING_REPORTED_AT {
+                    self.missing_topic_responses += 1;
+                    if self.missing_topic_responses == MISSING_REPORTED_AT {
                         let reason = format!("There is no topic {name}");
                         self.client.report(&Error::NotKnown(reason));
                     }
-                    self.refresh = self.soon();
+                    self.refresh_at = self.retry_time();
                 }
-                Ok(()) => self.missed = 0,
+                Ok(()) => self.missing_topic_responses = 0,
             }
         }
         Ok(())

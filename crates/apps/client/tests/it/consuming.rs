@@ -36,12 +36,12 @@ struct VanishingBroker {
 
 impl VanishingBroker {
     fn serve(&self, socket: &TcpStream, port: u16) {
-        let comes_later = self.vanished.load(Ordering::Relaxed);
+        let is_new_connection = self.vanished.load(Ordering::Relaxed);
         while let Some((api, header, _)) = next_request(socket) {
             if api == ApiKey::Fetch {
                 self.vanished.store(true, Ordering::Relaxed);
             }
-            if !comes_later && self.vanished.load(Ordering::Relaxed) {
+            if !is_new_connection && self.vanished.load(Ordering::Relaxed) {
                 self.ignored.fetch_add(1, Ordering::Relaxed);
                 continue;
             }

@@ -54,24 +54,24 @@ struct Broker {
     port: u16,
     rounds: Vec<Round>,
     gathered: Vec<(RequestHeader, Bytes)>,
-    got: Vec<ReceivedBatch>,
+    received: Vec<ReceivedBatch>,
     requests: usize,
     /// The last producer id issued on any connection.
     identities: Arc<AtomicI64>,
     /// The number of metadata requests. The first response names a closed port.
     metadata_requests: Arc<AtomicI64>,
     /// Whether Produce responses are sent only together with metadata that lacks their topic.
-    forgets: bool,
+    drops_topic: bool,
 }
 
 /// Starts the scripted broker and returns its port and thread.
-fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<ReceivedBatch>>) {
+fn broker(rounds: &[&[ErrorCode]], drops_topic: bool) -> (u16, JoinHandle<Vec<ReceivedBatch>>) {
     let mut rounds: Vec<Round> = rounds.iter().map(|round| round.to_vec()).collect();
     rounds.reverse();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("it is bound").port();
     let serve = move || {
-        let mut got = Vec::new();
+        let mut received = Vec::new();
         let identities = Arc::new(AtomicI64::new(6));
         let metadata_requests = Arc::new(AtomicI64::new(0));
         // The bootstrap connection, then the broker's.
@@ -86,21 +86,21 @@ fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<Receiv
                         port,
                         rounds,
                         gathered: Vec::new(),
-                        got: Vec::new(),
+                        received: Vec::new(),
                         requests: 0,
                         identities,
                         metadata_requests,
-                        forgets,
+                        drops_topic,
                     };
                     while broker.step() {}
-                    broker.got
+                    broker.received
                 })
             })
             .collect();
         for connection in connections {
-            got.extend(connection.join().expect("it does not panic"));
+            received.extend(connection.join().expect("it does not panic"));
         }
-        got
+        received
     };
     (port, std::thread::spawn(serve))
 }
@@ -115,7 +115,7 @@ impl Broker {
             ApiKey::ApiVersions => self.respond(&header, &versions(APIS)),
             ApiKey::Metadata => {
                 let metadata = self.metadata();
-                if self.forgets {
+                if self.drops_topic {
                     self.produce_gathered();
                 }
                 self.respond(&header, &metadata);
@@ -131,7 +131,7 @@ impl Broker {
             ApiKey::Produce => {
                 self.gathered.push((header, body));
                 let expected = self.rounds.last().map_or(1, Vec::len);
-                if self.gathered.len() == expected && !self.forgets {
+                if self.gathered.len() == expected && !self.drops_topic {
                     self.produce_gathered();
                 }
             }
@@ -165,7 +165,7 @@ impl Broker {
             0 => CLOSED_PORT,
             _ => self.port.into(),
         };
-        let topic = if self.forgets && !self.gathered.is_empty() {
+        let topic = if self.drops_topic && !self.gathered.is_empty() {
             MetadataResponseTopic {
                 error_code: ErrorCode::UnknownTopicOrPartition.code(),
                 ..Default::default()
@@ -204,7 +204,7 @@ impl Broker {
                 let Some(Records::Bytes(bytes)) = &part.records else {
                     panic!("no records");
                 };
-                self.take(part.index, bytes.clone(), code);
+                self.record_batch(part.index, bytes.clone(), code);
                 partition_responses.push(PartitionProduceResponse {
                     index: part.index,
                     error_code: code.code(),
@@ -225,7 +225,7 @@ impl Broker {
         self.respond(header, &response);
     }
 
-    fn take(&mut self, partition: i32, bytes: Bytes, code: ErrorCode) {
+    fn record_batch(&mut self, partition: i32, bytes: Bytes, code: ErrorCode) {
         let options = CheckOptions {
             timestamp_after_ms_max: i64::MAX,
             ..CheckOptions::default()
@@ -237,7 +237,7 @@ impl Broker {
             let value = record.expect("a good record").value.expect("a value");
             values.push(String::from_utf8(value.to_vec()).expect("text"));
         }
-        self.got.push(ReceivedBatch {
+        self.received.push(ReceivedBatch {
             request: self.requests,
             partition,
             producer: (header.producer_id(), header.base_sequence()),
@@ -257,7 +257,7 @@ fn send(
 }
 
 fn send_to(
-    (port, served): (u16, JoinHandle<Vec<ReceivedBatch>>),
+    (port, broker_thread): (u16, JoinHandle<Vec<ReceivedBatch>>),
     properties: &[(&str, &str)],
     values: &[(i32, &str)],
 ) -> (Vec<ReceivedBatch>, Vec<ErrorCode>) {
@@ -284,26 +284,26 @@ fn send_to(
         producer.flush().await.expect("it ends");
         producer.take_failed()
     });
-    let got = served.join().expect("it does not panic");
+    let received = broker_thread.join().expect("it does not panic");
     let codes = failed
         .into_iter()
         .map(|failed| failed.error.code().expect("a code"));
-    (got, codes.collect())
+    (received, codes.collect())
 }
 
-fn lines(got: &[ReceivedBatch]) -> Vec<String> {
-    let line = |got: &ReceivedBatch| {
-        let (id, sequence) = got.producer;
-        let code = match got.code {
+fn lines(received: &[ReceivedBatch]) -> Vec<String> {
+    let line = |received: &ReceivedBatch| {
+        let (id, sequence) = received.producer;
+        let code = match received.code {
             ErrorCode::None => String::new(),
             code => format!(" {}", code.name()),
         };
         format!(
             "{}: {} to {} by {id}/{sequence}{code}",
-            got.request, got.value, got.partition
+            received.request, received.value, received.partition
         )
     };
-    got.iter().map(line).collect()
+    received.iter().map(line).collect()
 }
 
 const OK: ErrorCode = ErrorCode::None;
@@ -315,7 +315,7 @@ fn requests_in_flight_are_limited_by_the_config() {
     let values = [(0, "a"), (0, "b"), (0, "c"), (0, "d"), (0, "e")];
     let rounds: &[&[ErrorCode]] = &[&[OK], &[OK; 3], &[OK]];
     let three = ("max.in.flight.requests.per.connection", "3");
-    let (got, failed) = send(rounds, &[SINGLE, three], &values);
+    let (received, failed) = send(rounds, &[SINGLE, three], &values);
     let expected = [
         "0: a to 0 by 7/0",
         "1: b to 0 by 7/1",
@@ -324,7 +324,7 @@ fn requests_in_flight_are_limited_by_the_config() {
         "4: e to 0 by 7/4",
     ];
     assert_eq!(
-        (lines(&got), failed),
+        (lines(&received), failed),
         (expected.map(str::to_string).to_vec(), vec![])
     );
 }
@@ -333,7 +333,7 @@ fn requests_in_flight_are_limited_by_the_config() {
 fn a_request_contains_a_batch_of_every_partition() {
     let values = [(0, "a"), (1, "b"), (2, "c"), (0, "d"), (3, "e")];
     let linger = ("linger.ms", "10000");
-    let (got, failed) = send(&[&[OK]], &[linger], &values);
+    let (received, failed) = send(&[&[OK]], &[linger], &values);
     let expected = [
         "0: a+d to 0 by 7/0",
         "0: b to 1 by 7/0",
@@ -341,7 +341,7 @@ fn a_request_contains_a_batch_of_every_partition() {
         "0: e to 3 by 7/0",
     ];
     assert_eq!(
-        (lines(&got), failed),
+        (lines(&received), failed),
         (expected.map(str::to_string).to_vec(), vec![])
     );
 }
@@ -349,14 +349,14 @@ fn a_request_contains_a_batch_of_every_partition() {
 #[test]
 fn no_batch_overtakes_the_first_batch_of_a_producer_id() {
     let moved = ErrorCode::NotLeaderOrFollower;
-    let (got, failed) = send(&[&[moved]], &[SINGLE], &[(0, "a"), (0, "b")]);
+    let (received, failed) = send(&[&[moved]], &[SINGLE], &[(0, "a"), (0, "b")]);
     let expected = [
         "0: a to 0 by 7/0 NOT_LEADER_OR_FOLLOWER",
         "1: a to 0 by 7/0",
         "2: b to 0 by 7/1",
     ];
     assert_eq!(
-        (lines(&got), failed),
+        (lines(&received), failed),
         (expected.map(str::to_string).to_vec(), vec![])
     );
 }
@@ -364,20 +364,20 @@ fn no_batch_overtakes_the_first_batch_of_a_producer_id() {
 #[test]
 fn batches_after_a_failed_one_are_resent_in_order() {
     let values = [(0, "first"), (0, "a"), (0, "b"), (0, "c")];
-    let (moved, behind) = (
+    let (moved, out_of_order) = (
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::OutOfOrderSequenceNumber,
     );
-    let (got, failed) = send(&[&[OK], &[moved, behind, behind]], &[SINGLE], &values);
-    let written: Vec<ReceivedBatch> = got.iter().filter(|got| got.code == OK).cloned().collect();
-    let values: Vec<&str> = written.iter().map(|got| got.value.as_str()).collect();
+    let (received, failed) = send(&[&[OK], &[moved, out_of_order, out_of_order]], &[SINGLE], &values);
+    let written: Vec<ReceivedBatch> = received.iter().filter(|received| received.code == OK).cloned().collect();
+    let values: Vec<&str> = written.iter().map(|received| received.value.as_str()).collect();
     assert_eq!(
         (values, failed),
         (vec!["first", "a", "b", "c"], vec![]),
         "{:?}",
-        lines(&got)
+        lines(&received)
     );
-    let sequences: Vec<(i64, i32)> = written.iter().map(|got| got.producer).collect();
+    let sequences: Vec<(i64, i32)> = written.iter().map(|received| received.producer).collect();
     assert_eq!(sequences, [(7, 0), (7, 1), (7, 2), (7, 3)]);
 }
 
@@ -385,30 +385,30 @@ fn batches_after_a_failed_one_are_resent_in_order() {
 #[test]
 fn batches_after_an_abandoned_one_use_a_new_producer_id() {
     let values = [(0, "first"), (0, "a"), (0, "b"), (0, "c")];
-    let (large, behind) = (
+    let (large, out_of_order) = (
         ErrorCode::MessageTooLarge,
         ErrorCode::OutOfOrderSequenceNumber,
     );
-    let (got, failed) = send(&[&[OK], &[large, behind, behind]], &[SINGLE], &values);
+    let (received, failed) = send(&[&[OK], &[large, out_of_order, out_of_order]], &[SINGLE], &values);
     assert_eq!(failed, [large]);
-    let written: Vec<String> = lines(&got).into_iter().skip(4).collect();
+    let written: Vec<String> = lines(&received).into_iter().skip(4).collect();
     assert_eq!(written, ["4: b to 0 by 8/0", "5: c to 0 by 8/1"]);
 }
 
 #[test]
 fn an_unreachable_broker_does_not_use_up_retries() {
     let once = [("retries", "0"), ("enable.idempotence", "false")];
-    let (got, failed) = send(&[&[OK]], &once, &[(0, "a")]);
-    assert_eq!((got.len(), failed), (1, vec![]));
+    let (received, failed) = send(&[&[OK]], &once, &[(0, "a")]);
+    assert_eq!((received.len(), failed), (1, vec![]));
 }
 
 /// A broker that has just started may not have the metadata of an existing topic yet.
 #[test]
 fn a_response_is_applied_even_if_the_topic_has_left_the_metadata() {
     let always = ("metadata.max.age.ms", "0");
-    let (got, failed) = send_to(broker(&[&[OK]], true), &[always], &[(0, "a")]);
+    let (received, failed) = send_to(broker(&[&[OK]], true), &[always], &[(0, "a")]);
     assert_eq!(
-        (lines(&got), failed),
+        (lines(&received), failed),
         (vec!["0: a to 0 by 7/0".into()], vec![])
     );
 }
@@ -421,7 +421,7 @@ fn an_oversized_batch_is_split_until_it_is_accepted() {
     let values = [(0, "a"), (0, "b"), (0, "c"), (0, "d")];
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let properties = [("linger.ms", "10000"), ("compression.type", codec)];
-        let (got, failed) = send(&[&[TOO_LARGE], &[TOO_LARGE]], &properties, &values);
+        let (received, failed) = send(&[&[TOO_LARGE], &[TOO_LARGE]], &properties, &values);
         let expected = [
             "0: a+b+c+d to 0 by 7/0 MESSAGE_TOO_LARGE",
             "1: a+b to 0 by 7/0 MESSAGE_TOO_LARGE",
@@ -430,7 +430,7 @@ fn an_oversized_batch_is_split_until_it_is_accepted() {
             "4: c+d to 0 by 7/2",
         ];
         assert_eq!(
-            (lines(&got), failed),
+            (lines(&received), failed),
             (expected.map(str::to_string).to_vec(), vec![]),
             "{codec}"
         );
@@ -441,14 +441,14 @@ fn an_oversized_batch_is_split_until_it_is_accepted() {
 #[test]
 fn an_oversized_batch_is_split_even_without_retries() {
     let properties = [("linger.ms", "10000"), ("retries", "0")];
-    let (got, failed) = send(&[&[TOO_LARGE]], &properties, &[(0, "a"), (0, "b")]);
+    let (received, failed) = send(&[&[TOO_LARGE]], &properties, &[(0, "a"), (0, "b")]);
     let expected = [
         "0: a+b to 0 by -1/-1 MESSAGE_TOO_LARGE",
         "1: a to 0 by -1/-1",
         "2: b to 0 by -1/-1",
     ];
     assert_eq!(
-        (lines(&got), failed),
+        (lines(&received), failed),
         (expected.map(str::to_string).to_vec(), vec![])
     );
 }
@@ -457,14 +457,14 @@ fn an_oversized_batch_is_split_even_without_retries() {
 fn only_the_oversized_record_of_a_batch_fails() {
     let linger = ("linger.ms", "10000");
     let rounds: &[&[ErrorCode]] = &[&[TOO_LARGE], &[TOO_LARGE]];
-    let (got, failed) = send(rounds, &[linger], &[(0, "LARGE"), (0, "b")]);
+    let (received, failed) = send(rounds, &[linger], &[(0, "LARGE"), (0, "b")]);
     let expected = [
         "0: LARGE+b to 0 by 7/0 MESSAGE_TOO_LARGE",
         "1: LARGE to 0 by 7/0 MESSAGE_TOO_LARGE",
         "2: b to 0 by 8/0",
     ];
     assert_eq!(
-        (lines(&got), failed),
+        (lines(&received), failed),
         (expected.map(str::to_string).to_vec(), vec![TOO_LARGE])
     );
 }

@@ -19,15 +19,15 @@ use milena_protocol::{
 
 use crate::queries;
 use crate::parts::{
-    Button, ROWS_MAX, choice, field, form, hidden, left, many, other_pages, search, table,
+    Button, ROWS_MAX, choice, field, form, hidden, left, pluralize, pagination, search, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/rights",
     name: Some("ACLs"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 const TYPES: [ResourceType; 6] = [
@@ -54,45 +54,45 @@ const OPERATIONS: [Operation; 13] = [
     Operation::TwoPhaseCommit,
 ];
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    if visit.form.is_some() {
-        return match visit.field("remove") {
-            "" => add(&mut visit).await,
-            _ => remove(&mut visit).await,
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    if ctx.form.is_some() {
+        return match ctx.field("remove") {
+            "" => add(&mut ctx).await,
+            _ => remove(&mut ctx).await,
         };
     }
-    let acls = match describe(&mut visit.client).await {
+    let acls = match describe(&mut ctx.client).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
             let body = html! { p { "The brokers have no authorizer, so every operation is allowed. To enable ACLs, set " code { "authorizer.class.name" } "." } };
             return PageResponse::page("ACLs", body);
         }
         acls => acls?,
     };
-    let verdict = match visit.field("who") {
+    let verdict = match ctx.field("who") {
         "" => None,
-        _ => Some(verdict(&visit, &acls)?),
+        _ => Some(verdict(&ctx, &acls)?),
     };
-    let filter = visit.field("find").to_lowercase();
-    let fits = |acl: &&AccessControlEntryRecord| {
+    let filter = ctx.field("find").to_lowercase();
+    let matches = |acl: &&AccessControlEntryRecord| {
         let all = [&acl.principal, &acl.resource_name];
         all.iter().any(|text| text.to_lowercase().contains(&filter))
     };
-    let found: Vec<&AccessControlEntryRecord> = acls.iter().filter(fits).collect();
-    let from: usize = visit.field("from").parse().unwrap_or(0);
-    let shown = found.iter().skip(from).take(ROWS_MAX);
+    let found: Vec<&AccessControlEntryRecord> = acls.iter().filter(matches).collect();
+    let start: usize = ctx.field("from").parse().unwrap_or(0);
+    let shown = found.iter().skip(start).take(ROWS_MAX);
     PageResponse::page(
         "ACLs",
         html! {
             h2 { "Check access" }
-            (access_form(&visit))
+            (access_form(&ctx))
             @if let Some(verdict) = verdict { (verdict) }
             h2 { "All ACLs" }
-            (search(PAGE.path, "Search", field("Principal or resource", "find", visit.field("find"), "contains")))
-            p { (many(found.len(), "ACL")) "." }
-            (rows(&visit, shown.copied()))
-            (other_pages(&visit.query, PAGE.path, from, found.len()))
+            (search(PAGE.path, "Search", field("Principal or resource", "find", ctx.field("find"), "contains")))
+            p { (pluralize(found.len(), "ACL")) "." }
+            (rows(&ctx, shown.copied()))
+            (pagination(&ctx.query, PAGE.path, start, found.len()))
             h2 { "Add an ACL" }
-            (addition(&visit))
+            (add_form(&ctx))
         },
     )
 }
@@ -123,8 +123,8 @@ async fn describe(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, 
             permission_type: acl.permission_type,
         }));
     }
-    for (at, acl) in acls.iter_mut().enumerate() {
-        acl.id = Uuid::from_parts(1, at as u64);
+    for (index, acl) in acls.iter_mut().enumerate() {
+        acl.id = Uuid::from_parts(1, index as u64);
     }
     Ok(acls)
 }
@@ -145,38 +145,38 @@ fn operations() -> Vec<(&'static str, &'static str)> {
     named.map(|name| (name, name)).collect()
 }
 
-fn access_form(visit: &PageContext) -> Markup {
+fn access_form(ctx: &PageContext) -> Markup {
     let fields = html! {
-        (field("User", "who", visit.field("who"), "alice"))
-        (choice("Operation", "operation", &operations(), visit.field("operation")))
-        (choice("Resource type", "kind", &kinds(), visit.field("kind")))
-        (field("Resource name", "name", visit.field("name"), "orders"))
-        (field("Host", "host", visit.field("host"), "127.0.0.1"))
+        (field("User", "who", ctx.field("who"), "alice"))
+        (choice("Operation", "operation", &operations(), ctx.field("operation")))
+        (choice("Resource type", "kind", &kinds(), ctx.field("kind")))
+        (field("Resource name", "name", ctx.field("name"), "orders"))
+        (field("Host", "host", ctx.field("host"), "127.0.0.1"))
     };
     search(PAGE.path, "Check", fields)
 }
 
 /// Evaluates the current ACLs with the brokers' authorizer.
-fn verdict(visit: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
-    let who = visit.field("who").to_owned();
-    let principal = if who.contains(':') {
-        Principal::parse(&who).ok_or_else(|| PageError::wrong("The principal is invalid."))?
+fn verdict(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
+    let user = ctx.field("who").to_owned();
+    let principal = if user.contains(':') {
+        Principal::parse(&user).ok_or_else(|| PageError::bad_request("The principal is invalid."))?
     } else {
-        Principal::user(&who)
+        Principal::user(&user)
     };
     let operation = OPERATIONS
         .into_iter()
-        .find(|operation| name_of(*operation) == visit.field("operation"))
-        .ok_or_else(|| PageError::wrong("The operation is unknown."))?;
-    let host = match visit.field("host") {
+        .find(|operation| name_of(*operation) == ctx.field("operation"))
+        .ok_or_else(|| PageError::bad_request("The operation is unknown."))?;
+    let host = match ctx.field("host") {
         "" => "127.0.0.1",
         host => host,
     };
     let host = host
         .parse()
-        .map_err(|_| PageError::wrong(format!("{host} is not an IP address.")))?;
-    let name = visit.field("name").to_owned();
-    let resource = match ResourceType::from_name(visit.field("kind")) {
+        .map_err(|_| PageError::bad_request(format!("{host} is not an IP address.")))?;
+    let name = ctx.field("name").to_owned();
+    let resource = match ResourceType::from_name(ctx.field("kind")) {
         Some(ResourceType::Topic) => Resource::Topic(&name),
         Some(ResourceType::Group) => Resource::Group(&name),
         Some(ResourceType::TransactionalId) => Resource::TransactionalId(&name),
@@ -211,7 +211,7 @@ fn verdict(visit: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Mar
     })
 }
 
-fn rows<'a>(visit: &PageContext, acls: impl Iterator<Item = &'a AccessControlEntryRecord>) -> Markup {
+fn rows<'a>(ctx: &PageContext, acls: impl Iterator<Item = &'a AccessControlEntryRecord>) -> Markup {
     let row = |acl: &AccessControlEntryRecord| {
         let kind = ResourceType::from_code(acl.resource_type).map_or("", ResourceType::name);
         let operation = AclOperation::from_code(acl.operation).map_or("", AclOperation::name);
@@ -223,7 +223,7 @@ fn rows<'a>(visit: &PageContext, acls: impl Iterator<Item = &'a AccessControlEnt
             html! { (operation) },
             html! { (kind) " " b { (acl.resource_name) } @if is_prefix { "…" } },
             html! { (acl.host) },
-            removal(visit, acl),
+            remove_form(ctx, acl),
         ]
     };
     let columns = [
@@ -237,7 +237,7 @@ fn rows<'a>(visit: &PageContext, acls: impl Iterator<Item = &'a AccessControlEnt
     table(&columns, acls.map(row))
 }
 
-fn removal(visit: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
+fn remove_form(ctx: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
     let codes = [
         acl.resource_type,
         acl.pattern_type,
@@ -250,7 +250,7 @@ fn removal(visit: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
         (hidden("principal", &acl.principal)) (hidden("host", &acl.host))
     };
     form(
-        visit,
+        ctx,
         PAGE.path,
         Button::Destructive("Remove"),
         fields,
@@ -258,7 +258,7 @@ fn removal(visit: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
     )
 }
 
-fn addition(visit: &PageContext) -> Markup {
+fn add_form(ctx: &PageContext) -> Markup {
     let permissions = [("allow", "Allow"), ("deny", "Deny")];
     let patterns = [("literal", "Literal"), ("prefixed", "Prefixed")];
     let fields = html! {
@@ -270,7 +270,7 @@ fn addition(visit: &PageContext) -> Markup {
         (choice("Pattern type", "pattern", &patterns, "literal"))
         (field("Host", "host", "*", "an address, or * for all"))
     };
-    let rest = "--add --{permission}-principal {principal} --operation {operation} --{permission}-host {host} --resource-pattern-type {pattern} --topic {name}";
+    let arguments = "--add --{permission}-principal {principal} --operation {operation} --{permission}-host {host} --resource-pattern-type {pattern} --topic {name}";
     let values = [
         ("permission", "allow"),
         ("operation", "READ"),
@@ -278,40 +278,40 @@ fn addition(visit: &PageContext) -> Markup {
         ("pattern", "literal"),
     ];
     let line = html! {
-        (visit.tools.line("kafka-acls", rest, &values))
+        (ctx.commands.line("kafka-acls", arguments, &values))
         p.soft { "For other resource types, replace --topic with --group, --cluster or --transactional-id." }
     };
-    form(visit, PAGE.path, Button::Normal("Add"), fields, line)
+    form(ctx, PAGE.path, Button::Normal("Add"), fields, line)
 }
 
-async fn add(visit: &mut PageContext) -> Result<PageResponse, PageError> {
-    let known = |name: &str, code: Option<i8>| {
-        code.ok_or_else(|| PageError::wrong(format!("{name:?} is not a valid choice.")))
+async fn add(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+    let require = |name: &str, code: Option<i8>| {
+        code.ok_or_else(|| PageError::bad_request(format!("{name:?} is not a valid choice.")))
     };
-    let kind = visit.field("kind");
+    let kind = ctx.field("kind");
     let name = match ResourceType::from_name(kind) {
         Some(ResourceType::Cluster) => milena_base::acl::CLUSTER_NAME,
-        _ => visit.field("name"),
+        _ => ctx.field("name"),
     };
-    let operation = visit.field("operation");
-    let permission = visit.field("permission");
-    let pattern = visit.field("pattern");
-    let principal = Principal::parse(visit.field("principal"))
-        .ok_or_else(|| PageError::wrong("A principal must have the form User:alice."))?;
+    let operation = ctx.field("operation");
+    let permission = ctx.field("permission");
+    let pattern = ctx.field("pattern");
+    let principal = Principal::parse(ctx.field("principal"))
+        .ok_or_else(|| PageError::bad_request("A principal must have the form User:alice."))?;
     let creation = AclCreation {
-        resource_type: known(kind, ResourceType::from_name(kind).map(ResourceType::code))?,
+        resource_type: require(kind, ResourceType::from_name(kind).map(ResourceType::code))?,
         resource_name: Str::copy(name),
-        resource_pattern_type: known(
+        resource_pattern_type: require(
             pattern,
             PatternType::from_name(pattern).map(PatternType::code),
         )?,
         principal: Str::copy(principal.as_str()),
-        host: Str::copy(visit.field("host")),
-        operation: known(
+        host: Str::copy(ctx.field("host")),
+        operation: require(
             operation,
             AclOperation::from_name(operation).map(AclOperation::code),
         )?,
-        permission_type: known(
+        permission_type: require(
             permission,
             Permission::from_name(permission).map(Permission::code),
         )?,
@@ -321,34 +321,34 @@ async fn add(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let request = CreateAclsRequest {
         creations: vec![creation.clone()],
     };
-    let response = visit
+    let response = ctx
         .client
         .call("createAcls", Target::Controller, &request)
         .await?;
     for result in response.results {
         Error::check(result.error_code, result.error_message.as_deref())?;
     }
-    let client = &mut visit.client;
-    let is_it = |acl: &AccessControlEntryRecord| {
+    let client = &mut ctx.client;
+    let is_created = |acl: &AccessControlEntryRecord| {
         acl.principal == creation.principal && acl.resource_name == creation.resource_name
     };
-    queries::seen(async || {
+    queries::wait_until_visible(async || {
         describe(client)
             .await
-            .is_ok_and(|all| all.iter().any(is_it))
+            .is_ok_and(|all| all.iter().any(is_created))
     })
     .await;
-    visit.done_with_warning("The ACL was added.", warning, PAGE.path)
+    ctx.redirect_with_warning("The ACL was added.", warning, PAGE.path)
 }
 
-async fn remove(visit: &mut PageContext) -> Result<PageResponse, PageError> {
-    let codes = visit.field("remove").split(' ').map(str::parse::<i8>);
+async fn remove(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+    let codes = ctx.field("remove").split(' ').map(str::parse::<i8>);
     let codes: Vec<i8> = codes.filter_map(Result::ok).collect();
     let [kind, pattern, operation, permission] = codes[..] else {
-        return Err(PageError::wrong("The form does not describe an ACL."));
+        return Err(PageError::bad_request("The form does not describe an ACL."));
     };
-    let before = describe(&mut visit.client).await?.len();
-    let text = |name| Some(Str::copy(visit.field(name)));
+    let before = describe(&mut ctx.client).await?.len();
+    let text = |name| Some(Str::copy(ctx.field(name)));
     let request = DeleteAclsRequest {
         filters: vec![DeleteAclsFilter {
             resource_type_filter: kind,
@@ -360,14 +360,14 @@ async fn remove(visit: &mut PageContext) -> Result<PageResponse, PageError> {
             permission_type: permission,
         }],
     };
-    let response = visit
+    let response = ctx
         .client
         .call("deleteAcls", Target::Controller, &request)
         .await?;
     for result in response.filter_results {
         Error::check(result.error_code, result.error_message.as_deref())?;
     }
-    let client = &mut visit.client;
-    queries::seen(async || describe(client).await.is_ok_and(|all| all.len() < before)).await;
-    visit.done("The ACL was removed.", PAGE.path)
+    let client = &mut ctx.client;
+    queries::wait_until_visible(async || describe(client).await.is_ok_and(|all| all.len() < before)).await;
+    ctx.redirect("The ACL was removed.", PAGE.path)
 }

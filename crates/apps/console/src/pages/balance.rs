@@ -9,30 +9,30 @@ use milena_admin::balance::{
 };
 use tokio::task::spawn_blocking;
 
-use crate::parts::{ROWS_MAX, bytes, choice, left, many, right, search, span, table};
+use crate::parts::{ROWS_MAX, bytes, choice, left, pluralize, right, search, duration, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/balance",
     name: Some("Balance"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let field = visit.field("broker").to_owned();
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let field = ctx.field("broker").to_owned();
     let broker = (!field.is_empty())
         .then(|| field.parse::<i32>())
         .transpose();
-    let broker = broker.map_err(|_| PageError::wrong(format!("{field} is not a broker id.")))?;
-    let state = State::fetch(&mut visit.client)
+    let broker = broker.map_err(|_| PageError::bad_request(format!("{field} is not a broker id.")))?;
+    let state = State::fetch(&mut ctx.client)
         .await
         .map_err(|failure| match failure {
             Failure::Request(error) | Failure::Incomplete { error, .. } => PageError::from(error),
-            other => PageError::wrong(other.to_string()),
+            other => PageError::bad_request(other.to_string()),
         })?;
     // Planning takes seconds in a large cluster, so it is done only when the form is submitted.
-    let is_requested = visit.query.get("broker").is_some() && visit.query.get("refresh").is_none();
+    let is_requested = ctx.query.get("broker").is_some() && ctx.query.get("refresh").is_none();
     let state = Arc::new(state);
     let proposal = if is_requested {
         Some(proposal(Arc::clone(&state), broker).await)
@@ -56,14 +56,14 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     PageResponse::page(
         "Balance",
         html! {
-            div id="now" data-fresh="5" data-from=(refresh) { (progress(&Status::of(&state))) (decommissions(&state, broker)) }
+            div id="now" data-fresh="5" data-from=(refresh) { (progress(&Status::from_state(&state))) (decommissions(&state, broker)) }
             h2 { "Plan" }
             (search(PAGE.path, "Show the plan", choice("Goal", "broker", &options, &field)))
             @match &proposal {
                 None => {},
                 Some(Ok(proposal)) => {
                     (plan(proposal))
-                    div.line { code { (visit.tools.milena(&command)) " --execute" } }
+                    div.line { code { (ctx.commands.milena(&command)) " --execute" } }
                 }
                 Some(Err(failure)) => p { "This is not possible now: " (failure) "." },
             }
@@ -110,12 +110,12 @@ fn progress(status: &Status) -> Markup {
     html! {
         @if status.transfers.is_empty() { p { "No moves are in progress." } }
         @else {
-            p { (many(status.transfers.len(), "move")) " in progress." }
+            p { (pluralize(status.transfers.len(), "move")) " in progress." }
             (table(&columns, status.transfers.iter().take(ROWS_MAX).map(row)))
         }
         p {
             @if let Some(rate) = status.throttle { "The throttle is " (bytes(rate as i64)) "/s per broker. " }
-            @if !status.others.is_empty() { "Other clients are reassigning " (many(status.others.len(), "partition")) ". " }
+            @if !status.others.is_empty() { "Other clients are reassigning " (pluralize(status.others.len(), "partition")) ". " }
             @if let Some(mode) = &status.mode { code { "balancer.mode" } " is " (mode) "." }
         }
     }
@@ -130,7 +130,7 @@ fn decommissions(state: &State, chosen: Option<i32>) -> Markup {
         .filter(|broker| is_draining(broker) || chosen == Some(broker.id));
     html! {
         @for broker in shown {
-            @match DecommissionStatus::of(state, broker.id) {
+            @match DecommissionStatus::from_state(state, broker.id) {
                 Ok(status) => p { (status.describe(broker.id)) },
                 Err(failure) => p { "The state of broker " (broker.id) " is unknown: " (failure) "." },
             }
@@ -161,8 +161,8 @@ fn plan(proposal: &Proposal) -> Markup {
         @if proposal.is_empty() { p.well { (proposal.describe_empty()) } }
         @else {
             p {
-                (many(proposal.moves.len() + proposal.dir_moves.len(), "move")) ", " (bytes(proposal.bytes() as i64))
-                " to copy. Estimated time: " (span(proposal.estimated_time.as_millis() as i64))
+                (pluralize(proposal.moves.len() + proposal.dir_moves.len(), "move")) ", " (bytes(proposal.bytes() as i64))
+                " to copy. Estimated time: " (duration(proposal.estimated_time.as_millis() as i64))
                 " at " (bytes(proposal.throttle as i64)) "/s per broker."
             }
         }

@@ -13,16 +13,16 @@ use super::brokers::{self, broker_state, disk};
 use super::topic_configuration::{DEFAULT, source, value};
 use crate::load::Load;
 use crate::parts::{
-    ROWS_MAX, bytes, count, left, many, other_pages, produce_latency, right, table, throughput,
+    ROWS_MAX, bytes, count, left, pluralize, pagination, produce_latency, right, table, throughput,
     tiles,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/brokers/{}",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The page does not refresh itself, so it can wait longer for a busy cluster than the list of brokers.
@@ -31,18 +31,18 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A topic, a partition's index, and its replicas.
 type Hosted<'a> = (&'a str, i32, &'a Partition);
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let name = visit.names[0].clone();
-    let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let name = ctx.params[0].clone();
+    let snapshot = Snapshot::take_without_topic_configs(&mut ctx.client, TIMEOUT).await?;
     let broker = name.parse().ok().and_then(|id| snapshot.brokers.get(&id));
     let broker =
-        broker.ok_or_else(|| PageError::not_there(format!("Broker {name} is not registered.")))?;
-    let load = Load::fetch(&mut visit.client, &[broker.id], None).await;
+        broker.ok_or_else(|| PageError::not_found(format!("Broker {name} is not registered.")))?;
+    let load = Load::fetch(&mut ctx.client, &[broker.id], None).await;
     let hosted = snapshot
         .partitions()
         .filter(|it| it.2.replicas.contains(&broker.id));
     let hosted: Vec<Hosted<'_>> = hosted.collect();
-    let from: usize = visit.field("from").parse().unwrap_or(0);
+    let start: usize = ctx.field("from").parse().unwrap_or(0);
     let describe = "--describe --all --entity-type brokers --entity-name {broker}";
     let body = html! {
         nav.tabs aria-label="This broker" {
@@ -63,10 +63,10 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
             Ok(configs) => (configuration(configs.0.values())),
             Err(error) => p.soft { "The configuration is unknown: " (error) },
         }
-        (visit.tools.line("kafka-configs", describe, &[("broker", &name)]))
+        (ctx.commands.line("kafka-configs", describe, &[("broker", &name)]))
         h2 id="partitions" { "Partitions" }
-        (partitions(broker, hosted.iter().skip(from).take(ROWS_MAX)))
-        (other_pages(&visit.query, &format!("{}#partitions", path(&["brokers", &name])), from, hosted.len()))
+        (partitions(broker, hosted.iter().skip(start).take(ROWS_MAX)))
+        (pagination(&ctx.query, &format!("{}#partitions", path(&["brokers", &name])), start, hosted.len()))
     };
     PageResponse::page(format!("Broker {name}"), body)
 }
@@ -117,7 +117,7 @@ fn directories(dirs: &[LogDir]) -> Markup {
 }
 
 fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
-    let (defaults, set): (Vec<_>, Vec<_>) = configs.partition(|it| it.config_source == DEFAULT);
+    let (defaults, configured): (Vec<_>, Vec<_>) = configs.partition(|it| it.config_source == DEFAULT);
     let row = |config: &&Config| {
         // The first synonym is the one in effect.
         let overridden = config.synonyms.iter().skip(1);
@@ -139,9 +139,9 @@ fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
         left("Overrides"),
     ];
     html! {
-        (table(&columns, set.iter().map(row)))
+        (table(&columns, configured.iter().map(row)))
         details {
-            summary { (many(defaults.len(), "key")) " with default values" }
+            summary { (pluralize(defaults.len(), "key")) " with default values" }
             (table(&columns, defaults.iter().map(row)))
         }
     }

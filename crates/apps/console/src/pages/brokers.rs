@@ -10,21 +10,21 @@ use milena_admin::snapshot::{Broker, LogDir};
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/brokers",
     name: Some("Brokers"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The timeout of a snapshot.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let snapshot = Snapshot::take_without_topic_configs(&mut ctx.client, TIMEOUT).await?;
     let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
-    let load = Load::fetch(&mut visit.client, &live, None).await;
+    let load = Load::fetch(&mut ctx.client, &live, None).await;
     let body = html! { div id="now" data-fresh=(STEP_SECONDS) { (brokers(&snapshot, &load)) } };
     PageResponse::page("Brokers", body)
 }
@@ -73,7 +73,7 @@ pub fn brokers(snapshot: &Snapshot, load: &Load) -> Markup {
 pub fn broker_state(broker: &Broker) -> Markup {
     html! {
         @if broker.is_fenced { span.bad { "fenced" } }
-        @else if broker.reached.is_err() { span.bad { "unreachable" } }
+        @else if broker.connectivity.is_err() { span.bad { "unreachable" } }
         @else if broker.is_cordoned() { "cordoned" }
         @else { span.good { "online" } }
     }

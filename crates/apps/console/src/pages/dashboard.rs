@@ -17,12 +17,12 @@ use crate::parts::{
     Series, bytes, count, left, produce_latency, right, table, throughput, tiles, timeline,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext, new_client};
+use crate::page::{Page, PageResponse, PageContext, new_client};
 
 pub const PAGE: Page = Page {
     path: "/",
     name: Some("Dashboard"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The number of groups whose lag is compared, and the number that the chart shows.
@@ -39,10 +39,10 @@ struct Lags {
     warnings: Vec<String>,
 }
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let mut group_client = new_client(&visit.session);
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let mut group_client = new_client(&ctx.session);
     let (snapshot, lags) = tokio::join!(
-        Snapshot::take(&mut visit.client, TIMEOUT),
+        Snapshot::take(&mut ctx.client, TIMEOUT),
         timeout(TIMEOUT, lags(&mut group_client))
     );
     let lags =
@@ -66,13 +66,13 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
         Ok(snapshot) => {
             health::check(
                 snapshot,
-                &|tool, arguments| visit.tools.remedy(tool, arguments),
+                &|tool, arguments| ctx.commands.remedy(tool, arguments),
                 &mut report,
             );
             let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
             details(
                 snapshot,
-                &Load::fetch(&mut visit.client, &live, None).await,
+                &Load::fetch(&mut ctx.client, &live, None).await,
                 &lags,
             )
         }
@@ -96,7 +96,7 @@ async fn lags(client: &mut Client) -> Result<Lags, Error> {
     all.retain(|group| group.group_type != "Share");
     let offsets = committed(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
     let fetched = lag::Lags::fetch(client, offsets.values(), lag::SMALL_LAG_MAX).await;
-    let totals = || offsets.iter().map(|(id, own)| (id, fetched.total(own)));
+    let totals = || offsets.iter().map(|(id, committed)| (id, fetched.total(committed)));
     let complete = totals().filter(|(_, lag)| !lag.is_partial());
     let mut known: Vec<(String, i64)> = complete
         .map(|(id, lag)| (id.clone(), lag.records))
@@ -131,7 +131,7 @@ fn findings(report: &Report) -> Markup {
                     }
                 }
             }
-            @for check in &report.unchecked { li.advice { b { "Not checked: " (check.about) "." } " " (check.reason) "." } }
+            @for check in &report.unchecked { li.advice { b { "Not checked: " (check.check) "." } " " (check.reason) "." } }
         }
     }
 }
@@ -157,7 +157,7 @@ fn details(snapshot: &Snapshot, load: &Load, lags: &Result<Lags, Error>) -> Mark
 fn totals(snapshot: &Snapshot) -> Markup {
     let online = snapshot
         .live_brokers()
-        .filter(|broker| broker.reached.is_ok())
+        .filter(|broker| broker.connectivity.is_ok())
         .count();
     let under_replicated = snapshot.partitions().filter(|(topic, index, partition)| {
         health::under_replicated(snapshot, topic, *index, partition)
@@ -172,7 +172,7 @@ fn totals(snapshot: &Snapshot) -> Markup {
         .sum();
     // Without the quorum, the in-sync replicas may be outdated.
     let if_known = |is_known: bool, value: String| if is_known { value } else { "–".to_owned() };
-    let figures = [
+    let totals = [
         (
             "Brokers online",
             format!("{online} of {}", snapshot.brokers.len()),
@@ -188,11 +188,11 @@ fn totals(snapshot: &Snapshot) -> Markup {
         ),
         ("Stored", if_known(is_complete, bytes(stored as i64))),
     ];
-    tiles(&figures.map(|(name, value)| (name, html! { (value) })))
+    tiles(&totals.map(|(name, value)| (name, html! { (value) })))
 }
 
 fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
-    let one = |name, points| {
+    let single_series = |name, points| {
         [Series {
             name,
             points,
@@ -215,7 +215,7 @@ fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
         div.charts.grid {
             (throughput(load))
             (produce_latency(load, "Slowest broker"))
-            (timeline("Under-replicated partitions", &one("Partitions", under_replicated), count))
+            (timeline("Under-replicated partitions", &single_series("Partitions", under_replicated), count))
             (timeline("Largest consumer lags (records)", &largest, count))
         }
         @for omission in load.omissions() { p.soft { (omission) } }

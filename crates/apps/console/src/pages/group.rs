@@ -11,34 +11,34 @@ use milena_web::path;
 use super::brokers;
 use crate::lag::{Lags, Offsets};
 use crate::parts::{
-    self, Button, check_confirmed, confirm, count, form, hidden, last_hour, left, many, right,
-    span, table,
+    self, Button, check_confirmed, confirm, count, form, hidden, last_hour, left, pluralize, right,
+    duration, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/groups/{}",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The pages of a group, by the last part of their path.
 const TABS: [(&str, &str); 2] = [("", "Members and lag"), ("offsets", "Reset offsets")];
 
-pub fn tabs(group: &str, here: &str) -> Markup {
-    parts::tabs("This group", &["groups", group], &TABS, here)
+pub fn tabs(group: &str, active: &str) -> Markup {
+    parts::tabs("This group", &["groups", group], &TABS, active)
 }
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let id = visit.names[0].clone();
-    if visit.form.is_some() {
-        check_confirmed(&visit, &id)?;
-        groups::delete(&mut visit.client, &id).await?;
-        return visit.done(format!("The group {id} was deleted."), "/groups");
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let id = ctx.params[0].clone();
+    if ctx.form.is_some() {
+        check_confirmed(&ctx, &id)?;
+        groups::delete(&mut ctx.client, &id).await?;
+        return ctx.redirect(format!("The group {id} was deleted."), "/groups");
     }
-    let group = describe(&mut visit.client, &id).await?;
-    let offsets = groups::committed_by(&mut visit.client, &id)
+    let group = describe(&mut ctx.client, &id).await?;
+    let offsets = groups::committed_offsets(&mut ctx.client, &id)
         .await?
         .into_iter();
     let offsets: Offsets = offsets
@@ -49,8 +49,8 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let assigned: Offsets = assigned
         .map(|partition| (partition.clone(), i64::MAX))
         .collect();
-    let lags = Lags::fetch(&mut visit.client, [&offsets, &assigned], i64::MAX).await;
-    let samples = groups::lag_history(&mut visit.client, &id).await;
+    let lags = Lags::fetch(&mut ctx.client, [&offsets, &assigned], i64::MAX).await;
+    let samples = groups::lag_history(&mut ctx.client, &id).await;
     PageResponse::page(
         id.clone(),
         html! {
@@ -69,8 +69,8 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
                 h2 { "Last hour" }
                 (history(&samples.unwrap_or_default()))
             }
-            (visit.tools.line("kafka-consumer-groups", "--describe --group {group}", &[("group", &id)]))
-            @if group.state == "Empty" { (deletion(&visit, &id)) }
+            (ctx.commands.line("kafka-consumer-groups", "--describe --group {group}", &[("group", &id)]))
+            @if group.state == "Empty" { (delete_form(&ctx, &id)) }
         },
     )
 }
@@ -128,7 +128,7 @@ fn members(members: &[Member]) -> Markup {
 fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
     let all: BTreeSet<&TopicPartition> = assigned.chain(offsets.keys()).collect();
-    let reader = |partition: &TopicPartition| {
+    let consumer_of = |partition: &TopicPartition| {
         let mut members = group.members.iter();
         members.find(|member| member.assigned.contains(partition))
     };
@@ -137,7 +137,7 @@ fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
         let (topic, index) = partition;
         let offset = offsets.get(partition).copied();
         let lag = offset
-            .map(|offset| lags.of(partition, offset))
+            .map(|offset| lags.for_partition(partition, offset))
             .unwrap_or_default();
         vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },
@@ -146,7 +146,7 @@ fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
             number(lags.end_offsets.get(partition).copied()),
             html! { (lag) },
             lag.time(),
-            html! { @if let Some(member) = reader(partition) { (member.client_id) } @else { "–" } },
+            html! { @if let Some(member) = consumer_of(partition) { (member.client_id) } @else { "–" } },
         ]
     };
     let total = lags.total(offsets);
@@ -164,7 +164,7 @@ fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
             "Lag: "
             @if !total.is_known() { "unknown" } @else {
                 @if total.is_partial() { "at least " }
-                (many(total.records as usize, "record"))
+                (pluralize(total.records as usize, "record"))
             }
             @if total.age_ms.is_some() { " (" (total.time()) ")" }
             "."
@@ -174,8 +174,8 @@ fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
 }
 
 fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
-    let values = |of: fn(&Lag) -> i64| -> Vec<(i16, i64)> {
-        lags.iter().map(|(ago, lag)| (*ago, of(lag))).collect()
+    let values = |value_of: fn(&Lag) -> i64| -> Vec<(i16, i64)> {
+        lags.iter().map(|(ago, lag)| (*ago, value_of(lag))).collect()
     };
     html! {
         @if lags.is_empty() {
@@ -183,14 +183,14 @@ fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
         } @else {
             div.charts {
                 (last_hour("Lag in records", &values(|lag| lag.records), count))
-                (last_hour("Time lag", &values(|lag| i64::from(lag.seconds) * 1000), span))
+                (last_hour("Time lag", &values(|lag| i64::from(lag.seconds) * 1000), duration))
             }
         }
     }
 }
 
-fn deletion(visit: &PageContext, id: &str) -> Markup {
-    let line = visit.tools.line(
+fn delete_form(ctx: &PageContext, id: &str) -> Markup {
+    let line = ctx.commands.line(
         "kafka-consumer-groups",
         "--delete --group {group}",
         &[("group", id)],
@@ -199,6 +199,6 @@ fn deletion(visit: &PageContext, id: &str) -> Markup {
     html! {
         h2 { "Delete" }
         p.soft { "This deletes the group's committed offsets, but no records." }
-        (form(visit, &path(&["groups", id]), Button::Destructive("Delete group"), fields, line))
+        (form(ctx, &path(&["groups", id]), Button::Destructive("Delete group"), fields, line))
     }
 }

@@ -11,15 +11,15 @@ use milena_web::path;
 use super::group::tabs;
 use super::records::filter::time;
 use crate::queries::{self, OffsetSpec};
-use crate::parts::{Button, choice, count, field, form, hidden, left, many, right, search, table};
+use crate::parts::{Button, choice, count, field, form, hidden, left, pluralize, right, search, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 const TAB: &str = "offsets";
 pub const PAGE: Page = Page {
     path: "/groups/{}/offsets",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 const TARGETS: [(&str, &str); 5] = [
@@ -33,28 +33,28 @@ const TARGETS: [(&str, &str); 5] = [
 /// The current and the new offset of each partition.
 type Plan = BTreeMap<TopicPartition, (Option<i64>, i64)>;
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let group = visit.names[0].clone();
-    let committed = groups::committed_by(&mut visit.client, &group).await?;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let group = ctx.params[0].clone();
+    let committed = groups::committed_offsets(&mut ctx.client, &group).await?;
     let committed: BTreeMap<TopicPartition, i64> = committed
         .into_iter()
         .map(|(partition, (offset, _))| (partition, offset))
         .collect();
-    let to = visit.field("to").to_owned();
-    let plan = if to.is_empty() {
+    let target = ctx.field("to").to_owned();
+    let plan = if target.is_empty() {
         None
     } else {
-        Some(plan(&mut visit, &to, &committed).await?)
+        Some(plan(&mut ctx, &target, &committed).await?)
     };
-    if let (Some(_), Some(plan)) = (&visit.form, &plan) {
-        return set(&mut visit, &group, plan).await;
+    if let (Some(_), Some(plan)) = (&ctx.form, &plan) {
+        return apply(&mut ctx, &group, plan).await;
     }
     let mut topics: Vec<&str> = committed.keys().map(|(topic, _)| &**topic).collect();
     topics.dedup();
     let fields = html! {
-        (field("Topic", "topic", visit.field("topic"), topics.first().copied().unwrap_or("orders")))
-        (choice("Reset to", "to", &TARGETS, &to))
-        (field("Time, offset or shift", "at", visit.field("at"), "2h, 1700, -10"))
+        (field("Topic", "topic", ctx.field("topic"), topics.first().copied().unwrap_or("orders")))
+        (choice("Reset to", "to", &TARGETS, &target))
+        (field("Time, offset or shift", "at", ctx.field("at"), "2h, 1700, -10"))
     };
     PageResponse::page(
         group.clone(),
@@ -62,30 +62,30 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
             (tabs(&group, TAB))
             p.soft { "Stop the group's members first. If no topic is given, all topics with committed offsets are reset." }
             (search(&path(&["groups", &group, TAB]), "Preview", fields))
-            @if let Some(plan) = &plan { (shown(&visit, &group, plan)) }
+            @if let Some(plan) = &plan { (preview(&ctx, &group, plan)) }
         },
     )
 }
 
 async fn plan(
-    visit: &mut PageContext,
-    to: &str,
+    ctx: &mut PageContext,
+    target: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Plan, PageError> {
     let (topic, at) = (
-        visit.field("topic").to_owned(),
-        visit.field("at").to_owned(),
+        ctx.field("topic").to_owned(),
+        ctx.field("at").to_owned(),
     );
-    let client = &mut visit.client;
+    let client = &mut ctx.client;
     let partitions = partitions(client, &topic, committed).await?;
-    let begins = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
+    let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
     let end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
     let number = || -> Result<i64, PageError> {
         at.parse()
-            .map_err(|_| PageError::wrong(format!("{at:?} is not a number.")))
+            .map_err(|_| PageError::bad_request(format!("{at:?} is not a number.")))
     };
-    let targets = match to {
-        "earliest" => begins.clone(),
+    let targets = match target {
+        "earliest" => start_offsets.clone(),
         "latest" => end_offsets.clone(),
         "time" => {
             let mut found =
@@ -101,27 +101,27 @@ async fn plan(
                 .collect()
         }
         "shift" => {
-            let by = number()?;
+            let shift = number()?;
             let shifted = |(partition, offset): (&TopicPartition, &i64)| {
-                (partition.clone(), offset.saturating_add(by))
+                (partition.clone(), offset.saturating_add(shift))
             };
-            let own = committed
+            let existing = committed
                 .iter()
                 .filter(|(partition, _)| end_offsets.contains_key(*partition));
-            own.map(shifted).collect()
+            existing.map(shifted).collect()
         }
         other => {
-            return Err(PageError::wrong(format!(
+            return Err(PageError::bad_request(format!(
                 "{other:?} is not a valid reset target."
             )));
         }
     };
-    let within = |(partition, offset): (TopicPartition, i64)| {
-        let (begin, end) = (*begins.get(&partition)?, *end_offsets.get(&partition)?);
+    let clamp = |(partition, offset): (TopicPartition, i64)| {
+        let (begin, end) = (*start_offsets.get(&partition)?, *end_offsets.get(&partition)?);
         let before = committed.get(&partition).copied();
         Some((partition, (before, offset.clamp(begin, end.max(begin)))))
     };
-    Ok(targets.into_iter().filter_map(within).collect())
+    Ok(targets.into_iter().filter_map(clamp).collect())
 }
 
 /// All partitions of the topic or, without a topic, those with committed offsets. It also loads their leaders.
@@ -141,7 +141,7 @@ async fn partitions(
     let mut topics: Vec<Str> = committed.keys().map(|(topic, _)| topic.clone()).collect();
     topics.dedup();
     if topics.is_empty() {
-        return Err(PageError::wrong(
+        return Err(PageError::bad_request(
             "This group has no committed offsets. Enter a topic.",
         ));
     }
@@ -149,15 +149,15 @@ async fn partitions(
     Ok(committed.keys().cloned().collect())
 }
 
-fn shown(visit: &PageContext, group: &str, plan: &Plan) -> Markup {
+fn preview(ctx: &PageContext, group: &str, plan: &Plan) -> Markup {
     let row = |(partition, (before, after)): (&TopicPartition, &(Option<i64>, i64))| {
-        let by = before.map(|before| after - before);
+        let shift = before.map(|before| after - before);
         vec![
             html! { (partition.0) },
             html! { (partition.1) },
             html! { (before.map_or("–".into(), count)) },
             html! { (count(*after)) },
-            html! { (by.map_or("–".into(), count)) },
+            html! { (shift.map_or("–".into(), count)) },
         ]
     };
     let columns = [
@@ -167,57 +167,57 @@ fn shown(visit: &PageContext, group: &str, plan: &Plan) -> Markup {
         right("New offset"),
         right("Change"),
     ];
-    let (topic, to, at) = (visit.field("topic"), visit.field("to"), visit.field("at"));
-    let flag = match to {
+    let (topic, target, at) = (ctx.field("topic"), ctx.field("to"), ctx.field("at"));
+    let flag = match target {
         "earliest" => "--to-earliest",
         "latest" => "--to-latest",
         "time" => "--to-datetime {at}",
         "offset" => "--to-offset {at}",
         _ => "--shift-by {at}",
     };
-    let rest = format!(
+    let arguments = format!(
         "--reset-offsets --group {{group}}[ --topic {{topic}}][!topic  --all-topics] {flag} --execute"
     );
-    let iso = match to {
+    let iso = match target {
         "time" => time(at, now_millis())
             .map(crate::parts::utc)
             .unwrap_or_default(),
         _ => at.to_owned(),
     };
-    let line = visit.tools.text(
+    let line = ctx.commands.text(
         "kafka-consumer-groups",
-        &rest,
+        &arguments,
         &[
             ("group", group),
             ("topic", topic),
             ("at", iso.trim_end_matches('Z')),
         ],
     );
-    let fields = html! { (hidden("topic", topic)) (hidden("to", to)) (hidden("at", at)) };
+    let fields = html! { (hidden("topic", topic)) (hidden("to", target)) (hidden("at", at)) };
     html! {
         h2 { "Preview" }
         (table(&columns, plan.iter().map(row)))
-        (form(visit, &path(&["groups", group, TAB]), Button::Destructive("Reset offsets"), fields, html! { div.line { code { (line) } } }))
+        (form(ctx, &path(&["groups", group, TAB]), Button::Destructive("Reset offsets"), fields, html! { div.line { code { (line) } } }))
     }
 }
 
-async fn set(visit: &mut PageContext, group: &str, plan: &Plan) -> Result<PageResponse, PageError> {
+async fn apply(ctx: &mut PageContext, group: &str, plan: &Plan) -> Result<PageResponse, PageError> {
     // For a group with members, the broker would return an unhelpful error code.
-    if let Ok(described) = groups::describe(&mut visit.client, group).await
+    if let Ok(described) = groups::describe(&mut ctx.client, group).await
         && !described.members.is_empty()
     {
-        let members = many(described.members.len(), "member");
-        return Err(PageError::wrong(format!(
+        let members = pluralize(described.members.len(), "member");
+        return Err(PageError::bad_request(format!(
             "The offsets were not reset because the group has {members}. Stop them first."
         )));
     }
     let offsets = plan
         .iter()
         .map(|(partition, (_, after))| (partition.clone(), *after));
-    groups::commit(&mut visit.client, group, &offsets.collect()).await?;
-    let done = format!(
+    groups::commit(&mut ctx.client, group, &offsets.collect()).await?;
+    let notice = format!(
         "The offsets of {} were reset.",
-        many(plan.len(), "partition")
+        pluralize(plan.len(), "partition")
     );
-    visit.done(done, &path(&["groups", group]))
+    ctx.redirect(notice, &path(&["groups", group]))
 }

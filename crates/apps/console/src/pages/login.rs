@@ -17,43 +17,43 @@ pub fn redirect(request: &Request) -> Response {
         "/" => Response::see_other("/login"),
         _ if request.method() != "GET" => Response::see_other("/login"),
         path => {
-            let to = Pairs(vec![("to".into(), path.to_owned())]);
-            Response::see_other(&format!("/login?{}", to.encode()))
+            let target = Pairs(vec![("to".into(), path.to_owned())]);
+            Response::see_other(&format!("/login?{}", target.encode()))
         }
     }
 }
 
 pub async fn handle(site: &Site, mut request: Request, browser: IpAddr) -> Response {
     let query = request.query();
-    let to = own_path(query.get("to").unwrap_or("/")).to_owned();
-    let shown = match request.method() {
+    let target = local_path(query.get("to").unwrap_or("/")).to_owned();
+    let credentials = match request.method() {
         "POST" => match request.form(site::LOGIN_BYTES_MAX).await {
             Ok(form) => form,
-            Err(refused) => return refused,
+            Err(rejection) => return rejection,
         },
         // The URL in the startup line includes the token.
         _ if site.sessions.requires_token() && query.get("token").is_some() => query,
         _ => return page(site, None),
     };
-    match log_in(site, &shown, browser).await {
-        Ok(session) => site.enter(&request, session, &to),
+    match log_in(site, &credentials, browser).await {
+        Ok(session) => site.start_session(&request, session, &target),
         Err(error) => page(site, Some(&error)),
     }
 }
 
 /// Prevents a redirect to another site.
-fn own_path(to: &str) -> &str {
-    let is_own =
-        to.starts_with('/') && !to.starts_with("//") && !to.contains(['\\', '\n', '\r', '\t']);
-    if is_own { to } else { "/" }
+fn local_path(target: &str) -> &str {
+    let is_local =
+        target.starts_with('/') && !target.starts_with("//") && !target.contains(['\\', '\n', '\r', '\t']);
+    if is_local { target } else { "/" }
 }
 
 async fn log_in(
     site: &Site,
-    shown: &Pairs,
+    credentials: &Pairs,
     browser: IpAddr,
 ) -> Result<std::sync::Arc<Session>, PageError> {
-    let field = |name| shown.get(name).unwrap_or_default();
+    let field = |name| credentials.get(name).unwrap_or_default();
     let (login, config) = match site.connector.has_users() {
         true => {
             let user = field("user").trim();
@@ -67,7 +67,7 @@ async fn log_in(
             })?;
             (Some((user, field("password"))), config)
         }
-        false if site.sessions.opens(field("token").trim()) => (None, site.connector.anonymous()?),
+        false if site.sessions.accepts_token(field("token").trim()) => (None, site.connector.anonymous()?),
         false => {
             return Err(PageError::new(403, "Invalid token."));
         }
@@ -84,13 +84,13 @@ fn page(site: &Site, error: Option<&PageError>) -> Response {
             button { "Log in" }
         }
     };
-    let frame = Layout {
+    let layout = Layout {
         session: None,
         page: None,
         title: "Log in",
         notice: None,
     };
-    site::html(error.map_or(200, |error| error.status), frame.around(&body))
+    site::html(error.map_or(200, |error| error.status), layout.wrap(&body))
 }
 
 fn user_fields() -> Markup {
@@ -110,11 +110,11 @@ fn token_field() -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use super::own_path;
+    use super::local_path;
 
     #[test]
     fn a_login_never_redirects_to_another_site() {
-        assert_eq!(own_path("/topics/a?b=c"), "/topics/a?b=c");
+        assert_eq!(local_path("/topics/a?b=c"), "/topics/a?b=c");
         for foreign in [
             "//evil.example",
             "https://evil.example",
@@ -122,7 +122,7 @@ mod tests {
             "",
             "/\t/evil.example",
         ] {
-            assert_eq!(own_path(foreign), "/");
+            assert_eq!(local_path(foreign), "/");
         }
     }
 }

@@ -23,7 +23,7 @@ mod topic_groups;
 mod topics;
 mod users;
 
-use crate::visit::Page;
+use crate::page::Page;
 
 /// All pages. Those with a name appear in the navigation bar, in this order.
 pub const PAGES: &[&Page] = &[
@@ -58,20 +58,20 @@ pub const PAGES: &[&Page] = &[
 pub fn find(parts: &[String]) -> Option<(&'static Page, Vec<String>)> {
     PAGES
         .iter()
-        .find_map(|page| Some((*page, names(page.path, parts)?)))
+        .find_map(|page| Some((*page, match_path(page.path, parts)?)))
 }
 
-fn names(path: &str, parts: &[String]) -> Option<Vec<String>> {
+fn match_path(path: &str, parts: &[String]) -> Option<Vec<String>> {
     let pattern: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
-    let fits = |(pattern, part): (&&str, &String)| *pattern == "{}" || *pattern == part;
-    if pattern.len() != parts.len() || !pattern.iter().zip(parts).all(fits) {
+    let matches = |(pattern, part): (&&str, &String)| *pattern == "{}" || *pattern == part;
+    if pattern.len() != parts.len() || !pattern.iter().zip(parts).all(matches) {
         return None;
     }
-    let named = pattern
+    let params = pattern
         .iter()
         .zip(parts)
         .filter(|(pattern, _)| **pattern == "{}");
-    Some(named.map(|(_, part)| part.clone()).collect())
+    Some(params.map(|(_, part)| part.clone()).collect())
 }
 
 #[cfg(test)]
@@ -82,7 +82,7 @@ mod tests {
     fn braces_match_one_segment() {
         let found = |path, requested: &str| {
             let parts: Vec<String> = requested.split(' ').map(str::to_owned).collect();
-            names(path, &parts)
+            match_path(path, &parts)
         };
         assert_eq!(
             found("/topics/{}/records", "topics a/b records"),

@@ -9,12 +9,12 @@ use milena_web::path;
 
 use crate::parts::{Button, choice, field, form};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/new-topic",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 const ARGUMENTS: &str = "--create --topic {topic}[ --partitions {partitions}][ --replication-factor {replicas}][ --config cleanup.policy={cleanup}]";
@@ -25,9 +25,9 @@ const CLEANUPS: [(&str, &str); 4] = [
     ("compact,delete", "compact and delete"),
 ];
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    if visit.form.is_some() {
-        return create(&mut visit).await;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    if ctx.form.is_some() {
+        return create(&mut ctx).await;
     }
     let fields = html! {
         (field("Name", "topic", "", "orders"))
@@ -35,19 +35,19 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
         (field("Replication factor", "replicas", "", "broker default"))
         (choice("Cleanup policy", "cleanup", &CLEANUPS, ""))
     };
-    let line = visit.tools.line("kafka-topics", ARGUMENTS, &[]);
+    let line = ctx.commands.line("kafka-topics", ARGUMENTS, &[]);
     PageResponse::page(
         "New topic",
-        form(&visit, PAGE.path, Button::Normal("Create"), fields, line),
+        form(&ctx, PAGE.path, Button::Normal("Create"), fields, line),
     )
 }
 
-async fn create(visit: &mut PageContext) -> Result<PageResponse, PageError> {
+async fn create(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let topic = CreatableTopic {
-        name: Str::copy(visit.field("topic")),
-        num_partitions: number(visit, "partitions")?,
-        replication_factor: number(visit, "replicas")?,
-        configs: match visit.field("cleanup") {
+        name: Str::copy(ctx.field("topic")),
+        num_partitions: number(ctx, "partitions")?,
+        replication_factor: number(ctx, "replicas")?,
+        configs: match ctx.field("cleanup") {
             "" => Vec::new(),
             policy => vec![CreatableTopicConfig {
                 name: "cleanup.policy".into(),
@@ -59,29 +59,29 @@ async fn create(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let name = topic.name.to_string();
     let request = CreateTopicsRequest {
         topics: vec![topic],
-        timeout_ms: visit.client.config().request_timeout.as_millis() as i32,
+        timeout_ms: ctx.client.config().request_timeout.as_millis() as i32,
         validate_only: false,
     };
-    let made = ErrorCode::TopicAlreadyExists;
+    let already_exists = ErrorCode::TopicAlreadyExists;
     let create = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
         let response = connection.call(&request).await?;
         let mut topics = response.topics.iter();
         topics.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
-    visit.client.change("createTopics", made, create).await?;
-    visit.done(
+    ctx.client.change("createTopics", already_exists, create).await?;
+    ctx.redirect(
         format!("The topic {name} was created."),
         &path(&["topics", &name]),
     )
 }
 
 /// An empty field yields −1, which selects the broker's default.
-fn number<N: std::str::FromStr + From<i8>>(visit: &PageContext, name: &str) -> Result<N, PageError> {
-    match visit.field(name) {
+fn number<N: std::str::FromStr + From<i8>>(ctx: &PageContext, name: &str) -> Result<N, PageError> {
+    match ctx.field(name) {
         "" => Ok(N::from(-1)),
         text => text
             .parse()
-            .map_err(|_| PageError::wrong(format!("{text} is not a valid number of {name}."))),
+            .map_err(|_| PageError::bad_request(format!("{text} is not a valid number of {name}."))),
     }
 }

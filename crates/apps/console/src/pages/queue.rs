@@ -6,25 +6,25 @@ use milena_client::share::{Backlog, BacklogRecords};
 use milena_web::path;
 
 use crate::lag::backlog;
-use crate::parts::{count, left, right, span, table};
+use crate::parts::{count, left, right, duration, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/queues/{}",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let id = visit.names[0].clone();
-    let all = backlog(&mut visit.client, &id).await?;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let id = ctx.params[0].clone();
+    let all = backlog(&mut ctx.client, &id).await?;
     let rows = all.iter().map(|((topic, partition), backlog)| {
         let mut cells = vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },
             html! { (partition) },
         ];
-        cells.extend(piles(backlog.as_ref()));
+        cells.extend(backlog_cells(backlog.as_ref()));
         cells
     });
     let columns = [
@@ -35,7 +35,7 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
         right("Delayed"),
         right("Dead"),
     ];
-    let line = visit.tools.line(
+    let line = ctx.commands.line(
         "kafka-share-groups",
         "--describe --backlog --group {group}",
         &[("group", &id)],
@@ -54,18 +54,18 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     )
 }
 
-fn piles(backlog: Option<&Backlog>) -> Vec<Markup> {
+fn backlog_cells(backlog: Option<&Backlog>) -> Vec<Markup> {
     let Some(backlog) = backlog else {
         // An Apache Kafka broker leads the partition.
         return vec![html! { "–" }; 4];
     };
-    let cell = |pile: BacklogRecords| {
-        let age = pile
-            .first_made
-            .map(|made| span(now_millis().saturating_sub(made)));
+    let cell = |bucket: BacklogRecords| {
+        let age = bucket
+            .first_timestamp
+            .map(|timestamp| duration(now_millis().saturating_sub(timestamp)));
         html! {
-            (count(pile.records))
-            @if let Some(age) = age.filter(|_| pile.records > 0) { div.soft { "oldest: " (age) } }
+            (count(bucket.records))
+            @if let Some(age) = age.filter(|_| bucket.records > 0) { div.soft { "oldest: " (age) } }
         }
     };
     [backlog.ready, backlog.locked, backlog.delayed, backlog.dead]

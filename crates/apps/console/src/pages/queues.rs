@@ -6,34 +6,34 @@ use milena_client::share::Backlog;
 use milena_web::path;
 
 use crate::lag::backlog;
-use crate::parts::{ROWS_MAX, count, field, left, many, other_pages, right, search, table};
+use crate::parts::{ROWS_MAX, count, field, left, pluralize, pagination, right, search, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/queues",
     name: Some("Queues"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// Records are counted for only this many groups, because each takes several requests.
 const COUNTED_MAX: usize = 20;
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let filter = visit.field("find").to_lowercase();
-    let from: usize = visit.field("from").parse().unwrap_or(0);
-    let mut all = groups::list_all(&mut visit.client).await?;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let filter = ctx.field("find").to_lowercase();
+    let start: usize = ctx.field("from").parse().unwrap_or(0);
+    let mut all = groups::list_all(&mut ctx.client).await?;
     all.retain(|group| group.group_type == "Share" && group.id.to_lowercase().contains(&filter));
     let found = all.len();
-    let shown: Vec<GroupListing> = all.into_iter().skip(from).take(ROWS_MAX).collect();
+    let shown: Vec<GroupListing> = all.into_iter().skip(start).take(ROWS_MAX).collect();
     let mut rows = Vec::new();
-    for (at, group) in shown.iter().enumerate() {
-        let counted = if at < COUNTED_MAX {
-            backlog(&mut visit.client, &group.id).await.ok()
+    for (index, group) in shown.iter().enumerate() {
+        let counted = if index < COUNTED_MAX {
+            backlog(&mut ctx.client, &group.id).await.ok()
         } else {
             None
         };
-        let totals = counted.map(|own| sums(own.values().flatten()));
+        let totals = counted.map(|backlogs| sums(backlogs.values().flatten()));
         rows.push(row(group, totals));
     }
     let columns = [
@@ -48,21 +48,21 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
         "Queues",
         html! {
             div.toolbar {
-                (search(PAGE.path, "Search", field("Name", "find", visit.field("find"), "contains")))
-                span.soft { (many(found, "share group")) ". Each record is delivered to one member of a share group." }
+                (search(PAGE.path, "Search", field("Name", "find", ctx.field("find"), "contains")))
+                span.soft { (pluralize(found, "share group")) ". Each record is delivered to one member of a share group." }
             }
             (table(&columns, rows))
-            (other_pages(&visit.query, PAGE.path, from, found))
-            (visit.tools.line("kafka-share-groups", "--list --state", &[]))
+            (pagination(&ctx.query, PAGE.path, start, found))
+            (ctx.commands.line("kafka-share-groups", "--list --state", &[]))
         },
     )
 }
 
 /// Records that are ready, locked, delayed and dead.
 fn sums<'a>(all: impl Iterator<Item = &'a Backlog>) -> [i64; 4] {
-    all.fold([0; 4], |sums, own| {
-        let own = [own.ready, own.locked, own.delayed, own.dead];
-        std::array::from_fn(|at| sums[at] + own[at].records)
+    all.fold([0; 4], |sums, backlog| {
+        let backlog = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
+        std::array::from_fn(|index| sums[index] + backlog[index].records)
     })
 }
 
@@ -71,7 +71,7 @@ fn row(group: &GroupListing, totals: Option<[i64; 4]>) -> Vec<Markup> {
         html! { a href=(path(&["queues", &group.id])) { (group.id) } },
         html! { (group.state) },
     ];
-    let number = |at: usize| html! { (totals.map_or("–".into(), |totals| count(totals[at]))) };
+    let number = |index: usize| html! { (totals.map_or("–".into(), |totals| count(totals[index]))) };
     cells.extend((0..4).map(number));
     cells
 }

@@ -6,14 +6,14 @@ use milena_protocol::DescribeClientQuotasRequest;
 use milena_protocol::describe_client_quotas_response::EntryData;
 
 use crate::queries;
-use crate::parts::{Button, choice, count, field, form, left, many, right, table};
+use crate::parts::{Button, choice, count, field, form, left, pluralize, right, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/quotas",
     name: Some("Quotas"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// Kafka's keys, with their labels.
@@ -33,33 +33,33 @@ const ENTITIES: [(&str, &str, &str); 3] = [
 /// Selects the default entity.
 const DEFAULT: &str = "*";
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    if visit.form.is_some() {
-        return set(&mut visit).await;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    if ctx.form.is_some() {
+        return set(&mut ctx).await;
     }
-    let all = describe(&mut visit.client).await?;
+    let all = describe(&mut ctx.client).await?;
     let fields = html! {
-        @for (name, label, _) in ENTITIES { (field(label, name, visit.field(name), "* for the default")) }
-        (choice("Quota", "key", &KEYS, visit.field("key")))
+        @for (name, label, _) in ENTITIES { (field(label, name, ctx.field(name), "* for the default")) }
+        (choice("Quota", "key", &KEYS, ctx.field("key")))
         (field("Value", "value", "", "empty to remove"))
     };
     let entities = ENTITIES
         .map(|(name, _, kind)| format!("[?{name} --entity-type {kind} --entity-name {{{name}}} ]"));
-    let rest = format!(
+    let arguments = format!(
         "--alter {}[?value --add-config {{key}}={{value}}][!value --delete-config {{key}}]",
         entities.concat()
     );
-    let line = visit
-        .tools
-        .line("kafka-configs", &rest, &[("key", KEYS[0].0)]);
+    let line = ctx
+        .commands
+        .line("kafka-configs", &arguments, &[("key", KEYS[0].0)]);
     PageResponse::page(
         "Quotas",
         html! {
-            p { (many(all.len(), "quota")) ". The most specific one applies: user and client id together, then the user, then the client id." }
+            p { (pluralize(all.len(), "quota")) ". The most specific one applies: user and client id together, then the user, then the client id." }
             (rows(&all))
             h2 { "Set a quota" }
             p.soft { "* sets the default for entities without their own quota. On the command line, use --entity-default instead of a name." }
-            (form(&visit, PAGE.path, Button::Normal("Set"), fields, line))
+            (form(&ctx, PAGE.path, Button::Normal("Set"), fields, line))
         },
     )
 }
@@ -74,18 +74,18 @@ async fn describe(client: &mut Client) -> Result<Vec<EntryData>, Error> {
 }
 
 fn rows(all: &[EntryData]) -> Markup {
-    let meaning = |key: &str| {
-        let own = KEYS.iter().find(|(own, _)| *own == key);
-        own.map_or(key.to_owned(), |(_, meaning)| (*meaning).to_owned())
+    let label = |key: &str| {
+        let found = KEYS.iter().find(|(found, _)| *found == key);
+        found.map_or(key.to_owned(), |(_, label)| (*label).to_owned())
     };
-    let each = all
+    let values = all
         .iter()
         .flat_map(|entry| entry.values.iter().map(move |value| (entry, value)));
     let row = |(entry, value): (&EntryData, &_)| {
         let value: &milena_protocol::describe_client_quotas_response::ValueData = value;
         let name = |kind: &str| {
-            let own = entry.entity.iter().find(|part| *part.entity_type == *kind);
-            own.map_or("", |part| {
+            let found = entry.entity.iter().find(|part| *part.entity_type == *kind);
+            found.map_or("", |part| {
                 part.entity_name.as_deref().unwrap_or("(default)")
             })
         };
@@ -95,7 +95,7 @@ fn rows(all: &[EntryData]) -> Markup {
         } else {
             value.value.to_string()
         };
-        cells.extend([html! { (number) }, html! { (meaning(&value.key)) }]);
+        cells.extend([html! { (number) }, html! { (label(&value.key)) }]);
         cells
     };
     let columns = [
@@ -105,43 +105,43 @@ fn rows(all: &[EntryData]) -> Markup {
         right("Limit"),
         left("Quota"),
     ];
-    table(&columns, each.map(row))
+    table(&columns, values.map(row))
 }
 
-async fn set(visit: &mut PageContext) -> Result<PageResponse, PageError> {
-    let given: Vec<(&'static str, String)> = ENTITIES
+async fn set(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+    let entered: Vec<(&'static str, String)> = ENTITIES
         .iter()
-        .map(|(kind, _, _)| (*kind, visit.field(kind).to_owned()))
+        .map(|(kind, _, _)| (*kind, ctx.field(kind).to_owned()))
         .filter(|(_, name)| !name.is_empty())
         .collect();
-    if given.is_empty() {
-        return Err(PageError::wrong(
+    if entered.is_empty() {
+        return Err(PageError::bad_request(
             "Enter a user, a client id or an IP address.",
         ));
     }
-    let entity: Vec<(&'static str, &str)> = given
+    let entity: Vec<(&'static str, &str)> = entered
         .iter()
         .map(|(kind, name)| (*kind, if name == DEFAULT { "" } else { name.as_str() }))
         .collect();
     let (key, value) = (
-        visit.field("key").to_owned(),
-        visit.field("value").to_owned(),
+        ctx.field("key").to_owned(),
+        ctx.field("value").to_owned(),
     );
-    let before = describe(&mut visit.client).await?;
+    let before = describe(&mut ctx.client).await?;
     if value.is_empty() {
-        users::alter_quotas(&mut visit.client, &entity, &[], std::slice::from_ref(&key)).await?;
-        seen(&mut visit.client, &before).await;
-        return visit.done(format!("The quota {key} was removed."), PAGE.path);
+        users::alter_quotas(&mut ctx.client, &entity, &[], std::slice::from_ref(&key)).await?;
+        wait_for_change(&mut ctx.client, &before).await;
+        return ctx.redirect(format!("The quota {key} was removed."), PAGE.path);
     }
     let number: f64 = value
         .parse()
-        .map_err(|_| PageError::wrong(format!("{value} is not a number.")))?;
-    users::alter_quotas(&mut visit.client, &entity, &[(key.clone(), number)], &[]).await?;
-    seen(&mut visit.client, &before).await;
-    visit.done(format!("The quota {key} was set to {value}."), PAGE.path)
+        .map_err(|_| PageError::bad_request(format!("{value} is not a number.")))?;
+    users::alter_quotas(&mut ctx.client, &entity, &[(key.clone(), number)], &[]).await?;
+    wait_for_change(&mut ctx.client, &before).await;
+    ctx.redirect(format!("The quota {key} was set to {value}."), PAGE.path)
 }
 
 /// Waits until the quotas have changed, or until a timeout, because the same value may have been set again.
-async fn seen(client: &mut Client, before: &[EntryData]) {
-    queries::seen(async || describe(client).await.is_ok_and(|all| all != before)).await;
+async fn wait_for_change(client: &mut Client, before: &[EntryData]) {
+    queries::wait_until_visible(async || describe(client).await.is_ok_and(|all| all != before)).await;
 }

@@ -9,14 +9,14 @@ use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use tokio::time::sleep;
 
 use crate::queries::{self, Directories, Partition};
-use crate::parts::{Button, bytes, form, hidden, left, many, right, span, table};
+use crate::parts::{Button, bytes, form, hidden, left, pluralize, right, duration, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/work",
     name: Some("Reassignments"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The speed of a copy is measured over this time.
@@ -28,32 +28,32 @@ type ReplicaCopy = (i32, Partition, bool);
 /// The bytes copied so far, and the total.
 type Progress = BTreeMap<ReplicaCopy, (i64, i64)>;
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    if visit.form.is_some() {
-        return cancel(&mut visit).await;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    if ctx.form.is_some() {
+        return cancel(&mut ctx).await;
     }
-    let moves = reassignments::list(&mut visit.client, None).await?;
-    visit.client.metadata("listNodes", Some(&[])).await?;
-    let directories = queries::directories(&mut visit.client, None).await;
+    let moves = reassignments::list(&mut ctx.client, None).await?;
+    ctx.client.metadata("listNodes", Some(&[])).await?;
+    let directories = queries::directories(&mut ctx.client, None).await;
     let before = progress(&directories, &moves);
     let after = if before.is_empty() {
         Progress::new()
     } else {
         sleep(MEASURE_INTERVAL).await;
-        progress(&queries::directories(&mut visit.client, None).await, &moves)
+        progress(&queries::directories(&mut ctx.client, None).await, &moves)
     };
-    let line = visit.tools.text("kafka-reassign-partitions", "--list", &[]);
+    let line = ctx.commands.text("kafka-reassign-partitions", "--list", &[]);
     PageResponse::page(
         "Reassignments",
         html! {
             div id="now" data-fresh="5" {
                 @if moves.is_empty() && after.is_empty() { p.well { "No reassignment is in progress." } }
                 @else {
-                    p { "Copying " (many(after.len(), "replica")) "." }
+                    p { "Copying " (pluralize(after.len(), "replica")) "." }
                     (copies(&before, &after))
                 }
-                @if let Some(omission) = queries::unreported(&directories) { p.soft { (omission) } }
-                @if !moves.is_empty() { h2 { "Partition reassignments" } (rows(&visit, &moves)) }
+                @if let Some(omission) = queries::unreported_notice(&directories) { p.soft { (omission) } }
+                @if !moves.is_empty() { h2 { "Partition reassignments" } (rows(&ctx, &moves)) }
             }
             div.line { code { (line) } }
         },
@@ -62,21 +62,21 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
 
 /// The progress of each copy, from the replica sizes that the brokers report.
 fn progress(directories: &Directories, moves: &Reassignments) -> Progress {
-    let mut whole: BTreeMap<Partition, i64> = BTreeMap::new();
+    let mut full_sizes: BTreeMap<Partition, i64> = BTreeMap::new();
     for (_, partition, reported) in replicas(directories) {
-        let size = whole.entry(partition).or_default();
+        let size = full_sizes.entry(partition).or_default();
         *size = reported.partition_size.max(*size);
     }
     let mut progress = Progress::new();
     for (broker, partition, reported) in replicas(directories) {
-        let comes = moves
+        let is_adding = moves
             .get(&(partition.0.to_string(), partition.1))
-            .is_some_and(|own| own.adding.contains(&broker));
-        if reported.is_future_key || comes {
-            let all = whole[&partition];
+            .is_some_and(|reassignment| reassignment.adding.contains(&broker));
+        if reported.is_future_key || is_adding {
+            let total = full_sizes[&partition];
             progress.insert(
                 (broker, partition, reported.is_future_key),
-                (reported.partition_size, all),
+                (reported.partition_size, total),
             );
         }
     }
@@ -95,24 +95,24 @@ fn replicas(
     });
     topics.flat_map(|(broker, topic)| {
         let partitions = topic.partitions.iter();
-        partitions.map(move |own| (broker, (topic.name.clone(), own.partition_index), own))
+        partitions.map(move |replica| (broker, (topic.name.clone(), replica.partition_index), replica))
     })
 }
 
 fn copies(before: &Progress, after: &Progress) -> Markup {
-    let row = |(copied, (there, all)): (&ReplicaCopy, &(i64, i64))| {
-        let (broker, (topic, partition), within) = copied;
-        let grown = before.get(copied).map_or(0, |(earlier, _)| there - earlier);
-        let left_over = (all - there).max(0);
-        let rest = (grown > 0).then(|| {
-            let rounds = left_over as f64 / grown as f64;
-            span((rounds * MEASURE_INTERVAL.as_millis() as f64) as i64)
+    let row = |(copy, (copied, total)): (&ReplicaCopy, &(i64, i64))| {
+        let (broker, (topic, partition), is_dir_move) = copy;
+        let growth = before.get(copy).map_or(0, |(earlier, _)| copied - earlier);
+        let remaining = (total - copied).max(0);
+        let eta = (growth > 0).then(|| {
+            let rounds = remaining as f64 / growth as f64;
+            duration((rounds * MEASURE_INTERVAL.as_millis() as f64) as i64)
         });
         vec![
             html! { (topic) "-" (partition) },
-            html! { "broker " (broker) @if *within { ", another directory" } },
-            html! { meter min="0" max=((*all).max(1)) value=(there) { } " " (bytes(*there)) " of " (bytes(*all)) },
-            html! { @if left_over == 0 { "nearly done" } @else { (rest.unwrap_or("–".into())) } },
+            html! { "broker " (broker) @if *is_dir_move { ", another directory" } },
+            html! { meter min="0" max=((*total).max(1)) value=(copied) { } " " (bytes(*copied)) " of " (bytes(*total)) },
+            html! { @if remaining == 0 { "nearly done" } @else { (eta.unwrap_or("–".into())) } },
         ]
     };
     let columns = [
@@ -124,23 +124,23 @@ fn copies(before: &Progress, after: &Progress) -> Markup {
     table(&columns, after.iter().map(row))
 }
 
-fn rows(visit: &PageContext, moves: &Reassignments) -> Markup {
+fn rows(ctx: &PageContext, moves: &Reassignments) -> Markup {
     let brokers = |all: &[i32]| {
         all.iter()
             .map(i32::to_string)
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let row = |((topic, partition), own): (&(String, i32), &Reassignment)| {
+    let row = |((topic, partition), reassignment): (&(String, i32), &Reassignment)| {
         let fields =
             html! { (hidden("topic", topic)) (hidden("partition", &partition.to_string())) };
         vec![
             html! { (topic) },
             html! { (partition) },
-            html! { (brokers(&own.adding)) },
-            html! { (brokers(&own.removing)) },
+            html! { (brokers(&reassignment.adding)) },
+            html! { (brokers(&reassignment.removing)) },
             form(
-                visit,
+                ctx,
                 PAGE.path,
                 Button::Destructive("Cancel"),
                 fields,
@@ -158,20 +158,20 @@ fn rows(visit: &PageContext, moves: &Reassignments) -> Markup {
     table(&columns, moves.iter().map(row))
 }
 
-async fn cancel(visit: &mut PageContext) -> Result<PageResponse, PageError> {
+async fn cancel(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let (topic, partition) = (
-        visit.field("topic").to_owned(),
-        visit.field("partition").to_owned(),
+        ctx.field("topic").to_owned(),
+        ctx.field("partition").to_owned(),
     );
     let partition_index = partition
         .parse()
-        .map_err(|_| PageError::wrong(format!("{partition} is not a partition number.")))?;
+        .map_err(|_| PageError::bad_request(format!("{partition} is not a partition number.")))?;
     let target = BTreeMap::from([((topic.clone(), partition_index), None)]);
-    let mut refused = reassignments::alter(&mut visit.client, &target, true).await?;
-    if let Some((_, error)) = refused.pop_first() {
+    let mut errors = reassignments::alter(&mut ctx.client, &target, true).await?;
+    if let Some((_, error)) = errors.pop_first() {
         return Err(error.into());
     }
-    visit.done(
+    ctx.redirect(
         format!("The reassignment of {topic}-{partition} was canceled."),
         PAGE.path,
     )

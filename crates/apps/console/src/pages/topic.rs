@@ -10,18 +10,18 @@ use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResp
 use milena_protocol::{CreatePartitionsRequest, Str};
 use milena_web::path;
 
-use super::topics::shown_rate;
+use super::topics::format_rate;
 use super::{brokers, topic_groups};
 use crate::queries::{self, Partition, Size, OffsetSpec};
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext, new_client};
+use crate::page::{Page, PageResponse, PageContext, new_client};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The pages of a topic, by the last part of their path.
@@ -34,8 +34,8 @@ const TABS: [(&str, &str); 5] = [
 ];
 
 /// Links to all pages of a topic.
-pub fn tabs(topic: &str, here: &str) -> Markup {
-    parts::tabs("This topic", &["topics", topic], &TABS, here)
+pub fn tabs(topic: &str, active: &str) -> Markup {
+    parts::tabs("This topic", &["topics", topic], &TABS, active)
 }
 
 /// Details of the partitions beyond their metadata.
@@ -43,40 +43,40 @@ pub fn tabs(topic: &str, here: &str) -> Markup {
 struct Details {
     bytes: Option<i64>,
     sizes: BTreeMap<i32, Size>,
-    begins: BTreeMap<Partition, i64>,
+    start_offsets: BTreeMap<Partition, i64>,
     end_offsets: BTreeMap<Partition, i64>,
     rates: BTreeMap<Partition, f64>,
 }
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let name = visit.names[0].clone();
-    if visit.form.is_some() {
-        return grow(&mut visit, &name).await;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let name = ctx.params[0].clone();
+    if ctx.form.is_some() {
+        return add_partitions(&mut ctx, &name).await;
     }
-    let mut topic = queries::topic(&mut visit.client, &name).await?;
+    let mut topic = queries::topic(&mut ctx.client, &name).await?;
     topic
         .partitions
         .sort_by_key(|partition| partition.partition_index);
     // Finding the groups is too expensive to repeat with each refresh of the chart.
     let groups = async {
-        match visit.query.get("refresh") {
-            None => topic_groups::section(&mut new_client(&visit.session), &name).await,
+        match ctx.query.get("refresh") {
+            None => topic_groups::section(&mut new_client(&ctx.session), &name).await,
             Some(_) => html! {},
         }
     };
-    let (details, groups) = tokio::join!(look_up(&mut visit.client, &topic), groups);
+    let (details, groups) = tokio::join!(fetch_details(&mut ctx.client, &topic), groups);
     // Former leaders hold a part of the history, so all brokers are queried.
-    let brokers: Vec<i32> = visit.client.nodes().keys().copied().collect();
-    let load = Load::fetch(&mut visit.client, &brokers, Some(&name)).await;
-    let all = topic.partitions.len().to_string();
+    let brokers: Vec<i32> = ctx.client.nodes().keys().copied().collect();
+    let load = Load::fetch(&mut ctx.client, &brokers, Some(&name)).await;
+    let partition_count = topic.partitions.len().to_string();
     let fields = html! {
         (hidden("topic", &name))
-        (field("Total partitions", "partitions", &all, "a number"))
+        (field("Total partitions", "partitions", &partition_count, "a number"))
     };
-    let line = visit.tools.line(
+    let line = ctx.commands.line(
         "kafka-topics",
         "--alter --topic {topic} --partitions {partitions}",
-        &[("topic", &name), ("partitions", &all)],
+        &[("topic", &name), ("partitions", &partition_count)],
     );
     PageResponse::page(
         name.clone(),
@@ -92,12 +92,12 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
             (partitions(&topic, &details))
             h2 { "Add partitions" }
             p.soft { "Partitions cannot be removed. Adding some changes which partition each key maps to." }
-            (form(&visit, &path(&["topics", &name]), Button::Normal("Add"), fields, line))
+            (form(&ctx, &path(&["topics", &name]), Button::Normal("Add"), fields, line))
         },
     )
 }
 
-async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details {
+async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> Details {
     let name = topic.name.clone().unwrap_or_default();
     let directories = queries::directories(client, Some(topic)).await;
     let sizes = queries::sizes(&directories);
@@ -112,7 +112,7 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details 
     let indexes = topic.partitions.iter().map(|it| it.partition_index);
     let all: Vec<Partition> = indexes.map(|index| (name.clone(), index)).collect();
     // Values that the user may not read are left blank.
-    details.begins = queries::offsets(client, &all, OffsetSpec::Beginning)
+    details.start_offsets = queries::offsets(client, &all, OffsetSpec::Beginning)
         .await
         .unwrap_or_default();
     details.end_offsets = queries::offsets(client, &all, OffsetSpec::End)
@@ -126,8 +126,8 @@ fn summary(topic: &MetadataResponseTopic, details: &Details) -> Markup {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
     let is_complete =
-        details.begins.len() == partitions.len() && details.end_offsets.len() == partitions.len();
-    let offsets = details.end_offsets.values().sum::<i64>() - details.begins.values().sum::<i64>();
+        details.start_offsets.len() == partitions.len() && details.end_offsets.len() == partitions.len();
+    let offsets = details.end_offsets.values().sum::<i64>() - details.start_offsets.values().sum::<i64>();
     let rate = details.rates.values().copied().reduce(|a, b| a + b);
     tiles(&[
         ("Partitions", html! { (count(partitions.len() as i64)) }),
@@ -138,7 +138,7 @@ fn summary(topic: &MetadataResponseTopic, details: &Details) -> Markup {
             "Records (at most)",
             html! { @if is_complete { (count(offsets)) } @else { "–" } },
         ),
-        ("Records/s", html! { (shown_rate(rate)) }),
+        ("Records/s", html! { (format_rate(rate)) }),
     ])
 }
 
@@ -148,16 +148,16 @@ fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
     let number = |number: Option<&i64>| html! { (number.map_or("–".into(), |n| count(*n))) };
     let is_tiered = details.sizes.values().any(|size| size.remote.is_some());
     let row = |partition: &MetadataResponsePartition| {
-        let own = (name.clone(), partition.partition_index);
-        let size = details.sizes.get(&own.1);
+        let key = (name.clone(), partition.partition_index);
+        let size = details.sizes.get(&key.1);
         let mut cells = vec![
             html! { (partition.partition_index) },
             html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (brokers::link(partition.leader_id)) } },
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
             html! { (size.map_or("–".into(), |size| bytes(size.local))) },
-            number(details.begins.get(&own)),
-            number(details.end_offsets.get(&own)),
-            html! { (shown_rate(details.rates.get(&own).copied())) },
+            number(details.start_offsets.get(&key)),
+            number(details.end_offsets.get(&key)),
+            html! { (format_rate(details.rates.get(&key).copied())) },
         ];
         if is_tiered {
             let remote = size.and_then(|size| size.remote);
@@ -189,21 +189,21 @@ fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Markup 
     html! { @if in_sync { (replica) } @else { span.bad { (replica) " (not in sync)" } } }
 }
 
-async fn grow(visit: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
-    let requested = visit.field("partitions");
+async fn add_partitions(ctx: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
+    let requested = ctx.field("partitions");
     let count: i32 = requested
         .parse()
-        .map_err(|_| PageError::wrong(format!("{requested} is not a valid number of partitions.")))?;
+        .map_err(|_| PageError::bad_request(format!("{requested} is not a valid number of partitions.")))?;
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
             name: Str::copy(name),
             count,
             assignments: None,
         }],
-        timeout_ms: visit.client.config().request_timeout.as_millis() as i32,
+        timeout_ms: ctx.client.config().request_timeout.as_millis() as i32,
         validate_only: false,
     };
-    let grow = async |client: &mut Client| {
+    let create = async |client: &mut Client| {
         let response = client
             .connection(Target::Controller)
             .await?
@@ -212,11 +212,11 @@ async fn grow(visit: &mut PageContext, name: &str) -> Result<PageResponse, PageE
         let mut results = response.results.iter();
         results.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
-    visit
+    ctx
         .client
-        .change("createPartitions", ErrorCode::InvalidPartitions, grow)
+        .change("createPartitions", ErrorCode::InvalidPartitions, create)
         .await?;
-    visit.done(
+    ctx.redirect(
         format!("The topic {name} now has {count} partitions."),
         &path(&["topics", name]),
     )

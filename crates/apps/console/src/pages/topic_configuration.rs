@@ -11,13 +11,13 @@ use milena_web::{Pairs, path};
 use super::topic::tabs;
 use crate::parts::{Button, field, form, hidden, left, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 const TAB: &str = "configuration";
 pub const PAGE: Page = Page {
     path: "/topics/{}/configuration",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// `ResourceType.TOPIC`.
@@ -30,19 +30,19 @@ const TOPIC_OVERRIDE: i8 = 1;
 /// `ConfigSource.DEFAULT_CONFIG`.
 pub const DEFAULT: i8 = 5;
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let topic = visit.names[0].clone();
-    if visit.form.is_some() {
-        return alter(&mut visit, &topic).await;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let topic = ctx.params[0].clone();
+    if ctx.form.is_some() {
+        return alter(&mut ctx, &topic).await;
     }
-    let configs = describe(&mut visit.client, &topic).await?;
-    let chosen = visit.query.get("key");
+    let configs = describe(&mut ctx.client, &topic).await?;
+    let chosen = ctx.query.get("key");
     let chosen = chosen.and_then(|key| configs.iter().find(|config| *config.name == *key));
     PageResponse::page(
         topic.clone(),
         html! {
             (tabs(&topic, TAB))
-            @if let Some(config) = chosen { (change(&visit, &topic, config)) }
+            @if let Some(config) = chosen { (edit_forms(&ctx, &topic, config)) }
             (keys(&topic, &configs))
         },
     )
@@ -114,7 +114,7 @@ fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
 }
 
 /// Forms for one key.
-fn change(visit: &PageContext, topic: &str, config: &DescribeConfigsResourceResult) -> Markup {
+fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceResult) -> Markup {
     let page = path(&["topics", topic, TAB]);
     let names = html! { (hidden("topic", topic)) (hidden("key", &config.name)) };
     let values = [
@@ -128,39 +128,39 @@ fn change(visit: &PageContext, topic: &str, config: &DescribeConfigsResourceResu
         h2 { (config.name) }
         @if let Some(meaning) = &config.documentation { p { (meaning) } }
         (form(
-            visit,
+            ctx,
             &page,
             Button::Normal("Set"),
             html! { (names) (field("Value", "value", value(config), "")) },
-            visit.tools.line("kafka-configs", set, &values),
+            ctx.commands.line("kafka-configs", set, &values),
         ))
         @if config.config_source == TOPIC_OVERRIDE {
             (form(
-                visit,
+                ctx,
                 &page,
                 Button::Normal("Reset to default"),
                 html! { (names) (hidden("reset", "yes")) },
-                visit.tools.line("kafka-configs", reset, &values),
+                ctx.commands.line("kafka-configs", reset, &values),
             ))
         }
         h2 { "All keys" }
     }
 }
 
-async fn alter(visit: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
+async fn alter(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
     let (key, value) = (
-        visit.field("key").to_owned(),
-        visit.field("value").to_owned(),
+        ctx.field("key").to_owned(),
+        ctx.field("value").to_owned(),
     );
-    let resets = !visit.field("reset").is_empty();
+    let is_reset = !ctx.field("reset").is_empty();
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
             resource_type: TOPIC,
             resource_name: Str::copy(topic),
             configs: vec![AlterableConfig {
                 name: Str::copy(&key),
-                config_operation: if resets { DELETE } else { SET },
-                value: (!resets).then(|| Str::copy(&value)),
+                config_operation: if is_reset { DELETE } else { SET },
+                value: (!is_reset).then(|| Str::copy(&value)),
             }],
         }],
         validate_only: false,
@@ -174,11 +174,11 @@ async fn alter(visit: &mut PageContext, topic: &str) -> Result<PageResponse, Pag
         let mut responses = response.responses.iter();
         responses.try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
     };
-    visit.client.retry("incrementalAlterConfigs", alter).await?;
-    let done = if resets {
+    ctx.client.retry("incrementalAlterConfigs", alter).await?;
+    let notice = if is_reset {
         format!("{key} was reset to the default.")
     } else {
         format!("{key} was set to {value}.")
     };
-    visit.done(done, &path(&["topics", topic, TAB]))
+    ctx.redirect(notice, &path(&["topics", topic, TAB]))
 }

@@ -9,24 +9,24 @@ use milena_web::path;
 
 use super::topic::tabs;
 use crate::queries;
-use crate::parts::{Button, check_confirmed, confirm, form, many};
+use crate::parts::{Button, check_confirmed, confirm, form, pluralize};
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 const TAB: &str = "deletion";
 pub const PAGE: Page = Page {
     path: "/topics/{}/deletion",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let name = visit.names[0].clone();
-    if visit.form.is_some() {
-        return delete(&mut visit, &name).await;
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let name = ctx.params[0].clone();
+    if ctx.form.is_some() {
+        return delete(&mut ctx, &name).await;
     }
-    let topic = queries::topic(&mut visit.client, &name).await?;
-    let line = visit.tools.line(
+    let topic = queries::topic(&mut ctx.client, &name).await?;
+    let line = ctx.commands.line(
         "kafka-topics",
         "--delete --topic {topic}",
         &[("topic", &name)],
@@ -36,15 +36,15 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
         name.clone(),
         html! {
             (tabs(&name, TAB))
-            p { "All records in " (many(topic.partitions.len(), "partition")) " will be permanently deleted." }
-            (form(&visit, &path(&["topics", &name, TAB]), Button::Destructive("Delete topic"), fields, line))
+            p { "All records in " (pluralize(topic.partitions.len(), "partition")) " will be permanently deleted." }
+            (form(&ctx, &path(&["topics", &name, TAB]), Button::Destructive("Delete topic"), fields, line))
         },
     )
 }
 
-async fn delete(visit: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
-    check_confirmed(visit, name)?;
-    let timeout_ms = visit.client.config().request_timeout.as_millis() as i32;
+async fn delete(ctx: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
+    check_confirmed(ctx, name)?;
+    let timeout_ms = ctx.client.config().request_timeout.as_millis() as i32;
     let delete = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
         let mut request = DeleteTopicsRequest {
@@ -64,9 +64,9 @@ async fn delete(visit: &mut PageContext, name: &str) -> Result<PageResponse, Pag
         let mut responses = response.responses.iter();
         responses.try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
     };
-    visit
+    ctx
         .client
         .change("deleteTopics", ErrorCode::UnknownTopicOrPartition, delete)
         .await?;
-    visit.done(format!("The topic {name} was deleted."), "/topics")
+    ctx.redirect(format!("The topic {name} was deleted."), "/topics")
 }

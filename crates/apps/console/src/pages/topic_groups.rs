@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::groups::committed;
 use crate::lag::{Lag, Lags, Offsets, backlog};
-use crate::parts::{count, left, many, right, table};
+use crate::parts::{count, left, pluralize, right, table};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of groups whose offsets are fetched.
@@ -42,7 +42,7 @@ pub async fn section(client: &mut Client, topic: &str) -> Markup {
             Ok(Readers { found, unchecked }) => {
                 @if !found.is_empty() { (rows(&found)) }
                 @else if unchecked == 0 { p.soft { "No group that you may describe reads this topic." } }
-                @if unchecked > 0 { p.soft { (many(unchecked, "group")) " could not be checked." } }
+                @if unchecked > 0 { p.soft { (pluralize(unchecked, "group")) " could not be checked." } }
             },
         }
     }
@@ -68,13 +68,13 @@ async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
         .cloned()
         .chain(shares)
         .collect();
-    for own in offsets.values_mut() {
-        own.retain(|(name, _), _| *name == topic);
+    for committed in offsets.values_mut() {
+        committed.retain(|(name, _), _| *name == topic);
     }
     let lags = Lags::fetch(client, offsets.values(), i64::MAX).await;
     for group in others {
-        if let Some(own) = offsets.get(&group.id).filter(|own| !own.is_empty()) {
-            let (partitions, lag) = (own.len(), lags.total(own));
+        if let Some(committed) = offsets.get(&group.id).filter(|committed| !committed.is_empty()) {
+            let (partitions, lag) = (committed.len(), lags.total(committed));
             readers.found.push(Reader {
                 group,
                 partitions,

@@ -10,15 +10,15 @@ use milena_web::path;
 
 use crate::queries::{self, Partition, Size};
 use crate::parts::{
-    ROWS_MAX, bytes, choice, count, field, left, many, other_pages, right, search, switch, table,
+    ROWS_MAX, bytes, choice, count, field, left, pluralize, pagination, right, search, switch, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/topics",
     name: Some("Topics"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 const SORTS: [(&str, &str); 3] = [
@@ -36,18 +36,18 @@ struct Topic {
     /// `None` if no leader reports remote segments.
     remote_bytes: Option<i64>,
     leaderless: usize,
-    behind: usize,
+    under_replicated: usize,
 }
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let filter = visit.field("find").to_lowercase();
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let filter = ctx.field("find").to_lowercase();
     let (sort, internal) = (
-        visit.field("sort").to_owned(),
-        !visit.field("internal").is_empty(),
+        ctx.field("sort").to_owned(),
+        !ctx.field("internal").is_empty(),
     );
-    let from: usize = visit.field("from").parse().unwrap_or(0);
-    let all = visit.client.metadata("listTopics", None).await?.topics;
-    let directories = queries::directories(&mut visit.client, None).await;
+    let start: usize = ctx.field("from").parse().unwrap_or(0);
+    let all = ctx.client.metadata("listTopics", None).await?.topics;
+    let directories = queries::directories(&mut ctx.client, None).await;
     let sizes = queries::sizes(&directories);
     let matches = |topic: &&MetadataResponseTopic| {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -64,13 +64,13 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
         _ => topics.sort_by(|a, b| a.name.cmp(&b.name)),
     }
     let found = topics.len();
-    let shown: Vec<Topic> = topics.into_iter().skip(from).take(ROWS_MAX).collect();
+    let shown: Vec<Topic> = topics.into_iter().skip(start).take(ROWS_MAX).collect();
     let partitions = shown
         .iter()
         .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
-    let rates = queries::rates(&mut visit.client, partitions.collect()).await;
+    let rates = queries::rates(&mut ctx.client, partitions.collect()).await;
     let fields = html! {
-        (field("Name", "find", visit.field("find"), "contains"))
+        (field("Name", "find", ctx.field("find"), "contains"))
         (choice("Sort by", "sort", &SORTS, &sort))
         (switch("Include internal topics", "internal", internal))
     };
@@ -79,12 +79,12 @@ async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
         html! {
             div.toolbar {
                 (search(PAGE.path, "Search", fields))
-                span.soft { (many(found, "topic")) }
+                span.soft { (pluralize(found, "topic")) }
                 a.button href="/new-topic" { "Create a topic" }
             }
             (topics_table(&shown, &rates))
-            @if let Some(omission) = queries::unreported(&directories) { p.soft { (omission) } }
-            (other_pages(&visit.query, PAGE.path, from, found))
+            @if let Some(omission) = queries::unreported_notice(&directories) { p.soft { (omission) } }
+            (pagination(&ctx.query, PAGE.path, start, found))
         },
     )
 }
@@ -111,7 +111,7 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> To
             .filter_map(|p| size(p.partition_index).remote)
             .reduce(i64::saturating_add),
         leaderless: partitions.iter().filter(|p| p.leader_id < 0).count(),
-        behind: partitions
+        under_replicated: partitions
             .iter()
             .filter(|p| p.isr_nodes.len() < p.replica_nodes.len())
             .count(),
@@ -124,19 +124,19 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
     let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
     let row = |topic: &Topic| {
         let first = (topic.name.clone(), 0);
-        let own = rates
+        let topic_rates = rates
             .range(first..)
             .take_while(|((name, _), _)| *name == topic.name);
-        let rate: Option<f64> = own.map(|(_, rate)| *rate).reduce(|a, b| a + b);
+        let rate: Option<f64> = topic_rates.map(|(_, rate)| *rate).reduce(|a, b| a + b);
         let mut cells = vec![
             html! { a href=(path(&["topics", &topic.name])) { (topic.name) } },
             html! { (count(topic.partitions as i64)) },
             html! { (topic.replicas) },
             html! { (topic.bytes.map_or("–".into(), bytes)) },
-            html! { (shown_rate(rate)) },
+            html! { (format_rate(rate)) },
             html! {
-                @if topic.leaderless > 0 { span.bad { (many(topic.leaderless, "partition")) " without a leader" } }
-                @else if topic.behind > 0 { span.warn { (many(topic.behind, "partition")) " with replicas not in sync" } }
+                @if topic.leaderless > 0 { span.bad { (pluralize(topic.leaderless, "partition")) " without a leader" } }
+                @else if topic.under_replicated > 0 { span.warn { (pluralize(topic.under_replicated, "partition")) " with replicas not in sync" } }
                 @else { span.good { "in sync" } }
             },
         ];
@@ -164,7 +164,7 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
 }
 
 /// Formats a rate over the last minute.
-pub fn shown_rate(rate: Option<f64>) -> String {
+pub fn format_rate(rate: Option<f64>) -> String {
     match rate {
         None => "–".into(),
         Some(rate) if rate > 0.0 && rate < 1.0 => format!("{rate:.2}"),
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     /// The table for one partition whose replicas report these local and remote sizes.
-    fn shown(replicas: [(i64, i64); 2]) -> String {
+    fn render(replicas: [(i64, i64); 2]) -> String {
         let dirs = replicas.map(|(partition_size, remote_size)| {
             let partitions = vec![DescribeLogDirsPartition {
                 partition_size,
@@ -210,9 +210,9 @@ mod tests {
 
     #[test]
     fn the_remote_size_is_shown_if_a_leader_reports_it() {
-        let tiered = shown([(100, 777), (321, -1)]);
-        let at = |text: &str| tiered.find(text).unwrap();
-        assert!(at("Local size") < at("Remote size") && at(&bytes(321)) < at(&bytes(777)));
-        assert!(!shown([(100, -1), (321, -1)]).contains("Remote size"));
+        let tiered = render([(100, 777), (321, -1)]);
+        let position = |text: &str| tiered.find(text).unwrap();
+        assert!(position("Local size") < position("Remote size") && position(&bytes(321)) < position(&bytes(777)));
+        assert!(!render([(100, -1), (321, -1)]).contains("Remote size"));
     }
 }

@@ -7,15 +7,15 @@ use milena_client::users::{self, Credentials};
 use milena_web::Pairs;
 
 use crate::parts::{
-    Button, check_confirmed, choice, confirm, field, form, hidden, left, many, table,
+    Button, check_confirmed, choice, confirm, field, form, hidden, left, pluralize, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/users",
     name: Some("Users"),
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The default of Kafka's tools.
@@ -25,26 +25,26 @@ const MECHANISMS: [(&str, &str); 2] = [
     ("SCRAM-SHA-256", "SCRAM-SHA-256"),
 ];
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    if visit.form.is_some() {
-        return match visit.field("delete") {
-            "" => set_password(&mut visit).await,
-            _ => delete(&mut visit).await,
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    if ctx.form.is_some() {
+        return match ctx.field("delete") {
+            "" => set_password(&mut ctx).await,
+            _ => delete(&mut ctx).await,
         };
     }
-    let mut all = users::credentials(&mut visit.client, &[]).await?;
+    let mut all = users::credentials(&mut ctx.client, &[]).await?;
     all.sort_by(|a, b| a.0.cmp(&b.0));
-    let chosen = visit.field("user").to_owned();
+    let chosen = ctx.field("user").to_owned();
     PageResponse::page(
         "Users",
         html! {
             p {
-                (many(all.len(), "user")) " with SCRAM credentials. Users from the broker's configuration, certificates and tokens are not listed."
+                (pluralize(all.len(), "user")) " with SCRAM credentials. Users from the broker's configuration, certificates and tokens are not listed."
             }
             (rows(&all))
             h2 { "Set a password" }
-            (password(&visit, &chosen))
-            @if all.iter().any(|(user, _)| *user == chosen) { h2 { "Delete " (chosen) } (deletion(&visit, &chosen)) }
+            (password_form(&ctx, &chosen))
+            @if all.iter().any(|(user, _)| *user == chosen) { h2 { "Delete " (chosen) } (delete_form(&ctx, &chosen)) }
         },
     )
 }
@@ -73,7 +73,7 @@ fn rows(all: &[Credentials]) -> Markup {
     table(&[left("User"), left("Mechanisms")], all.iter().map(row))
 }
 
-fn password(visit: &PageContext, user: &str) -> Markup {
+fn password_form(ctx: &PageContext, user: &str) -> Markup {
     // The command omits the password, which would remain in the shell's history.
     let secret = "[password=PASSWORD]";
     let values = [
@@ -81,7 +81,7 @@ fn password(visit: &PageContext, user: &str) -> Markup {
         ("mechanism", MECHANISMS[0].0),
         ("secret", secret),
     ];
-    let rest = "--alter --entity-type users --entity-name {user} --add-config {mechanism}={secret}";
+    let arguments = "--alter --entity-type users --entity-name {user} --add-config {mechanism}={secret}";
     let fields = html! {
         (field("User", "user", user, "alice"))
         label { "Password" input name="password" type="password" autocomplete="new-password" required; }
@@ -89,20 +89,20 @@ fn password(visit: &PageContext, user: &str) -> Markup {
         (hidden("secret", secret))
     };
     form(
-        visit,
+        ctx,
         PAGE.path,
         Button::Normal("Set password"),
         fields,
-        visit.tools.line("kafka-configs", rest, &values),
+        ctx.commands.line("kafka-configs", arguments, &values),
     )
 }
 
-fn deletion(visit: &PageContext, user: &str) -> Markup {
-    let rest = "--alter --entity-type users --entity-name {user} --delete-config SCRAM-SHA-256,SCRAM-SHA-512";
+fn delete_form(ctx: &PageContext, user: &str) -> Markup {
+    let arguments = "--alter --entity-type users --entity-name {user} --delete-config SCRAM-SHA-256,SCRAM-SHA-512";
     let fields = html! { (hidden("user", user)) (hidden("delete", "yes")) (confirm(user)) };
-    let line = visit.tools.line("kafka-configs", rest, &[("user", user)]);
+    let line = ctx.commands.line("kafka-configs", arguments, &[("user", user)]);
     form(
-        visit,
+        ctx,
         PAGE.path,
         Button::Destructive("Delete user"),
         fields,
@@ -110,38 +110,38 @@ fn deletion(visit: &PageContext, user: &str) -> Markup {
     )
 }
 
-async fn set_password(visit: &mut PageContext) -> Result<PageResponse, PageError> {
-    let user = visit.field("user").to_owned();
+async fn set_password(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+    let user = ctx.field("user").to_owned();
     // Leading and trailing spaces are part of a password.
-    let form = visit.form.as_ref();
+    let form = ctx.form.as_ref();
     let password = form
         .and_then(|form| form.get("password"))
         .unwrap_or_default()
         .to_owned();
     if user.is_empty() || password.is_empty() {
-        return Err(PageError::wrong("A user name and a password are required."));
+        return Err(PageError::bad_request("A user name and a password are required."));
     }
-    let mechanism = ScramMechanism::from_name(visit.field("mechanism"))
-        .ok_or_else(|| PageError::wrong("The mechanism is unknown."))?;
+    let mechanism = ScramMechanism::from_name(ctx.field("mechanism"))
+        .ok_or_else(|| PageError::bad_request("The mechanism is unknown."))?;
     let set = [(mechanism, ITERATIONS, password)];
-    users::alter_credentials(&mut visit.client, &user, &set, &[]).await?;
+    users::alter_credentials(&mut ctx.client, &user, &set, &[]).await?;
     let notice = format!("The {} password of {user} was set.", mechanism.name());
-    visit.done_with_warning(&notice, scram_name_warning(&user), PAGE.path)
+    ctx.redirect_with_warning(&notice, scram_name_warning(&user), PAGE.path)
 }
 
-async fn delete(visit: &mut PageContext) -> Result<PageResponse, PageError> {
-    let user = visit.field("user").to_owned();
-    check_confirmed(visit, &user)?;
-    let found = users::credentials(&mut visit.client, std::slice::from_ref(&user)).await?;
+async fn delete(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
+    let user = ctx.field("user").to_owned();
+    check_confirmed(ctx, &user)?;
+    let found = users::credentials(&mut ctx.client, std::slice::from_ref(&user)).await?;
     let infos = found
         .into_iter()
         .filter_map(|(_, credentials)| credentials.ok())
         .flatten();
-    let own: Vec<ScramMechanism> = infos
+    let mechanisms: Vec<ScramMechanism> = infos
         .filter_map(|(id, _)| ScramMechanism::from_id(id))
         .collect();
-    users::alter_credentials(&mut visit.client, &user, &[], &own).await?;
-    visit.done(
+    users::alter_credentials(&mut ctx.client, &user, &[], &mechanisms).await?;
+    ctx.redirect(
         format!("The SCRAM credentials of {user} were deleted."),
         PAGE.path,
     )

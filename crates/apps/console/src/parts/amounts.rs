@@ -23,8 +23,8 @@ pub fn bytes(bytes: i64) -> String {
 pub fn count(number: i64) -> String {
     let digits = number.unsigned_abs().to_string();
     let mut text = String::from(if number < 0 { "−" } else { "" });
-    for (at, digit) in digits.char_indices() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+    for (index, digit) in digits.char_indices() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -33,13 +33,13 @@ pub fn count(number: i64) -> String {
 }
 
 /// `1 topic`, `2 topics`.
-pub fn many(number: usize, one: &str) -> String {
-    let ending = if number == 1 { "" } else { "s" };
-    format!("{} {one}{ending}", count(number as i64))
+pub fn pluralize(number: usize, singular: &str) -> String {
+    let suffix = if number == 1 { "" } else { "s" };
+    format!("{} {singular}{suffix}", count(number as i64))
 }
 
 /// A duration in its largest unit: `3 minutes`.
-pub fn span(millis: i64) -> String {
+pub fn duration(millis: i64) -> String {
     const UNITS: [(i64, &str); 4] = [
         (86_400_000, "day"),
         (3_600_000, "hour"),
@@ -48,7 +48,7 @@ pub fn span(millis: i64) -> String {
     ];
     let unit = UNITS.iter().find(|(unit, _)| millis >= *unit);
     unit.map_or("less than a second".into(), |(unit, name)| {
-        many((millis / unit) as usize, name)
+        pluralize((millis / unit) as usize, name)
     })
 }
 
@@ -60,7 +60,7 @@ pub fn time(millis: i64) -> Markup {
 
 /// `2026-12-20T23:48:28.123Z`.
 pub fn utc(millis: i64) -> String {
-    let time = UtcTime::of(Timestamp(millis));
+    let time = UtcTime::from_timestamp(Timestamp(millis));
     format!("{}T{}.{:03}Z", time.date(), time.clock(), time.millisecond)
 }
 
@@ -80,11 +80,11 @@ mod tests {
             ["0", "999", "1,000", "−1,234,567"]
         );
         assert_eq!(
-            (many(1, "topic"), many(0, "topic")),
+            (pluralize(1, "topic"), pluralize(0, "topic")),
             ("1 topic".into(), "0 topics".into())
         );
         assert_eq!(
-            [0, 59_999, 60_000, 90_000_000].map(span),
+            [0, 59_999, 60_000, 90_000_000].map(duration),
             ["less than a second", "59 seconds", "1 minute", "1 day"]
         );
     }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use crate::page_error::PageError;
-use crate::visit::PageContext;
+use crate::page::PageContext;
 
 const CONFIRM: &str = "confirm";
 
@@ -16,14 +16,14 @@ pub enum Button {
 
 /// A form that changes something. The page at `path` receives it as `visit.form`. `line` is the
 /// equivalent command.
-pub fn form(visit: &PageContext, path: &str, button: Button, fields: Markup, line: Markup) -> Markup {
+pub fn form(ctx: &PageContext, path: &str, button: Button, fields: Markup, line: Markup) -> Markup {
     let (class, label) = match button {
         Button::Normal(label) => (None, label),
         Button::Destructive(label) => (Some("destroys"), label),
     };
     html! {
         form method="post" action=(path) class=[class] {
-            input type="hidden" name="form-token" value=(visit.session.form_token);
+            input type="hidden" name="form-token" value=(ctx.session.form_token);
             (fields)
             button { (label) }
             (line)
@@ -79,11 +79,11 @@ pub fn confirm(name: &str) -> Markup {
 }
 
 /// Fails unless the user typed the name.
-pub fn check_confirmed(visit: &PageContext, name: &str) -> Result<(), PageError> {
-    if visit.field(CONFIRM) == name.trim() {
+pub fn check_confirmed(ctx: &PageContext, name: &str) -> Result<(), PageError> {
+    if ctx.field(CONFIRM) == name.trim() {
         Ok(())
     } else {
-        Err(PageError::wrong(format!(
+        Err(PageError::bad_request(format!(
             "Nothing was deleted. Type {name} to confirm."
         )))
     }

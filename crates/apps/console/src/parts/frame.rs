@@ -5,7 +5,7 @@ use maud::{DOCTYPE, Markup, html};
 use crate::session::Session;
 use crate::site::navigation;
 use crate::page_error::PageError;
-use crate::visit::Page;
+use crate::page::Page;
 
 pub struct Layout<'a> {
     pub session: Option<&'a Session>,
@@ -15,7 +15,7 @@ pub struct Layout<'a> {
 }
 
 impl Layout<'_> {
-    pub fn around(&self, body: &Markup) -> Markup {
+    pub fn wrap(&self, body: &Markup) -> Markup {
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -44,13 +44,13 @@ impl Layout<'_> {
     fn header(&self, session: &Session) -> Markup {
         let path = self.page.map_or("", |page| page.path);
         // A topic's pages highlight the entry for topics.
-        let is_here = |own: &str| own == path || own != "/" && path.starts_with(own);
+        let is_active = |entry_path: &str| entry_path == path || entry_path != "/" && path.starts_with(entry_path);
         html! {
             header {
                 span.brand { b { "Milena" } " " span.soft { (env!("CARGO_PKG_VERSION")) } }
                 nav aria-label="Pages" {
                     @for (page, name) in navigation() {
-                        a href=(page.path) aria-current=[is_here(page.path).then_some("page")] { (name) }
+                        a href=(page.path) aria-current=[is_active(page.path).then_some("page")] { (name) }
                     }
                 }
                 @if let Some(user) = &session.user { span.user { (user) } }

@@ -4,21 +4,21 @@ mod amounts;
 mod chart;
 mod form;
 mod frame;
-mod line;
+mod command_line;
 mod table;
 mod tabs;
 mod tiles;
 mod timeline;
 
-pub use amounts::{bytes, count, many, span, time, utc};
+pub use amounts::{bytes, count, pluralize, duration, time, utc};
 pub use chart::last_hour;
 pub use form::{
     Button, check_confirmed, choice, confirm, field, form, hidden, long_field, search,
     second_button, switch,
 };
 pub use frame::{Layout, error_banner};
-pub use line::{CommandLines, quoted};
-pub use table::{ROWS_MAX, left, other_pages, right, table};
+pub use command_line::{CommandLines, quoted};
+pub use table::{ROWS_MAX, left, pagination, right, table};
 pub use tabs::tabs;
 pub use tiles::tiles;
 pub use timeline::{Series, byte_rate, latency, produce_latency, throughput, timeline};

@@ -3,15 +3,15 @@
 use maud::{Markup, html};
 use milena_web::path;
 
-/// `thing` is the path of the first page, and `all` holds the path suffix and label of each page.
-pub fn tabs(label: &str, thing: &[&str], all: &[(&str, &str)], here: &str) -> Markup {
+/// `base` is the path of the first page, and `pages` holds the path suffix and label of each page.
+pub fn tabs(label: &str, base: &[&str], pages: &[(&str, &str)], active: &str) -> Markup {
     let address = |part: &str| match part {
-        "" => path(thing),
-        part => path(&[thing, &[part]].concat()),
+        "" => path(base),
+        part => path(&[base, &[part]].concat()),
     };
     html! {
         nav.tabs aria-label=(label) {
-            @for (part, name) in all { a href=(address(part)) aria-current=[(*part == here).then_some("page")] { (name) } }
+            @for (part, name) in pages { a href=(address(part)) aria-current=[(*part == active).then_some("page")] { (name) } }
         }
     }
 }

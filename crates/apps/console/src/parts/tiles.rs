@@ -2,6 +2,6 @@
 
 use maud::{Markup, html};
 
-pub fn tiles(figures: &[(&str, Markup)]) -> Markup {
-    html! { dl.tiles { @for (name, value) in figures { div { dt { (name) } dd { (value) } } } } }
+pub fn tiles(values: &[(&str, Markup)]) -> Markup {
+    html! { dl.tiles { @for (name, value) in values { div { dt { (name) } dd { (value) } } } } }
 }

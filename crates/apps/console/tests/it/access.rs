@@ -7,7 +7,7 @@ use crate::with_users_and;
 const PROXY: &str = "Origin: https://ui.example.com\r\nSec-Fetch-Site: same-origin\r\n";
 const NODE_LOGIN: &str = "user=node&password=node-pw";
 
-fn logs_in(node: &Node, form: &str) -> bool {
+fn can_log_in(node: &Node, form: &str) -> bool {
     Browser::new(&node.console())
         .post("/login", "", form)
         .status
@@ -70,7 +70,7 @@ fn host_acls_apply_to_the_address_of_each_request() {
         let node = with_users_and(&[("console.proxies", proxies)]);
         let admin = Browser::new(&node.console());
         admin.post("/login", "", NODE_LOGIN);
-        admin.send("/new-topic", &[("topic", "orders")]);
+        admin.submit_with_token("/new-topic", &[("topic", "orders")]);
         // The denial comes first, so that it applies once the permission does.
         for (permission, host) in [("deny", "192.0.2.1"), ("allow", "*")] {
             let acl = [
@@ -82,11 +82,11 @@ fn host_acls_apply_to_the_address_of_each_request() {
                 ("pattern", "literal"),
                 ("host", host),
             ];
-            let added = admin.send("/rights", &acl);
+            let added = admin.submit_with_token("/rights", &acl);
             assert!(added.text.contains("The ACL was added."), "{}", added.text);
         }
         let alice = Browser::new(&node.console());
-        alice.fill("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
+        alice.submit("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
         let status_from = |address: &str| {
             let header = format!("X-Forwarded-For: {address}\r\n");
             let page = alice.request("GET", "/topics/orders/records", "localhost", &header, "");
@@ -115,10 +115,10 @@ fn users_log_in_at_the_client_listener_unless_another_is_chosen() {
         ),
         ("console.login.listener", "clients"),
     ];
-    let who_logs_in = |keys: &[(&str, &str)]| {
+    let login_results = |keys: &[(&str, &str)]| {
         let node = with_users_and(keys);
-        ["user=bob&password=pw", NODE_LOGIN].map(|form| logs_in(&node, form))
+        ["user=bob&password=pw", NODE_LOGIN].map(|form| can_log_in(&node, form))
     };
-    assert_eq!(who_logs_in(&keys[..3]), [true, false]);
-    assert_eq!(who_logs_in(&keys), [false, true]);
+    assert_eq!(login_results(&keys[..3]), [true, false]);
+    assert_eq!(login_results(&keys), [false, true]);
 }

@@ -22,8 +22,8 @@ impl Response {
     /// Empty if the header is absent.
     pub fn header(&self, name: &str) -> String {
         let mut lines = self.head.lines().filter_map(|line| line.split_once(": "));
-        let own = lines.find(|(own, _)| own.eq_ignore_ascii_case(name));
-        own.map_or(String::new(), |(_, value)| value.to_owned())
+        let header = lines.find(|(header, _)| header.eq_ignore_ascii_case(name));
+        header.map_or(String::new(), |(_, value)| value.to_owned())
     }
 
     /// The text of each cell of each table row, including the headings.
@@ -84,9 +84,9 @@ impl Browser {
         let received = String::from_utf8(received).expect("text");
         let (head, text) = received.split_once("\r\n\r\n").expect("a head");
         let status = head[9..12].parse().expect("a status");
-        let is_in_pieces = head.to_lowercase().contains("transfer-encoding: chunked");
-        let text = if is_in_pieces {
-            joined(text)
+        let is_chunked = head.to_lowercase().contains("transfer-encoding: chunked");
+        let text = if is_chunked {
+            dechunk(text)
         } else {
             text.to_owned()
         };
@@ -132,7 +132,7 @@ impl Browser {
     }
 
     /// Submits a form and follows the redirect.
-    pub fn fill(&self, path: &str, fields: &[(&str, &str)]) -> Response {
+    pub fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         let fields = fields
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -147,21 +147,21 @@ impl Browser {
         }
     }
 
-    /// Like `fill`, with the session's form token.
-    pub fn send(&self, path: &str, fields: &[(&str, &str)]) -> Response {
+    /// Like `submit`, with the session's form token.
+    pub fn submit_with_token(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         let token = self.token();
-        self.fill(path, &[fields, &[("form-token", &token)]].concat())
+        self.submit(path, &[fields, &[("form-token", &token)]].concat())
     }
 }
 
-fn joined(mut text: &str) -> String {
-    let mut whole = Vec::new();
+fn dechunk(mut text: &str) -> String {
+    let mut body = Vec::new();
     while let Some((length, rest)) = text.split_once("\r\n") {
         let length = usize::from_str_radix(length, 16).expect("a length");
         if length == 0 {
-            return String::from_utf8(whole).expect("text");
+            return String::from_utf8(body).expect("text");
         }
-        whole.extend_from_slice(&rest.as_bytes()[..length]);
+        body.extend_from_slice(&rest.as_bytes()[..length]);
         text = &rest[length + 2..];
     }
     panic!("the answer broke off");

@@ -47,11 +47,11 @@ fn a_failed_request_for_configs_is_not_taken_for_a_lost_quorum() {
 fn the_load_is_charted_for_users_that_may_describe_it() {
     let node = with_users();
     let (admin, alice) = admin_and_alice(&node);
-    admin.send("/new-topic", &[("topic", "orders")]);
+    admin.submit_with_token("/new-topic", &[("topic", "orders")]);
     let has_traffic = |page: &str| page.contains("B/s") && !page.contains("peak 0 B/s");
     // The first sample is taken 15 seconds after the start.
     let is_charted = (0..120).any(|_| {
-        admin.send("/topics/orders/new-record", &[("value", "v")]);
+        admin.submit_with_token("/topics/orders/new-record", &[("value", "v")]);
         std::thread::sleep(Duration::from_millis(500));
         has_traffic(&admin.get("/topics/orders").text)
     });

@@ -25,8 +25,8 @@ fn a_live_view_shows_no_records_after_logout() {
     let (viewer, producer) = (Browser::new(&url), Browser::new(&url));
     let cookie = log_in(&viewer, &address);
     log_in(&producer, &address);
-    producer.send("/new-topic", &[("topic", "t")]);
-    let produce = |value| producer.send("/topics/t/new-record", &[("value", value)]);
+    producer.submit_with_token("/new-topic", &[("topic", "t")]);
+    let produce = |value| producer.submit_with_token("/topics/t/new-record", &[("value", value)]);
     produce("first-value");
 
     let mut stream = TcpStream::connect(&address).unwrap();
@@ -44,7 +44,7 @@ fn a_live_view_shows_no_records_after_logout() {
     produce("second-value");
     assert!(lines.any(|line| line.contains("second-value")));
 
-    viewer.send("/logout", &[]);
+    viewer.submit_with_token("/logout", &[]);
     produce("third-value");
     assert!(!lines.any(|line| line.contains("third-value")));
 }

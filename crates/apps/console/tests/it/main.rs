@@ -3,7 +3,7 @@
 mod access;
 mod browser;
 mod dashboard;
-mod figures;
+mod values;
 mod live;
 mod node;
 mod schemas;
@@ -25,7 +25,7 @@ fn with_users() -> Node {
     with_users_and(&[])
 }
 
-fn with_users_and(more: &[(&str, &str)]) -> Node {
+fn with_users_and(extra: &[(&str, &str)]) -> Node {
     let keys = [
         (
             "listeners",
@@ -49,14 +49,14 @@ fn with_users_and(more: &[(&str, &str)]) -> Node {
         ),
         ("super.users", "User:node;User:ANONYMOUS"),
     ];
-    Node::start(&[&keys[..], more].concat())
+    Node::start(&[&keys[..], extra].concat())
 }
 
 /// Browsers that are logged in at a node from [`with_users`].
 fn admin_and_alice(node: &Node) -> (Browser, Browser) {
     let (admin, alice) = (Browser::new(&node.console()), Browser::new(&node.console()));
-    admin.fill("/login", &[("user", "node"), ("password", "node-pw")]);
-    alice.fill("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
+    admin.submit("/login", &[("user", "node"), ("password", "node-pw")]);
+    alice.submit("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
     (admin, alice)
 }
 
@@ -70,7 +70,7 @@ fn allow_alice(admin: &Browser, operation: &str, topic: &str) {
         ("pattern", "literal"),
         ("host", "*"),
     ];
-    let added = admin.send("/rights", &acl);
+    let added = admin.submit_with_token("/rights", &acl);
     assert!(added.text.contains("The ACL was added."), "{}", added.text);
 }
 
@@ -86,11 +86,11 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
             .contains("default-src 'none'")
     );
 
-    let made = browser.send("/new-topic", &[("topic", "orders"), ("partitions", "3")]);
+    let created = browser.submit_with_token("/new-topic", &[("topic", "orders"), ("partitions", "3")]);
     assert!(
-        made.text.contains("The topic orders was created."),
+        created.text.contains("The topic orders was created."),
         "{}",
-        made.text
+        created.text
     );
     assert!(
         browser
@@ -98,33 +98,33 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
             .text
             .contains("href=\"/topics/orders\"")
     );
-    let again = browser.send("/new-topic", &[("topic", "orders")]);
-    assert_eq!(again.status, 400);
-    assert!(again.text.contains("already exists"), "{}", again.text);
+    let duplicate = browser.submit_with_token("/new-topic", &[("topic", "orders")]);
+    assert_eq!(duplicate.status, 400);
+    assert!(duplicate.text.contains("already exists"), "{}", duplicate.text);
 
     let alter = [("key", "retention.ms"), ("value", "86400000")];
-    let altered = browser.send("/topics/orders/configuration", &alter);
+    let altered = browser.submit_with_token("/topics/orders/configuration", &alter);
     assert!(
         altered.text.contains("retention.ms was set to 86400000."),
         "{}",
         altered.text
     );
     assert!(altered.text.contains("<b>this topic</b>"));
-    let reset = browser.send(
+    let reset = browser.submit_with_token(
         "/topics/orders/configuration",
         &[("key", "retention.ms"), ("reset", "yes")],
     );
     assert!(!reset.text.contains("<b>this topic</b>"), "{}", reset.text);
-    let grown = browser.send("/topics/orders", &[("partitions", "4")]);
+    let grown = browser.submit_with_token("/topics/orders", &[("partitions", "4")]);
     assert!(
         grown.text.contains("now has 4 partitions"),
         "{}",
         grown.text
     );
 
-    let kept = browser.send("/topics/orders/deletion", &[("confirm", "order")]);
-    assert!(kept.text.contains("Nothing was deleted"), "{}", kept.text);
-    let deleted = browser.send("/topics/orders/deletion", &[("confirm", "orders")]);
+    let unconfirmed = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "order")]);
+    assert!(unconfirmed.text.contains("Nothing was deleted"), "{}", unconfirmed.text);
+    let deleted = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "orders")]);
     assert!(
         deleted.text.contains("The topic orders was deleted."),
         "{}",
@@ -138,13 +138,13 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
 fn records_are_text_and_never_markup() {
     let node = Node::start(&[]);
     let browser = Browser::new(&node.console());
-    browser.send("/new-topic", &[("topic", "t"), ("partitions", "2")]);
+    browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", "2")]);
     let markup = "<script>alert(1)</script>\"'&amp;";
     for number in 0..60 {
         let value = format!("{markup} {number}");
         let headers = "from:<b>test</b>";
         let fields = [("key", "k"), ("value", &value), ("headers", headers)];
-        let sent = browser.send("/topics/t/new-record", &fields);
+        let sent = browser.submit_with_token("/topics/t/new-record", &fields);
         assert!(
             sent.text.contains(&format!(
                 "The record was written at offset {number} of partition"
@@ -156,20 +156,20 @@ fn records_are_text_and_never_markup() {
     }
     let escaped = "&lt;script&gt;alert(1)&lt;/script&gt;&quot;'&amp;amp;";
     let newest = browser.get("/topics/t/records");
-    let places = |page: &str| -> Vec<Option<usize>> {
+    let positions = |page: &str| -> Vec<Option<usize>> {
         [59, 10, 9]
             .map(|number| page.find(&format!("{escaped} {number}<")))
             .into()
     };
-    let found = places(&newest.text);
+    let found = positions(&newest.text);
     assert!(
         found[0].is_some() && found[0] < found[1] && found[2].is_none(),
         "{}",
         newest.text
     );
     // The rest is on the next page.
-    let further = browser::link(&newest.text, "Continue").expect("there are more");
-    assert!(places(&browser.get(&further).text)[2].is_some());
+    let next_page = browser::link(&newest.text, "Continue").expect("there are more");
+    assert!(positions(&browser.get(&next_page).text)[2].is_some());
 
     let from = |query: &str| browser.get(&format!("/topics/t/records?{query}")).text;
     let oldest = from("from=oldest");
@@ -203,27 +203,27 @@ fn records_are_text_and_never_markup() {
 fn a_groups_offsets_are_reset_after_a_preview() {
     let node = Node::start(&[("offsets.topic.replication.factor", "1")]);
     let browser = Browser::new(&node.console());
-    browser.send("/new-topic", &[("topic", "t"), ("partitions", "1")]);
+    browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", "1")]);
     for _ in 0..5 {
-        browser.send("/topics/t/new-record", &[("value", "v")]);
+        browser.submit_with_token("/topics/t/new-record", &[("value", "v")]);
     }
     let plan = browser.get("/groups/readers/offsets?topic=t&to=offset&at=2");
     assert!(plan.text.contains("New offset"), "{}", plan.text);
     assert!(!browser.get("/groups").text.contains("readers"));
 
     let offset = [("topic", "t"), ("to", "offset"), ("at", "2")];
-    let set = browser.send("/groups/readers/offsets", &offset);
-    let behind = "Lag: 3 records (";
-    assert!(set.text.contains(behind), "{}", set.text);
+    let set = browser.submit_with_token("/groups/readers/offsets", &offset);
+    let lag = "Lag: 3 records (";
+    assert!(set.text.contains(lag), "{}", set.text);
     let listed = browser.get("/groups?find=READ").text;
     assert!(listed.contains("href=\"/groups/readers\""), "{listed}");
 
     // A shift is clamped to the end offset.
-    let shift = browser.send("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
+    let shift = browser.submit_with_token("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
     assert!(shift.text.contains("Lag: 0 records."), "{}", shift.text);
-    let wrong = browser.get("/groups/readers/offsets?to=time&at=soon");
-    assert_eq!(wrong.status, 400);
-    let deleted = browser.send("/groups/readers", &[("confirm", "readers")]);
+    let invalid = browser.get("/groups/readers/offsets?to=time&at=soon");
+    assert_eq!(invalid.status, 400);
+    let deleted = browser.submit_with_token("/groups/readers", &[("confirm", "readers")]);
     assert!(
         deleted.text.contains("The group readers was deleted."),
         "{}",
@@ -239,9 +239,9 @@ fn a_queue_shows_its_locked_records() {
         ("share.coordinator.state.topic.min.isr", "1"),
     ]);
     let browser = Browser::new(&node.console());
-    browser.send("/new-topic", &[("topic", "jobs"), ("partitions", "1")]);
-    milena_client::run(take_one(&node.address(), || {
-        browser.send("/topics/jobs/new-record", &[("value", "v")]);
+    browser.submit_with_token("/new-topic", &[("topic", "jobs"), ("partitions", "1")]);
+    milena_client::run(acquire_one(&node.address(), || {
+        browser.submit_with_token("/topics/jobs/new-record", &[("value", "v")]);
     }));
     let queues = browser.get("/queues").text;
     assert!(queues.contains("href=\"/queues/workers\""), "{queues}");
@@ -250,7 +250,7 @@ fn a_queue_shows_its_locked_records() {
 }
 
 /// A worker acquires a record and disappears, so the record stays locked.
-async fn take_one(address: &str, make: impl Fn()) {
+async fn acquire_one(address: &str, produce: impl Fn()) {
     let properties = [("bootstrap.servers", address), ("group.id", "workers")];
     let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let properties = BTreeMap::from(properties);
@@ -260,9 +260,9 @@ async fn take_one(address: &str, make: impl Fn()) {
     let mut worker = ShareConsumer::new(client, config, vec!["jobs".into()]);
     for _ in 0..200 {
         // A new group starts at the end and skips earlier records.
-        make();
-        let taken = worker.poll(Duration::from_millis(200)).await;
-        if !taken.expect("it may").is_empty() {
+        produce();
+        let acquired = worker.poll(Duration::from_millis(200)).await;
+        if !acquired.expect("it may").is_empty() {
             return;
         }
     }
@@ -302,7 +302,7 @@ fn each_user_is_limited_by_their_acls() {
             .contains("Log in as a Kafka user.")
     );
     let log_in = |browser: &Browser, user: &str, password: &str| {
-        let page = browser.fill(
+        let page = browser.submit(
             "/login?to=/topics",
             &[("user", user), ("password", password)],
         );
@@ -315,27 +315,27 @@ fn each_user_is_limited_by_their_acls() {
     );
 
     assert_eq!(log_in(&browser, "alice", "a\"lice\\pw").0, 200);
-    let refused = browser.send("/new-topic", &[("topic", "orders")]);
-    assert_eq!(refused.status, 403, "{}", refused.text);
+    let denied = browser.submit_with_token("/new-topic", &[("topic", "orders")]);
+    assert_eq!(denied.status, 403, "{}", denied.text);
     assert!(browser.get("/").text.contains("Not checked: quorum"));
 
     let other = Browser::new(&node.console());
     assert_eq!(log_in(&other, "node", "node-pw").0, 200);
-    let made = other.send("/new-topic", &[("topic", "orders")]);
+    let created = other.submit_with_token("/new-topic", &[("topic", "orders")]);
     assert!(
-        made.text.contains("The topic orders was created."),
+        created.text.contains("The topic orders was created."),
         "{}",
-        made.text
+        created.text
     );
-    assert!(made.text.contains("--command-config client.properties"));
+    assert!(created.text.contains("--command-config client.properties"));
     assert!(
         !browser.get("/topics").text.contains("orders"),
         "alice may not see it"
     );
     assert_eq!(browser.get("/topics/orders/records").status, 403);
 
-    let left = other.send("/logout", &[]);
-    assert!(left.text.contains("Password"), "{}", left.text);
+    let logged_out = other.submit_with_token("/logout", &[]);
+    assert!(logged_out.text.contains("Password"), "{}", logged_out.text);
     assert!(other.get("/topics").text.contains("Password"));
     assert!(
         !browser.get("/topics").text.contains("Password"),
@@ -347,20 +347,20 @@ fn each_user_is_limited_by_their_acls() {
 fn users_get_passwords_acls_and_quotas() {
     let node = with_users();
     let browser = Browser::new(&node.console());
-    browser.fill("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
+    browser.submit("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
 
     let password = [
         ("user", "bob"),
         ("password", " a b "),
         ("mechanism", "SCRAM-SHA-256"),
     ];
-    let set = browser.send("/users", &password);
+    let set = browser.submit_with_token("/users", &password);
     assert!(set.text.contains("password of bob was set"), "{}", set.text);
     assert!(!set.text.contains(" a b "));
 
     let check_path = "/rights?who=bob&operation=READ&kind=TOPIC&name=orders";
-    let no = browser.get(check_path).text;
-    assert!(no.contains("<b>Denied</b>: no ACL allows it"), "{no}");
+    let denied = browser.get(check_path).text;
+    assert!(denied.contains("<b>Denied</b>: no ACL allows it"), "{denied}");
     let acl = [
         ("principal", "User:bob"),
         ("permission", "allow"),
@@ -370,20 +370,20 @@ fn users_get_passwords_acls_and_quotas() {
         ("pattern", "prefixed"),
         ("host", "*"),
     ];
-    let added = browser.send("/rights", &acl);
+    let added = browser.submit_with_token("/rights", &acl);
     assert!(added.text.contains("The ACL was added."), "{}", added.text);
-    let yes = browser.get(check_path).text;
+    let allowed = browser.get(check_path).text;
     assert!(
-        yes.contains("<b>Allowed</b>") && yes.contains("resourceName=ord,"),
-        "{yes}"
+        allowed.contains("<b>Allowed</b>") && allowed.contains("resourceName=ord,"),
+        "{allowed}"
     );
-    let same = [
+    let removal = [
         ("remove", "2 4 3 3"),
         ("principal", "User:bob"),
         ("name", "ord"),
         ("host", "*"),
     ];
-    browser.send("/rights", &same);
+    browser.submit_with_token("/rights", &removal);
     assert!(browser.get(check_path).text.contains("<b>Denied</b>"));
 
     let quota = [
@@ -391,10 +391,10 @@ fn users_get_passwords_acls_and_quotas() {
         ("key", "producer_byte_rate"),
         ("value", "1048576"),
     ];
-    let limited = browser.send("/quotas", &quota);
+    let limited = browser.submit_with_token("/quotas", &quota);
     assert!(limited.text.contains("1,048,576"), "{}", limited.text);
-    let free = browser.send("/quotas", &[("user", "bob"), ("key", "producer_byte_rate")]);
-    assert!(!free.text.contains("1,048,576"), "{}", free.text);
+    let unlimited = browser.submit_with_token("/quotas", &[("user", "bob"), ("key", "producer_byte_rate")]);
+    assert!(!unlimited.text.contains("1,048,576"), "{}", unlimited.text);
     assert!(
         browser
             .get("/work")
@@ -402,10 +402,10 @@ fn users_get_passwords_acls_and_quotas() {
             .contains("No reassignment is in progress.")
     );
 
-    let kept = browser.send("/users", &[("user", "bob"), ("delete", "yes")]);
-    assert_eq!(kept.status, 400, "without a confirmation");
-    let sure = [("user", "bob"), ("delete", "yes"), ("confirm", "bob")];
-    let deleted = browser.send("/users", &sure);
+    let unconfirmed = browser.submit_with_token("/users", &[("user", "bob"), ("delete", "yes")]);
+    assert_eq!(unconfirmed.status, 400, "without a confirmation");
+    let confirmed = [("user", "bob"), ("delete", "yes"), ("confirm", "bob")];
+    let deleted = browser.submit_with_token("/users", &confirmed);
     assert!(deleted.text.contains("0 users with"), "{}", deleted.text);
 }
 
@@ -413,13 +413,13 @@ fn users_get_passwords_acls_and_quotas() {
 fn ineffective_user_names_and_patterns_produce_a_warning() {
     let node = with_users();
     let browser = Browser::new(&node.console());
-    browser.fill("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
+    browser.submit("/login?to=/", &[("user", "node"), ("password", "node-pw")]);
     let user = [
         ("user", "zoë"),
         ("password", "pw"),
         ("mechanism", "SCRAM-SHA-256"),
     ];
-    let page = browser.send("/users", &user).text;
+    let page = browser.submit_with_token("/users", &user).text;
     assert!(page.contains("SCRAM user names must be ASCII"), "{page}");
     let acl = [
         ("principal", "User:bob"),
@@ -430,7 +430,7 @@ fn ineffective_user_names_and_patterns_produce_a_warning() {
         ("pattern", "literal"),
         ("host", "*"),
     ];
-    let page = browser.send("/rights", &acl).text;
+    let page = browser.submit_with_token("/rights", &acl).text;
     assert!(page.contains("is not a wildcard"), "{page}");
 }
 
@@ -438,7 +438,7 @@ fn ineffective_user_names_and_patterns_produce_a_warning() {
 fn a_public_listener_requires_a_login() {
     let node = Node::start(&[("console.listener", "0.0.0.0:0")]);
     let url = node.console();
-    let (address, entrance) = url.split_once("/login").expect("it has a token");
+    let (address, query) = url.split_once("/login").expect("it has a token");
     let browser = Browser::new(address);
     assert!(
         browser
@@ -449,7 +449,7 @@ fn a_public_listener_requires_a_login() {
     assert_eq!(browser.get("/login?token=guessed").status, 403);
     assert!(
         browser
-            .get(&format!("/login{entrance}"))
+            .get(&format!("/login{query}"))
             .text
             .contains("<h2>Brokers</h2>")
     );

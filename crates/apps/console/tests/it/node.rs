@@ -28,7 +28,7 @@ console.listener=127.0.0.1:0
 
 pub struct Node {
     properties: Properties,
-    own: Vec<NodeListener>,
+    listeners: Vec<NodeListener>,
     broker: Arc<dyn LocalBroker>,
     console: Option<Console>,
     stop: Option<oneshot::Sender<()>>,
@@ -66,7 +66,7 @@ impl Node {
         let ready = ready_receiver.recv().expect("it is ready");
         let mut node = Node {
             properties,
-            own: own(&ready),
+            listeners: listeners(&ready),
             broker: ready.broker,
             console: None,
             stop: Some(stop),
@@ -95,7 +95,7 @@ impl Node {
 
     /// The address for clients.
     pub fn address(&self) -> String {
-        self.own[0].local.to_string()
+        self.listeners[0].local.to_string()
     }
 
     pub fn log_dir(&self) -> &Path {
@@ -106,14 +106,14 @@ impl Node {
     pub fn restart_console(&mut self, schemas: SchemaSource) {
         let (config, broker) = (config(&self.properties), self.broker.clone());
         self.console =
-            Console::start(&config, &self.own, broker, Some(schemas)).map(Result::unwrap);
+            Console::start(&config, &self.listeners, broker, Some(schemas)).map(Result::unwrap);
     }
 
     /// Starts another console.
     pub fn try_console(&self, listener: &str) -> Result<Console, String> {
         let mut properties = self.properties.clone();
         properties.set("console.listener", listener.to_owned());
-        Console::start(&config(&properties), &self.own, self.broker.clone(), None)
+        Console::start(&config(&properties), &self.listeners, self.broker.clone(), None)
             .expect("there is a listener")
     }
 }
@@ -124,7 +124,7 @@ fn config(properties: &Properties) -> NodeConfig {
         .0
 }
 
-fn own(ready: &Ready) -> Vec<NodeListener> {
+fn listeners(ready: &Ready) -> Vec<NodeListener> {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     listeners
         .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)))

@@ -34,9 +34,9 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     let registry = start_registry(&node);
     node.restart_console(SchemaSource::new(&registry));
     let (admin, alice) = admin_and_alice(&node);
-    admin.send("/new-topic", &[("topic", "orders")]);
+    admin.submit_with_token("/new-topic", &[("topic", "orders")]);
     for subject in ["orders-value", "secret-value"] {
-        let page = admin.send(
+        let page = admin.submit_with_token(
             "/new-schema",
             &[("subject", subject), ("schema", "\"int\"")],
         );
@@ -54,31 +54,31 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     );
 
     let (long, string) = (("schema", "\"long\""), ("schema", "\"string\""));
-    let test = |schema| alice.send(NEW_VERSION, &[schema, ("test", "yes")]).text;
+    let test = |schema| alice.submit_with_token(NEW_VERSION, &[schema, ("test", "yes")]).text;
     assert!(test(long).contains("The schema is compatible."));
     assert!(test(string).contains("The schema is not compatible."));
-    let denied = alice.send(NEW_VERSION, &[long]);
+    let denied = alice.submit_with_token(NEW_VERSION, &[long]);
     assert!(denied.status == 403 && denied.text.contains("&quot;long&quot;</textarea>"));
-    assert_eq!(admin.send(NEW_VERSION, &[string]).status, 409);
+    assert_eq!(admin.submit_with_token(NEW_VERSION, &[string]).status, 409);
 
     allow_alice(&admin, "WRITE", "orders");
     assert!(
         alice
-            .send(NEW_VERSION, &[long])
+            .submit_with_token(NEW_VERSION, &[long])
             .text
             .contains("was registered with id 2.")
     );
     assert!(
         alice
-            .send(NEW_VERSION, &[long])
+            .submit_with_token(NEW_VERSION, &[long])
             .text
             .contains("already has this schema")
     );
     for path in [SUBJECT, "/schemas"] {
-        assert_eq!(alice.send(path, &[("level", "NONE")]).status, 403);
+        assert_eq!(alice.submit_with_token(path, &[("level", "NONE")]).status, 403);
     }
-    admin.send(SUBJECT, &[("level", "NONE")]);
-    admin.send("/schemas", &[("level", "FULL")]);
+    admin.submit_with_token(SUBJECT, &[("level", "NONE")]);
+    admin.submit_with_token("/schemas", &[("level", "FULL")]);
     let listed = admin.get("/schemas");
     assert_eq!(listed.row("orders-value")[1..], ["AVRO", "2", "2", "NONE"]);
     assert_eq!(listed.row("secret-value")[4], "FULL");

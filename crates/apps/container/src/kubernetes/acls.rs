@@ -10,7 +10,7 @@ use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
 use serde_json::{Value, json};
 
 use super::record::{ACLS, Record};
-use super::{log, text};
+use super::{log, error_text};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Acl {
@@ -32,20 +32,20 @@ pub fn apply(
 ) -> Result<(), String> {
     let declared = parse(declared)?;
     let recorded = record.get(ACLS)?.unwrap_or_else(|| "[]".into());
-    let mut owned = parse(&serde_json::from_str(&recorded).map_err(text)?)?;
+    let mut owned = parse(&serde_json::from_str(&recorded).map_err(error_text)?)?;
     if declared.is_empty() && owned.is_empty() {
         return Ok(());
     }
-    let missing = &declared - &milena_client::run(describe(&mut client()?)).map_err(text)?;
+    let missing = &declared - &milena_client::run(describe(&mut client()?)).map_err(error_text)?;
     let obsolete = &owned - &declared;
     // The record comes first, so that an interruption leaves no ACL that the chart would take for the operator's.
     owned.extend(missing.iter().cloned());
     record.set(&[(ACLS, to_json(&owned))])?;
     if !missing.is_empty() {
-        milena_client::run(create(&mut client()?, &missing)).map_err(text)?;
+        milena_client::run(create(&mut client()?, &missing)).map_err(error_text)?;
     }
     if !obsolete.is_empty() {
-        milena_client::run(delete(&mut client()?, &obsolete)).map_err(text)?;
+        milena_client::run(delete(&mut client()?, &obsolete)).map_err(error_text)?;
     }
     let (created, deleted) = (missing.len(), obsolete.len());
     log(format_args!("ACLs: {created} created, {deleted} deleted."));

@@ -8,7 +8,7 @@ use milena_http_client::blocking::Client;
 use milena_http_client::{Method, Options, Request, StatusCode, Tls, Url};
 use serde_json::{Value, json};
 
-use super::{Release, text};
+use super::{Release, error_text};
 
 const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ impl Api {
             ..Options::default()
         };
         Ok(Api {
-            client: Client::new(options).map_err(text)?,
+            client: Client::new(options).map_err(error_text)?,
             server: Address::new(release.variable("KUBERNETES_SERVICE_HOST")?, port),
             namespace: account_file("namespace")?,
         })
@@ -80,7 +80,7 @@ impl Api {
         tolerated: Option<StatusCode>,
     ) -> Result<Option<Value>, String> {
         let failed = |cause: String| format!("{method} {path}: {cause}");
-        let url = Url::parse(&format!("https://{}{path}", self.server)).map_err(text)?;
+        let url = Url::parse(&format!("https://{}{path}", self.server)).map_err(error_text)?;
         // The token is read for each request, because the kubelet replaces it before it expires.
         let bearer = format!("Bearer {}", account_file("token")?);
         let mut request = Request::new(method.clone(), url)
@@ -91,14 +91,14 @@ impl Api {
                 .header("content-type", media_type)
                 .body(body.to_string());
         }
-        let response = self.client.send(request).map_err(text).map_err(failed)?;
+        let response = self.client.send(request).map_err(error_text).map_err(failed)?;
         let status = response.status();
-        let bytes = response.bytes().map_err(text).map_err(failed)?;
+        let bytes = response.bytes().map_err(error_text).map_err(failed)?;
         let object = serde_json::from_slice::<Value>(&bytes);
         if Some(status) == tolerated {
             Ok(None)
         } else if status.is_success() {
-            object.map(Some).map_err(text).map_err(failed)
+            object.map(Some).map_err(error_text).map_err(failed)
         } else {
             let object = object.unwrap_or_default();
             let message = object["message"].as_str().unwrap_or_default();

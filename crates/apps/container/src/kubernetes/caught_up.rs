@@ -8,7 +8,7 @@ use milena_admin::Snapshot;
 use milena_admin::snapshot::Partition;
 
 use super::founding::Volume;
-use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, quorum, text};
+use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, quorum, error_text};
 
 /// A check has up to three rounds of requests, which together must fit into the timeout of the probe.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -28,7 +28,7 @@ fn check_vote(release: &Release, node: i32) -> Result<(), String> {
     let data_dir = Path::new(DATA_DIR);
     let directory = Volume { data_dir }.meta("directory.id")?;
     let mut client = release.controller_client()?;
-    let voters = milena_client::run(quorum::voters(&mut client, TIMEOUT)).map_err(text)?;
+    let voters = milena_client::run(quorum::voters(&mut client, TIMEOUT)).map_err(error_text)?;
     let entry = voters.iter().find(|voter| voter.replica_id == node);
     if entry.map(|voter| voter.replica_directory_id.to_string()) != directory {
         return Err(format!("node {node} is not a voter yet"));
@@ -41,11 +41,11 @@ fn check_vote(release: &Release, node: i32) -> Result<(), String> {
 
 fn check_replicas(release: &Release, node: i32) -> Result<(), String> {
     let mut client = release.broker_client([node].into_iter())?;
-    let snapshot = milena_client::run(Snapshot::take(&mut client, TIMEOUT)).map_err(text)?;
+    let snapshot = milena_client::run(Snapshot::take(&mut client, TIMEOUT)).map_err(error_text)?;
     if !snapshot.is_live(node) {
         return Err(format!("broker {node} is fenced"));
     }
-    let moves = snapshot.reassignments.as_ref().map_err(text)?;
+    let moves = snapshot.reassignments.as_ref().map_err(error_text)?;
     let lagging = snapshot.partitions().filter(|(topic, index, partition)| {
         let ongoing = moves.get(&((*topic).to_owned(), *index));
         is_lagging(node, partition, ongoing.map_or(&[], |it| &it.adding))

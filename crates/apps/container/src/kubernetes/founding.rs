@@ -101,12 +101,12 @@ pub fn decide(
     volume: &Volume,
     new_id: Option<&str>,
 ) -> Result<Start, String> {
-    if let Some(own) = volume.meta("cluster.id")? {
+    if let Some(volume_id) = volume.meta("cluster.id")? {
         // This restores a record that was deleted.
-        let recorded = cluster.propose(&own)?;
-        if recorded != own {
+        let recorded = cluster.propose(&volume_id)?;
+        if recorded != volume_id {
             return Err(format!(
-                "this volume belongs to cluster {own}, but the cluster's ConfigMap names {recorded}"
+                "this volume belongs to cluster {volume_id}, but the cluster's ConfigMap names {recorded}"
             ));
         }
         return Ok(Start::Resume);

@@ -157,15 +157,15 @@ fn ascii(text: &str) -> String {
 /// The keys that differ between nodes.
 pub fn node_keys(node: i32, host: &str, is_controller: bool, external: Option<Address>) -> Keys {
     let (mut roles, mut listeners) = (Vec::new(), Vec::new());
-    let own = |name, port| (name, port, Address::new(host, port));
+    let listener = |name, port| (name, port, Address::new(host, port));
     if node < FIRST_CONTROLLER_ID {
         roles.push("broker");
-        listeners.extend([own("CLIENT", CLIENT_PORT), own("INTERNAL", INTERNAL_PORT)]);
+        listeners.extend([listener("CLIENT", CLIENT_PORT), listener("INTERNAL", INTERNAL_PORT)]);
         listeners.extend(external.map(|address| ("EXTERNAL", EXTERNAL_PORT, address)));
     }
     if is_controller {
         roles.push("controller");
-        listeners.push(own("CONTROLLER", CONTROLLER_PORT));
+        listeners.push(listener("CONTROLLER", CONTROLLER_PORT));
     }
     let (bound, advertised): (Vec<_>, Vec<_>) = listeners
         .iter()

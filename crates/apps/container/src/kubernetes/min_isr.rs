@@ -13,13 +13,13 @@ use milena_tools::settings;
 
 use super::record::{MIN_ISR, Record};
 use super::workloads::Workloads;
-use super::{SHARED_DIR, log, text};
+use super::{SHARED_DIR, log, error_text};
 
 pub const KEY: &str = "min.insync.replicas";
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Adds the value of the installed release to a record from an earlier chart.
-pub fn remember(record: &Record) -> Result<(), String> {
+pub fn record_installed_value(record: &Record) -> Result<(), String> {
     let installed = Path::new(SHARED_DIR).join("broker.properties");
     if installed.exists()
         && record.get(MIN_ISR)?.is_none()
@@ -34,11 +34,11 @@ pub fn remember(record: &Record) -> Result<(), String> {
 pub fn apply(workloads: &Workloads, record: &Record) -> Result<(), String> {
     let release = workloads.release;
     let client = || release.broker_client(0..release.brokers()?);
-    let snapshot = milena_client::run(Snapshot::take(&mut client()?, TIMEOUT)).map_err(text)?;
+    let snapshot = milena_client::run(Snapshot::take(&mut client()?, TIMEOUT)).map_err(error_text)?;
     let mut configs = snapshot.brokers.values().flat_map(|broker| &broker.configs);
     let declared = configs.find_map(value_in_file);
     let declared = declared.ok_or("no broker has described its configs")?;
-    let stored = snapshot.default_configs.map_err(text)?;
+    let stored = snapshot.default_configs.map_err(error_text)?;
     let stored = stored.set_at(Level::Cluster, KEY).map(str::trim);
     if let Some(stored) = stored.filter(|stored| *stored != declared) {
         if record.get(MIN_ISR)?.as_deref() != Some(stored) {
@@ -50,7 +50,7 @@ pub fn apply(workloads: &Workloads, record: &Record) -> Result<(), String> {
         }
         let change = Change::Set(declared.into());
         milena_client::run(alter_one(&mut client()?, Resource::Cluster, KEY, change))
-            .map_err(text)?;
+            .map_err(error_text)?;
         log(format_args!("{KEY} is now {declared}."));
     }
     record.set(&[(MIN_ISR, declared.into())])

@@ -19,7 +19,7 @@ mod quorum;
 mod record;
 mod restart;
 mod scale_down;
-mod settle;
+mod post_rollout;
 mod stop_check;
 mod topics;
 mod workloads;
@@ -56,7 +56,7 @@ pub fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<(
         ["init"] => init::run,
         ["caught-up"] => caught_up::check,
         ["before-upgrade"] => prepare::run,
-        ["after-upgrade"] => settle::run,
+        ["after-upgrade"] => post_rollout::run,
         _ => return Err("the tasks are init, caught-up, before-upgrade and after-upgrade".into()),
     };
     run(&Release::new(binary, environment)?)
@@ -158,7 +158,7 @@ impl<'a> Release<'a> {
             .map(|node| format!("{}:{port}", self.host(node)))
             .collect();
         properties.insert(key.into(), addresses.join(","));
-        let config = ClientConfig::new(&properties).map_err(text)?;
+        let config = ClientConfig::new(&properties).map_err(error_text)?;
         Ok(Client::new(config, self.binary.prng()?))
     }
 }
@@ -186,11 +186,11 @@ fn node_id(name: &str, pod: &str) -> Result<i32, String> {
     id.ok_or_else(|| format!("{pod} is not the name of a pod of {name}"))
 }
 
-/// State without a version has the first one. `what` names the place of the state.
-fn check_format(what: &str, version: Option<&str>) -> Result<(), String> {
+/// State without a version has the first one. `location` names the place of the state.
+fn check_format(location: &str, version: Option<&str>) -> Result<(), String> {
     match version {
         Some(version) if version != FORMAT_VERSION => Err(format!(
-            "{what} has format version {version}, but this release of Milena reads only version {FORMAT_VERSION}"
+            "{location} has format version {version}, but this release of Milena reads only version {FORMAT_VERSION}"
         )),
         _ => Ok(()),
     }
@@ -205,7 +205,7 @@ fn parse_ids(list: &str) -> Result<BTreeSet<i32>, String> {
     list.split_terminator(',').map(parse_number).collect()
 }
 
-fn text(error: impl Display) -> String {
+fn error_text(error: impl Display) -> String {
     error.to_string()
 }
 

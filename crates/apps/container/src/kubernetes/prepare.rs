@@ -19,7 +19,7 @@ pub fn run(release: &Release) -> Result<(), String> {
     let (record, workloads) = (Record { api, name }, Workloads { release, api });
     let (nodes, layout) = (release.nodes()?, release.variable("MILENA_LAYOUT")?);
     let current = workloads.set(name.into(), 0)?;
-    let leaving = current.map(|set| leaving(&set, &nodes, &release.voters, layout));
+    let leaving = current.map(|set| leaving_nodes(&set, &nodes, &release.voters, layout));
     let leaving = leaving.transpose()?;
     let Some(restarts) = release.restarts() else {
         return scale_down::run(release, &record, &leaving.unwrap_or_default());
@@ -42,7 +42,7 @@ pub fn run(release: &Release) -> Result<(), String> {
     check_orphans()?;
     // If the record is missing, the next pod that starts creates it with these entries.
     if record.exists()? {
-        min_isr::remember(&record)?;
+        min_isr::record_installed_value(&record)?;
         record.set(&record::topology(release))?;
     }
     for set in &sets {
@@ -62,7 +62,7 @@ fn check_layout(installed: &str, layout: &str) -> Result<(), String> {
     ))
 }
 
-fn leaving(
+fn leaving_nodes(
     current: &StatefulSet,
     nodes: &BTreeSet<i32>,
     voters: &BTreeSet<i32>,
@@ -128,8 +128,8 @@ fn check_orphans(workloads: &Workloads, sets: &[StatefulSet]) -> Result<(), Stri
             continue;
         }
         let pods: Vec<_> = pods.range(ids).collect();
-        let mut overtaken = pods.iter().rev().skip_while(|(_, pod)| !pod.is_ready);
-        if let Some((_, pod)) = overtaken.find(|(_, pod)| !pod.is_ready) {
+        let mut below_ready = pods.iter().rev().skip_while(|(_, pod)| !pod.is_ready);
+        if let Some((_, pod)) = below_ready.find(|(_, pod)| !pod.is_ready) {
             return Err(format!("{} is not ready", pod.name));
         }
         if let Some((id, pod)) = pods.last().filter(|(_, pod)| pod.is_ready) {
@@ -162,7 +162,7 @@ mod tests {
                 "spec": {"replicas": pods},
             }));
             let (nodes, voters) = ((0..brokers).collect(), parse_ids(voters).unwrap());
-            let leaving = leaving(&current, &nodes, &voters, layout)?;
+            let leaving = leaving_nodes(&current, &nodes, &voters, layout)?;
             Ok::<_, String>(format!("{:?} {:?}", leaving.brokers, leaving.voters))
         };
         assert_eq!(plan(4, 6, "0,1,2,3,4", "a").unwrap(), "{} {}");
@@ -172,7 +172,7 @@ mod tests {
         assert!(plan(4, 4, "0,1,2", "b").is_err());
 
         let newer = set(json!({"metadata": {"annotations": {"milena/format-version": "2"}}}));
-        let error = leaving(&newer, &BTreeSet::new(), &BTreeSet::new(), "a").unwrap_err();
+        let error = leaving_nodes(&newer, &BTreeSet::new(), &BTreeSet::new(), "a").unwrap_err();
         assert!(error.contains("format version 2"), "{error}");
     }
 }

@@ -10,7 +10,7 @@ use milena_admin::snapshot::ReplicaState;
 use milena_client::Client;
 
 use super::record::Record;
-use super::{RETRY_INTERVAL, Release, log, quorum, text};
+use super::{RETRY_INTERVAL, Release, log, quorum, error_text};
 use crate::variables::get;
 use crate::warn;
 
@@ -39,7 +39,7 @@ pub fn run(release: &Release, record: &Record, leaving: &LeavingNodes) -> Result
         if leaving.voters.contains(&voter.replica_id) {
             check_remaining_voters(&voters(release)?, &release.voters)?;
             let mut client = release.controller_client()?;
-            milena_client::run(quorum::remove_voter(&mut client, voter)).map_err(text)?;
+            milena_client::run(quorum::remove_voter(&mut client, voter)).map_err(error_text)?;
             log(format_args!("Node {} left the quorum.", voter.replica_id));
         }
     }
@@ -49,7 +49,7 @@ pub fn run(release: &Release, record: &Record, leaving: &LeavingNodes) -> Result
 
 pub fn voters(release: &Release) -> Result<Vec<ReplicaState>, String> {
     let mut client = release.controller_client()?;
-    milena_client::run(quorum::voters(&mut client, QUORUM_TIMEOUT)).map_err(text)
+    milena_client::run(quorum::voters(&mut client, QUORUM_TIMEOUT)).map_err(error_text)
 }
 
 /// Each removal shrinks the majority, so all voters that stay must be able to vote.
@@ -69,7 +69,7 @@ fn remove_brokers(release: &Release, record: &Record, ids: &BTreeSet<i32>) -> Re
     let brokers = release.brokers()?;
     let throttle = throttle(release)?;
     let mut client = release.broker_client(0..brokers)?;
-    let state = milena_client::run(State::fetch(&mut client)).map_err(text)?;
+    let state = milena_client::run(State::fetch(&mut client)).map_err(error_text)?;
     check_replication_factors(&state, ids)?;
     let (cordoned, drained) = (&record.cordoned()? | ids, record.drained()?);
     record.set_cordoned(&cordoned, &(&drained - ids))?;
@@ -102,7 +102,7 @@ fn check_replication_factors(state: &State, leaving: &BTreeSet<i32>) -> Result<(
         .live_brokers()
         .filter(|broker| !leaving.contains(&broker.id))
         .count();
-    let moves = snapshot.reassignments.as_ref().map_err(text)?;
+    let moves = snapshot.reassignments.as_ref().map_err(error_text)?;
     for (topic, index, partition) in snapshot.partitions() {
         let ongoing = moves.get(&(topic.to_owned(), index));
         let removing = ongoing.map_or(0, |it| it.removing.len());
@@ -125,8 +125,8 @@ async fn drain(
 ) -> Result<(), String> {
     for _ in 0..ROUNDS_MAX {
         // This also gives the client the addresses of the brokers.
-        let state = State::fetch(client).await.map_err(text)?;
-        let pending = not_removable(&state, ids).map_err(text)?;
+        let state = State::fetch(client).await.map_err(error_text)?;
+        let pending = not_removable(&state, ids).map_err(error_text)?;
         if pending.is_empty() {
             return Ok(());
         }
@@ -134,11 +134,11 @@ async fn drain(
         for id in pending.iter().filter(|id| state.snapshot.is_live(**id)) {
             let (broker, all) = (Resource::Broker(*id), Change::Set("*".into()));
             let cordoned = alter_one(client, broker, "cordoned.log.dirs", all).await;
-            cordoned.map_err(text)?;
+            cordoned.map_err(error_text)?;
         }
         for id in pending.iter().rev() {
             let drained = decommission_if_known(client, *id, throttle, false).await;
-            drained.map_err(text)?;
+            drained.map_err(error_text)?;
         }
         std::thread::sleep(RETRY_INTERVAL);
     }
@@ -149,7 +149,7 @@ async fn drain(
 fn not_removable(state: &State, ids: &BTreeSet<i32>) -> Result<Vec<i32>, Failure> {
     let mut pending = Vec::new();
     for id in ids {
-        let broker = DecommissionStatus::of(state, *id)?;
+        let broker = DecommissionStatus::from_state(state, *id)?;
         let is_known = broker.is_registered || broker.is_running || broker.replicas > 0;
         if is_known && (!broker.is_safe_to_stop() || broker.is_running && !broker.is_cordoned) {
             pending.push(*id);
@@ -165,18 +165,18 @@ pub async fn decommission_if_known(
     throttle: Option<u64>,
     waits_for_stop: bool,
 ) -> Result<(), Failure> {
-    let status = DecommissionStatus::of(&State::fetch(client).await?, id)?;
+    let status = DecommissionStatus::from_state(&State::fetch(client).await?, id)?;
     if !status.is_registered && status.replicas == 0 {
         return Ok(());
     }
     log(status.describe(id));
     let mut progress_due = Instant::now();
     let report = &mut |event| match event {
-        Event::Progress(done) if done.moves > 0 && Instant::now() >= progress_due => {
+        Event::Progress(progress) if progress.moves > 0 && Instant::now() >= progress_due => {
             progress_due = Instant::now() + PROGRESS_INTERVAL;
             log(format_args!(
                 "Moved {} of {} replicas.",
-                done.moves_done, done.moves
+                progress.moves_done, progress.moves
             ));
         }
         Event::Stalled(partition, obstacle) => {
@@ -202,10 +202,10 @@ mod tests {
 
     #[test]
     fn the_quorum_shrinks_only_to_running_voters() {
-        let voter = |replica_id, at| ReplicaState {
+        let voter = |replica_id, timestamp| ReplicaState {
             replica_id,
-            last_fetch_timestamp: at,
-            last_caught_up_timestamp: at,
+            last_fetch_timestamp: timestamp,
+            last_caught_up_timestamp: timestamp,
             ..ReplicaState::default()
         };
         let voters = [voter(0, 60_000), voter(1, 59_000), voter(2, 1_000)];

@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_admin::Snapshot;
 use milena_admin::health::{Report, safe_to_stop};
 
-use super::{CONTROLLER_PORT, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, text};
+use super::{CONTROLLER_PORT, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, error_text};
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(15);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,7 +19,7 @@ pub fn check(release: &Release, node: i32) -> Result<Option<String>, String> {
     }
     let mut client = release.broker_client(0..release.brokers()?)?;
     let snapshot = milena_client::run(Snapshot::take(&mut client, SNAPSHOT_TIMEOUT));
-    verdict(snapshot.map_err(text)?, node, &nodes)
+    verdict(snapshot.map_err(error_text)?, node, &nodes)
 }
 
 /// Whether the node accepts connections from other nodes.
@@ -29,7 +29,7 @@ pub fn is_listening(release: &Release, node: i32) -> bool {
         release.voters.contains(&node).then_some(CONTROLLER_PORT),
     ];
     let host = release.host(node);
-    let connect = |port| milena_client::run(milena_client::reach(&host, port, CONNECT_TIMEOUT));
+    let connect = |port| milena_client::run(milena_client::connect(&host, port, CONNECT_TIMEOUT));
     ports
         .into_iter()
         .flatten()
@@ -41,15 +41,15 @@ fn verdict(
     node: i32,
     nodes: &BTreeSet<i32>,
 ) -> Result<Option<String>, String> {
-    let now = problems(&snapshot, node)?;
-    if now.is_empty() {
+    let current = problems(&snapshot, node)?;
+    if current.is_empty() {
         return Ok(None);
     }
     assume_caught_up(&mut snapshot, node, nodes);
-    if problems(&snapshot, node)? == now {
-        Ok(Some(now))
+    if problems(&snapshot, node)? == current {
+        Ok(Some(current))
     } else {
-        Err(now)
+        Err(current)
     }
 }
 
@@ -67,7 +67,7 @@ fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
 fn assume_caught_up(snapshot: &mut Snapshot, node: i32, nodes: &BTreeSet<i32>) {
     let is_other = |id: &i32| *id != node && nodes.contains(id);
     for broker in snapshot.brokers.values_mut().filter(|it| is_other(&it.id)) {
-        broker.reached = Ok(());
+        broker.connectivity = Ok(());
     }
     let topics = snapshot.topics.values_mut();
     for partition in topics.flat_map(|topic| topic.partitions.values_mut()) {

@@ -169,7 +169,7 @@ impl Workloads<'_> {
     fn create_event(&self, reason: &str, message: &str) -> Result<(), String> {
         let name = self.release.name;
         let set = self.api.find(&self.path(name))?.unwrap_or_default();
-        let now = UtcTime::of(Timestamp(milena_client::now_millis()));
+        let now = UtcTime::from_timestamp(Timestamp(milena_client::now_millis()));
         let now = format!("{}T{}Z", now.date(), now.clock());
         let event = json!({
             "metadata": {"generateName": format!("{name}-")},

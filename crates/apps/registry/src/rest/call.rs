@@ -105,11 +105,11 @@ impl Call<'_> {
     }
 
     pub fn can_read(&self, subject: &str) -> bool {
-        (self.authorize)(Operation::Describe, Resource::of(subject))
+        (self.authorize)(Operation::Describe, Resource::for_subject(subject))
     }
 
     pub fn require(&self, operation: Operation, scope: &str) -> Result<()> {
-        let resource = Resource::of(scope);
+        let resource = Resource::for_subject(scope);
         let is_cluster_write = (operation, resource) == (Operation::Write, Resource::Cluster);
         let operation = if is_cluster_write {
             Operation::Alter

@@ -91,7 +91,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    pub(super) fn after(records: Vec<Record>, body: impl ToString) -> Outcome {
+    pub(super) fn with_records(records: Vec<Record>, body: impl ToString) -> Outcome {
         Outcome {
             records,
             response: Response {
@@ -102,7 +102,7 @@ impl Outcome {
     }
 
     pub(super) fn read(body: impl ToString) -> Outcome {
-        Outcome::after(Vec::new(), body)
+        Outcome::with_records(Vec::new(), body)
     }
 }
 
@@ -121,7 +121,7 @@ pub enum Resource<'a> {
 
 impl Resource<'_> {
     /// The resource whose ACLs govern a subject or a scope.
-    pub fn of(subject: &str) -> Resource<'_> {
+    pub fn for_subject(subject: &str) -> Resource<'_> {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         match subject
             .strip_suffix("-value")

@@ -26,7 +26,7 @@ pub fn config(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 pub fn set_config(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let scope = authorized(call, Operation::Alter, name)?;
     let decision = call.state.set_config(&scope, &call.json()?)?;
-    Ok(Outcome::after(
+    Ok(Outcome::with_records(
         decision.records,
         decision.result.to_request(),
     ))
@@ -36,7 +36,7 @@ pub fn delete_config(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let decision = call
         .state
         .delete_config(&authorized(call, Operation::Alter, name)?)?;
-    Ok(Outcome::after(
+    Ok(Outcome::with_records(
         decision.records,
         Json::object(decision.result.members()),
     ))
@@ -65,13 +65,13 @@ pub fn set_mode(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
         )?),
     };
     let decision = call.state.set_mode(&scope, mode, call.flag("force"))?;
-    Ok(Outcome::after(decision.records, mode_json(mode)))
+    Ok(Outcome::with_records(decision.records, mode_json(mode)))
 }
 
 pub fn delete_mode(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let scope = authorized(call, Operation::Alter, name)?;
     let decision = call.state.delete_mode(&scope, call.flag("recursive"))?;
-    Ok(Outcome::after(decision.records, mode_json(decision.result)))
+    Ok(Outcome::with_records(decision.records, mode_json(decision.result)))
 }
 
 /// Accepts `name`, `.name` and `:.name:`.

@@ -24,16 +24,16 @@ fn search<'a>(
     find(&subject).or_else(|error| {
         let mut others = call
             .state
-            .namesakes(&subject)
+            .same_name_subjects(&subject)
             .filter(|it| call.can_read(it));
         others.find_map(|it| find(&it).ok()).ok_or(error)
     })
 }
 
-fn find<'a>(call: &Call<'a>, [name, which]: [&str; 2], filter: Filter) -> Result<&'a Version> {
-    let which = VersionSelector::parse(which)?;
+fn find<'a>(call: &Call<'a>, [name, selector]: [&str; 2], filter: Filter) -> Result<&'a Version> {
+    let selector = VersionSelector::parse(selector)?;
     search(call, name, |subject| {
-        call.state.version(subject, which, filter)
+        call.state.version(subject, selector, filter)
     })
 }
 
@@ -128,12 +128,12 @@ pub fn register(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
         call.require(Operation::Alter, "")?;
     }
     let body = call.describe_without(&decision.result, &["subject"])?;
-    Ok(Outcome::after(decision.records, body))
+    Ok(Outcome::with_records(decision.records, body))
 }
 
-pub fn check(call: &Call, [name, which]: [&str; 2]) -> Result<Outcome> {
+pub fn check(call: &Call, [name, selector]: [&str; 2]) -> Result<Outcome> {
     let subject = authorized(call, Operation::Describe, name)?;
-    let against = Some(which)
+    let against = Some(selector)
         .filter(|it| !it.is_empty())
         .map(VersionSelector::parse)
         .transpose()?;
@@ -157,16 +157,16 @@ pub fn delete(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let decision = call
         .state
         .delete_subject(&subject, call.flag("permanent"))?;
-    Ok(Outcome::after(
+    Ok(Outcome::with_records(
         decision.records,
         Json::array(decision.result),
     ))
 }
 
-pub fn delete_version(call: &Call, [name, which]: [&str; 2]) -> Result<Outcome> {
+pub fn delete_version(call: &Call, [name, selector]: [&str; 2]) -> Result<Outcome> {
     let subject = authorized(call, Operation::Alter, name)?;
     let decision =
         call.state
-            .delete_version(&subject, VersionSelector::parse(which)?, call.flag("permanent"))?;
-    Ok(Outcome::after(decision.records, decision.result))
+            .delete_version(&subject, VersionSelector::parse(selector)?, call.flag("permanent"))?;
+    Ok(Outcome::with_records(decision.records, decision.result))
 }

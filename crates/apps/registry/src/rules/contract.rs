@@ -155,17 +155,17 @@ pub fn check_rule_set(rule_set: &Json) -> Result<()> {
     Ok(())
 }
 
-/// Merges two metadata objects or two rule sets. Map entries and rules of `over` replace those with the same name.
-pub fn merge(under: &Json, over: &Json) -> Json {
-    match (under, over) {
-        (_, Json::Null) => under.clone(),
+/// Merges two metadata objects or two rule sets. Map entries and rules of `overlay` replace those with the same name.
+pub fn merge(base: &Json, overlay: &Json) -> Json {
+    match (base, overlay) {
+        (_, Json::Null) => base.clone(),
         (Json::Object(_), Json::Object(_)) => {
-            let mut members: BTreeMap<&str, Json> = under
+            let mut members: BTreeMap<&str, Json> = base
                 .members()
                 .iter()
                 .map(|(key, it)| (key.as_str(), it.clone()))
                 .collect();
-            for (key, value) in over.members() {
+            for (key, value) in overlay.members() {
                 let old = members.entry(key).or_default();
                 // The tags of one path are replaced as a whole.
                 let is_tag_list = matches!(value, Json::Array(_))
@@ -181,12 +181,12 @@ pub fn merge(under: &Json, over: &Json) -> Json {
         }
         (Json::Array(old), Json::Array(new)) => {
             let replaced: BTreeSet<&str> = new.iter().filter_map(|it| it.text("name")).collect();
-            let kept = old
+            let retained = old
                 .iter()
                 .filter(|it| it.text("name").is_none_or(|name| !replaced.contains(name)));
-            Json::array(kept.chain(new).cloned())
+            Json::array(retained.chain(new).cloned())
         }
-        _ => over.clone(),
+        _ => overlay.clone(),
     }
 }
 

@@ -18,10 +18,10 @@ impl State {
     pub fn delete_version(
         &self,
         subject: &str,
-        which: VersionSelector,
+        selector: VersionSelector,
         permanent: bool,
     ) -> Result<Decision<i32>> {
-        let version = self.version(subject, which, Filter::All)?;
+        let version = self.version(subject, selector, Filter::All)?;
         if version.is_deleted && !permanent {
             return Err(Error::VersionSoftDeleted(subject.into(), version.number));
         }
@@ -98,10 +98,10 @@ impl State {
 
     /// Versions that are deleted together may refer to each other.
     pub(super) fn require_unreferenced(&self, versions: &[&Version], filter: Filter) -> Result<()> {
-        let together: BTreeSet<_> = versions.iter().map(|it| it.place()).collect();
+        let deleted_keys: BTreeSet<_> = versions.iter().map(|it| it.version_key()).collect();
         let is_needed = |version: &&&Version| {
             self.referrers(version, filter)
-                .any(|it| !together.contains(&it.place()))
+                .any(|it| !deleted_keys.contains(&it.version_key()))
         };
         match versions.iter().find(is_needed) {
             Some(needed) => Err(Error::Referenced(needed.subject.to_string(), needed.number)),

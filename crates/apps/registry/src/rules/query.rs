@@ -88,13 +88,13 @@ impl State {
         prefix: &'a str,
         filter: Filter,
     ) -> impl Iterator<Item = &'a str> {
-        let anywhere = prefix.strip_prefix(ALL_CONTEXTS);
-        let start = if anywhere.is_some() { "" } else { prefix };
+        let any_context = prefix.strip_prefix(ALL_CONTEXTS);
+        let start = if any_context.is_some() { "" } else { prefix };
         let names = self
             .subjects
             .range::<_, str>((Bound::Included(start), Bound::Unbounded))
             .map(|it| &**it.0);
-        let matches = move |subject: &&str| match anywhere {
+        let matches = move |subject: &&str| match any_context {
             Some(name) => subject::split(subject).1.starts_with(name),
             None => subject::context(subject) == subject::context(prefix),
         };
@@ -106,8 +106,8 @@ impl State {
     }
 
     /// With [`Filter::All`], the latest version is a deleted one only if there is no other.
-    pub fn version(&self, subject: &str, which: VersionSelector, filter: Filter) -> Result<&Version> {
-        let found = match which {
+    pub fn version(&self, subject: &str, selector: VersionSelector, filter: Filter) -> Result<&Version> {
+        let found = match selector {
             VersionSelector::Number(number) => self.version_at(subject, number),
             VersionSelector::Latest => self
                 .versions(subject, Filter::Live)
@@ -118,7 +118,7 @@ impl State {
             return Ok(version);
         }
         self.require_subject(subject, filter)?;
-        Err(Error::VersionNotFound(which.number()))
+        Err(Error::VersionNotFound(selector.number()))
     }
 
     /// The default context, and then the others in order.
@@ -135,7 +135,7 @@ impl State {
 
     /// The subjects with the same name in the other contexts, if `subject` is in the default context. Reads fall back
     /// to them, so that a client can read linked schemas without knowing their context.
-    pub fn namesakes<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = String> {
+    pub fn same_name_subjects<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = String> {
         let is_plain = !subject.is_empty() && subject::context(subject) == DEFAULT_CONTEXT;
         let contexts = self.contexts().skip(1).take_while(move |_| is_plain);
         contexts
@@ -147,11 +147,11 @@ impl State {
     /// subject that names no context, a subject of that name in any context is preferred to any other subject.
     pub fn by_id(&self, id: i32, hint: Option<&str>) -> Result<&Version> {
         let hint = hint.unwrap_or_default();
-        let under = |subject: &str| {
+        let in_subject = |subject: &str| {
             self.versions(subject, Filter::All)
                 .rfind(|it| it.schema.id == id)
         };
-        let found = under(hint).or_else(|| self.namesakes(hint).find_map(|it| under(&it)));
+        let found = in_subject(hint).or_else(|| self.same_name_subjects(hint).find_map(|it| in_subject(&it)));
         let found = found.or_else(|| self.users(subject::context(hint), id).next());
         found.ok_or_else(|| Error::SchemaNotFound(Some(id.to_string())))
     }
@@ -188,8 +188,8 @@ impl State {
         target: &Version,
         filter: Filter,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
-        let places = self.referrers.get(&target.place()).into_iter().flatten();
-        places
+        let keys = self.referrers.get(&target.version_key()).into_iter().flatten();
+        keys
             .filter_map(|(subject, number)| self.version_at(subject, *number))
             .filter(move |it| filter.accepts(it))
     }

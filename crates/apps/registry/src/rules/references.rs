@@ -60,12 +60,12 @@ impl State {
         let Reference {
             subject, version, ..
         } = reference;
-        let which = if *version == -1 {
+        let selector = if *version == -1 {
             VersionSelector::Latest
         } else {
             VersionSelector::Number(*version)
         };
-        let found = self.version(&subject::within(context, subject), which, filter);
+        let found = self.version(&subject::within(context, subject), selector, filter);
         found.map_err(|_| {
             Error::InvalidSchema(format!(
                 "No schema reference found for subject \"{subject}\" and version {version}"

@@ -77,11 +77,11 @@ pub(super) struct Candidate {
 /// Fills in metadata and rules from the previous version and from the configured defaults and overrides.
 fn inherit(definition: &mut Definition, previous: Option<&Version>, config: &Config) -> Result<()> {
     let previous = previous.map(|it| &it.schema.definition);
-    let merged = |own: &Json, previous: Option<&Json>, [default, over]: [&str; 2]| {
-        let specific = previous.filter(|_| *own == Json::Null).unwrap_or(own);
+    let merged = |specified: &Json, previous: Option<&Json>, [default, override_key]: [&str; 2]| {
+        let specific = previous.filter(|_| *specified == Json::Null).unwrap_or(specified);
         contract::merge(
             &contract::merge(config.get(default), specific),
-            config.get(over),
+            config.get(override_key),
         )
     };
     let metadata = merged(
@@ -201,18 +201,18 @@ impl State {
         let earlier: Vec<&Version> = match against {
             None => live.collect(),
             Some(VersionSelector::Latest) => live.take(1).collect(),
-            Some(which) => vec![
-                self.version(subject, which, Filter::Live)
-                    .map_err(|_| Error::VersionNotFound(which.number()))?,
+            Some(selector) => vec![
+                self.version(subject, selector, Filter::Live)
+                    .map_err(|_| Error::VersionNotFound(selector.number()))?,
             ],
         };
         let config = self.config_in_effect(subject);
         let candidate = self.candidate(subject, proposal, &config, true)?;
-        self.objections(&candidate, &config, &earlier)
+        self.compatibility_errors(&candidate, &config, &earlier)
     }
 
     /// The reasons why a schema cannot follow the `earlier` versions, which start with the newest.
-    fn objections(
+    fn compatibility_errors(
         &self,
         new: &Candidate,
         config: &Config,
@@ -251,7 +251,7 @@ impl State {
             .unwrap_or_default();
         let is_lenient =
             policy.eq_ignore_ascii_case("LENIENT") && new.definition.format == Format::Json;
-        let counts =
+        let is_relevant =
             |found: &&Incompatibility| !is_lenient || !LENIENT.contains(&found.kind.as_str());
         let budget = &mut Budget::for_compatibility();
         let earlier = earlier.filter(|it| group(&it.schema.definition) == group(&new.definition));
@@ -272,7 +272,7 @@ impl State {
                 messages.extend(
                     found
                         .iter()
-                        .filter(counts)
+                        .filter(is_relevant)
                         .map(|it| describe(it, "new", "old")),
                 );
             }
@@ -281,7 +281,7 @@ impl State {
                 messages.extend(
                     found
                         .iter()
-                        .filter(counts)
+                        .filter(is_relevant)
                         .map(|it| describe(it, "old", "new")),
                 );
             }
@@ -314,7 +314,7 @@ impl State {
                 ..proposal.definition
             };
         }
-        if let Some(existing) = self.existing(subject, &proposal, &config)? {
+        if let Some(existing) = self.find_existing(subject, &proposal, &config)? {
             return Ok(Decision {
                 records: Vec::new(),
                 result: existing.clone(),
@@ -329,13 +329,13 @@ impl State {
             )));
         }
         let (definition, number) = if is_import {
-            let definition = self.imported(subject, &proposal, &config)?;
+            let definition = self.import_definition(subject, &proposal, &config)?;
             (
                 definition,
                 self.version_number(subject, proposal.version, true)?,
             )
         } else {
-            self.accepted(subject, &proposal, &config)?
+            self.check_new_version(subject, &proposal, &config)?
         };
         let id = self.id_for(subject::context(subject), &definition, proposal.id)?;
         self.append(Version {
@@ -347,7 +347,7 @@ impl State {
     }
 
     /// An import needs only valid syntax, so that it can copy whatever another registry has accepted.
-    fn imported(&self, subject: &str, proposal: &Proposal, config: &Config) -> Result<Definition> {
+    fn import_definition(&self, subject: &str, proposal: &Proposal, config: &Config) -> Result<Definition> {
         let mut definition = self.with_versions(subject, proposal, Filter::All)?;
         match self.candidate(subject, proposal, config, false) {
             Ok(candidate) => self.with_known_text(subject, candidate),
@@ -361,7 +361,7 @@ impl State {
     }
 
     /// The definition and the number of a new version, if it is valid and compatible.
-    fn accepted(
+    fn check_new_version(
         &self,
         subject: &str,
         proposal: &Proposal,
@@ -378,7 +378,7 @@ impl State {
             definition.metadata = contract::with_version(&definition.metadata, Some(number))?;
         }
         if !proposal.force {
-            let messages = self.objections(&candidate, config, &earlier)?;
+            let messages = self.compatibility_errors(&candidate, config, &earlier)?;
             if !messages.is_empty() {
                 let subject = subject.into();
                 return Err(Error::Incompatible { subject, messages });
@@ -407,7 +407,7 @@ impl State {
     }
 
     /// The live version that makes a registration a repeat. A repeat succeeds in every mode.
-    fn existing(
+    fn find_existing(
         &self,
         subject: &str,
         proposal: &Proposal,
@@ -502,7 +502,7 @@ impl State {
             .version_at(&version.subject, version.number)
             .is_some_and(|it| it.schema.id != id)
         {
-            let (subject, number) = version.place();
+            let (subject, number) = version.version_key();
             return Err(Error::NotPermitted(format!(
                 "Version {number} of subject {subject} already has another schema"
             )));
@@ -515,7 +515,7 @@ impl State {
                 context_members(context),
             ));
         }
-        records.push(self.within_size(version.record())?);
+        records.push(self.check_size(version.record())?);
         // The new version replaces deleted versions with the same id. It is written first, so the id always resolves.
         for old in self.versions(&version.subject, Filter::Deleted) {
             if old.schema.id == id

@@ -25,13 +25,13 @@ fn describe(kind: &str, problem: &str, name: &str) -> String {
 
 /// A schema must not declare a reserved field, and must keep the reservations of the previous version.
 pub(super) fn conflicts(new: &Candidate, previous: Option<&Definition>) -> Vec<String> {
-    let before = previous.map(names).unwrap_or_default();
+    let previous_names = previous.map(names).unwrap_or_default();
     // A schema without metadata inherits it when it is registered.
-    let now = match new.definition.metadata {
-        Json::Null => before.clone(),
+    let current = match new.definition.metadata {
+        Json::Null => previous_names.clone(),
         _ => names(&new.definition),
     };
-    let removed = before.difference(&now).map(|name| {
+    let removed = previous_names.difference(&current).map(|name| {
         describe(
             "RESERVED_FIELD_REMOVED",
             "no longer reserves the field",
@@ -39,7 +39,7 @@ pub(super) fn conflicts(new: &Candidate, previous: Option<&Definition>) -> Vec<S
         )
     });
     let fields = new.schema.fields();
-    let declared = now
+    let declared = current
         .iter()
         .filter(|name| fields.contains(**name))
         .map(|name| {

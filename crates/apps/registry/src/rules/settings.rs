@@ -41,7 +41,7 @@ impl State {
     pub fn config(&self, scope: &str) -> Result<Config> {
         let level = Config::with_level(self.config_in_effect(scope).level().unwrap_or_default());
         match self.configs.get(scope) {
-            Some(own) => Ok(own.or(&level)),
+            Some(configured) => Ok(configured.or(&level)),
             None if has_defaults(scope) => Ok(level),
             None => Err(Error::ConfigNotFound(scope.into())),
         }
@@ -74,7 +74,7 @@ impl State {
         let members = [("subject", scope_json(scope))]
             .into_iter()
             .chain(config.members());
-        let record = self.within_size(Record::new(&Key::Config(scope.into()), members))?;
+        let record = self.check_size(Record::new(&Key::Config(scope.into()), members))?;
         Ok(Decision {
             records: vec![record],
             result: config,
@@ -103,8 +103,8 @@ impl State {
 
     /// The mode that was set for exactly this scope.
     pub fn mode(&self, scope: &str) -> Result<Mode> {
-        let own = self.modes.get(scope).copied();
-        own.or(has_defaults(scope).then(Mode::default))
+        let configured = self.modes.get(scope).copied();
+        configured.or(has_defaults(scope).then(Mode::default))
             .ok_or_else(|| Error::ModeNotFound(scope.into()))
     }
 
@@ -164,17 +164,17 @@ impl State {
             self.mode_in_effect(scope),
             Mode::ReadOnly | Mode::ReadOnlyOverride
         ) {
-            let what = if scope.is_empty() {
+            let subject = if scope.is_empty() {
                 "The registry".into()
             } else {
                 format!("Subject {scope}")
             };
-            return Err(Error::NotPermitted(format!("{what} is in read-only mode")));
+            return Err(Error::NotPermitted(format!("{subject} is in read-only mode")));
         }
         Ok(())
     }
 
-    pub(super) fn within_size(&self, record: Record) -> Result<Record> {
+    pub(super) fn check_size(&self, record: Record) -> Result<Record> {
         if record.key.len() + record.value.as_ref().map_or(0, Vec::len)
             > self.options.record_bytes_max
         {

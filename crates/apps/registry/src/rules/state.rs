@@ -113,12 +113,12 @@ impl State {
         let key = Key::decode(&key_json)?;
         match value.filter(|bytes| !bytes.is_empty() && key != Key::Noop) {
             Some(value) => {
-                if let Some(meant) = key_json
+                if let Some(expected_offset) = key_json
                     .get("seq")
                     .and_then(Json::number)
                     .filter(|seq| *seq != offset)
                 {
-                    return Err(Skipped::LostRace(meant));
+                    return Err(Skipped::LostRace(expected_offset));
                 }
                 self.put(&key, &record::parse(value)?)?;
                 if key_bytes != key.encode() {
@@ -255,13 +255,13 @@ impl State {
             schema,
         };
         let context = self.context_mut(context);
-        context.users.insert((id, version.place()));
+        context.users.insert((id, version.version_key()));
         context.ids.insert((version.schema.guid, id));
         for target in version.targets() {
             self.referrers
                 .entry(target)
                 .or_default()
-                .insert(version.place());
+                .insert(version.version_key());
         }
         self.subjects
             .entry(subject)
@@ -283,7 +283,7 @@ impl State {
         let (context, id) = (subject::context(subject), version.schema.id);
         self.context_mut(context)
             .users
-            .remove(&(id, version.place()));
+            .remove(&(id, version.version_key()));
         if self.users(context, id).next().is_none() {
             self.context_mut(context)
                 .ids
@@ -291,7 +291,7 @@ impl State {
         }
         for target in version.targets() {
             let referrers = self.referrers.entry(target.clone()).or_default();
-            referrers.remove(&version.place());
+            referrers.remove(&version.version_key());
             if referrers.is_empty() {
                 self.referrers.remove(&target);
             }
@@ -325,14 +325,14 @@ impl State {
         let (context, name) = subject::split(scope);
         let is_inside =
             move |subject: &str| scope == GLOBAL_SCOPE || subject::context(subject) == context;
-        let whole = name.is_empty().then(|| {
+        let all_subjects = name.is_empty().then(|| {
             self.subjects
                 .iter()
                 .filter(move |it| is_inside(it.0))
                 .map(|it| it.1)
         });
         let single = self.subjects.get(scope).filter(|_| !name.is_empty());
-        whole
+        all_subjects
             .into_iter()
             .flatten()
             .chain(single)
@@ -359,7 +359,7 @@ impl Version {
         subject::context(&self.subject)
     }
 
-    pub(super) fn place(&self) -> VersionKey {
+    pub(super) fn version_key(&self) -> VersionKey {
         (self.subject.clone(), self.number)
     }
 

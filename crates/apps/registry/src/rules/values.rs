@@ -163,11 +163,11 @@ impl Config {
 
     /// Applies the body of `PUT /config`. An absent member keeps its value, and null removes it.
     pub(super) fn updated(&self, request: &Json) -> Result<Config> {
-        let given = |key: &str| request.get(request_key(key)).or(request.get(key));
-        let config = Config::build(|key| checked(key, given(key).unwrap_or(self.get(key))))?;
+        let requested = |key: &str| request.get(request_key(key)).or(request.get(key));
+        let config = Config::build(|key| checked(key, requested(key).unwrap_or(self.get(key))))?;
         for key in ["defaultRuleSet", "overrideRuleSet"]
             .into_iter()
-            .filter(|key| given(key).is_some())
+            .filter(|key| requested(key).is_some())
         {
             contract::check_rule_set(config.get(key))?;
         }

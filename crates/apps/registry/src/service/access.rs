@@ -81,7 +81,7 @@ impl Logins {
         if let Some((_, access)) = known.filter(|it| it.0.elapsed() < LOGIN_LIFETIME) {
             return Ok(access);
         }
-        let decoded = basic(header).unwrap_or_default();
+        let decoded = decode_basic(header).unwrap_or_default();
         let login = decoded.split_once(':');
         if self.has_users() && login.is_none_or(|it| it.0.is_empty() || it.1.is_empty()) {
             return Err(Error::Unauthenticated);
@@ -102,7 +102,7 @@ impl Logins {
     }
 }
 
-fn basic(header: &str) -> Option<String> {
+fn decode_basic(header: &str) -> Option<String> {
     let (scheme, encoded) = header.trim().split_once(' ')?;
     let bytes = STANDARD.decode(encoded.trim()).ok()?;
     let text = String::from_utf8(bytes).ok()?;
@@ -184,13 +184,13 @@ impl Access {
             if let Some(operations) = cached.get(name) {
                 permissions.known.insert(name.clone(), *operations);
             } else if name == CLUSTER {
-                found.push((name.clone(), of_cluster(&mut client).await?));
+                found.push((name.clone(), cluster_operations(&mut client).await?));
             } else {
                 topics.push(name.as_str());
             }
         }
         for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-            found.extend(of_topics(&mut client, chunk).await?);
+            found.extend(topic_operations(&mut client, chunk).await?);
         }
         self.fresh().1.known.extend(found.iter().cloned());
         permissions.known.extend(found);
@@ -202,7 +202,7 @@ impl Access {
     }
 }
 
-async fn of_cluster(client: &mut Client) -> Result<i32> {
+async fn cluster_operations(client: &mut Client) -> Result<i32> {
     let request = DescribeClusterRequest {
         include_cluster_authorized_operations: true,
         ..Default::default()
@@ -211,7 +211,7 @@ async fn of_cluster(client: &mut Client) -> Result<i32> {
     Ok(response.map_err(denial)?.cluster_authorized_operations)
 }
 
-async fn of_topics(client: &mut Client, names: &[&str]) -> Result<Vec<(String, i32)>> {
+async fn topic_operations(client: &mut Client, names: &[&str]) -> Result<Vec<(String, i32)>> {
     let topic = |name: &&str| MetadataRequestTopic {
         name: Some(Str::copy(name)),
         ..Default::default()
@@ -224,9 +224,9 @@ async fn of_topics(client: &mut Client, names: &[&str]) -> Result<Vec<(String, i
     };
     let response = client.call("metadata", Target::Any, &request).await;
     let topics = response.map_err(denial)?.topics.into_iter();
-    let named =
+    let operations =
         topics.filter_map(|it| Some((it.name?.to_string(), it.topic_authorized_operations)));
-    Ok(named.collect())
+    Ok(operations.collect())
 }
 
 fn denial(error: KafkaError) -> Error {

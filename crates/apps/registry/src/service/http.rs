@@ -7,7 +7,7 @@ use milena_metrics::Text;
 use milena_web::{ResponseFuture, Request as HttpRequest, Response as HttpResponse};
 
 use super::Service;
-use super::reading::within_limit;
+use super::reading::with_timeout;
 use super::writing::{Change, WRITER_HEADER, WRITER_PREFIX};
 use crate::rest::{BODY_BYTES_MAX, MEDIA_TYPE, Request, Response, is_supported_media_type};
 use crate::rules::{Error, Result};
@@ -26,7 +26,7 @@ pub(super) fn handle_request(service: Arc<Service>, mut request: HttpRequest) ->
         let forwarded = rest.and_then(|it| it.strip_prefix(id.as_str()));
         let is_forwarded = forwarded.is_some();
         let path = forwarded.unwrap_or(request.path()).to_owned();
-        let result = within_limit(serve(&service, &mut request, &path, is_forwarded)).await;
+        let result = with_timeout(serve(&service, &mut request, &path, is_forwarded)).await;
         let is_writer = is_forwarded && result != Err(Error::NoLeader);
         let Response { status, body } = result.unwrap_or_else(|error| Response::error(&error));
         service
@@ -80,8 +80,8 @@ async fn serve(
     } else {
         service.large_bodies.acquire().await.ok()
     };
-    let body = http.body(BODY_BYTES_MAX).await.map_err(|refusal| {
-        if refusal.status() == 413 {
+    let body = http.body(BODY_BYTES_MAX).await.map_err(|rejection| {
+        if rejection.status() == 413 {
             Error::BodyTooLarge(BODY_BYTES_MAX)
         } else {
             Error::BadRequest("The request body is incomplete".into())

@@ -7,7 +7,7 @@ use milena_client::ClientConfig;
 
 use super::Service;
 use super::access::Access;
-use super::reading::within_limit;
+use super::reading::with_timeout;
 use super::snapshot::Snapshot;
 use super::writing::Change;
 use crate::rest::{Request, Response};
@@ -49,7 +49,7 @@ impl LocalUser {
             query,
             body: body.as_bytes(),
         };
-        let response = within_limit(self.handle(request)).await;
+        let response = with_timeout(self.handle(request)).await;
         response.unwrap_or_else(|error| Response::error(&error))
     }
 

@@ -8,37 +8,37 @@ use milena_metrics::{Counter, Family, Kind, Sink};
 
 use super::Service;
 
-static REQUESTS: Family = Family::own(
+static REQUESTS: Family = Family::without_bean(
     Kind::Counter,
     "milena_schema_registry_requests_total",
     "HTTP requests to the schema registry, by method and status.",
 );
-static REQUEST_SECONDS: Family = Family::own(
+static REQUEST_SECONDS: Family = Family::without_bean(
     Kind::Counter,
     "milena_schema_registry_request_seconds_total",
     "Time spent on HTTP requests to the schema registry, by method and status.",
 );
-static SUBJECTS: Family = Family::own(
+static SUBJECTS: Family = Family::without_bean(
     Kind::Gauge,
     "milena_schema_registry_subjects",
     "Subjects that are not deleted.",
 );
-static VERSIONS: Family = Family::own(
+static VERSIONS: Family = Family::without_bean(
     Kind::Gauge,
     "milena_schema_registry_versions",
     "Versions that are not deleted.",
 );
-static WRITER: Family = Family::own(
+static WRITER: Family = Family::without_bean(
     Kind::Gauge,
     "milena_schema_registry_writer",
     "1 if this node is the schema registry's writer.",
 );
-static TAKEOVERS: Family = Family::own(
+static TAKEOVERS: Family = Family::without_bean(
     Kind::Counter,
     "milena_schema_registry_writer_takeovers_total",
     "Times that this node became the schema registry's writer.",
 );
-static FORWARDED: Family = Family::own(
+static FORWARDED: Family = Family::without_bean(
     Kind::Counter,
     "milena_schema_registry_forwarded_requests_total",
     "Changes that this node forwarded to the schema registry's writer.",
@@ -99,13 +99,13 @@ impl Service {
         counters.export_requests(sink, &REQUESTS, |it| it.count as f64);
         counters.export_requests(sink, &REQUEST_SECONDS, |it| it.time.as_secs_f64());
         let (subjects, versions) = snapshot.state.counts();
-        sink.one(&SUBJECTS, subjects as f64);
-        sink.one(&VERSIONS, versions as f64);
-        sink.one(
+        sink.single(&SUBJECTS, subjects as f64);
+        sink.single(&VERSIONS, versions as f64);
+        sink.single(
             &WRITER,
             f64::from(snapshot.writer.as_ref() == Some(&self.identity)),
         );
-        sink.one(&TAKEOVERS, counters.takeovers.get() as f64);
-        sink.one(&FORWARDED, counters.forwarded.get() as f64);
+        sink.single(&TAKEOVERS, counters.takeovers.get() as f64);
+        sink.single(&FORWARDED, counters.forwarded.get() as f64);
     }
 }

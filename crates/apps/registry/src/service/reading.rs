@@ -17,7 +17,7 @@ use crate::rules::{Error, Result, State};
 /// The limit on a whole request. It is below the 30 seconds after which most clients give up.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
-pub async fn within_limit<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+pub async fn with_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(REQUEST_TIMEOUT, work).await.unwrap_or_else(|_| {
         let seconds = REQUEST_TIMEOUT.as_secs();
         Err(Error::StoreTimeout(format!(
@@ -27,7 +27,7 @@ pub async fn within_limit<T>(work: impl Future<Output = Result<T>>) -> Result<T>
 }
 
 /// Whether the request only copies the schema of an id or a GUID, which never changes.
-fn is_look_up(request: &Request) -> bool {
+fn is_id_lookup(request: &Request) -> bool {
     let rest = request.path.strip_prefix("/schemas/");
     let id = rest.and_then(|it| it.strip_prefix("ids/").or(it.strip_prefix("guids/")));
     request.method == "GET"
@@ -58,7 +58,7 @@ impl Service {
     /// Handles a request that changes nothing. The response includes every change that any node has acknowledged,
     /// except that an id can resolve for a moment after it was permanently deleted.
     pub(super) async fn read(&self, request: &Request<'_>, access: &Access) -> Result<Response> {
-        if is_look_up(request) {
+        if is_id_lookup(request) {
             let outcome = self
                 .evaluate(&self.store.current(), request, access)
                 .await?;
@@ -84,7 +84,7 @@ impl Service {
         // permission, so that they find all references at once.
         let mut assumed = false;
         loop {
-            let (outcome, missing) = if is_look_up(request) && !parses {
+            let (outcome, missing) = if is_id_lookup(request) && !parses {
                 attempt(&snapshot.state, request, &permissions, assumed)
             } else {
                 self.attempt_on_thread(snapshot.clone(), request, permissions.clone(), assumed)

@@ -70,8 +70,8 @@ impl Settings {
         let factor = factor.ok().filter(|it| *it > 0);
         let level = Level::parse(get("compatibility.level").unwrap_or("BACKWARD"));
         let hosts = get("hosts").into_iter().flat_map(|it| it.split(','));
-        let more = ["ssl.enabled.protocols", "ssl.cipher.suites"];
-        let tls_keys = TLS_STORES.into_iter().chain(more);
+        let extra_keys = ["ssl.enabled.protocols", "ssl.cipher.suites"];
+        let tls_keys = TLS_STORES.into_iter().chain(extra_keys);
         let tls: BTreeMap<_, _> = tls_keys.filter_map(|key| Some((key, tls(key)?))).collect();
         client.request_timeout = client.request_timeout.min(topic::REQUEST_TIMEOUT);
         client.connect_timeout = client.connect_timeout.min(topic::CONNECT_TIMEOUT);
@@ -106,11 +106,11 @@ impl Settings {
 
     pub(super) fn server_tls(&self) -> Result<Option<CurrentTls>, String> {
         let keys = self.tls.clone();
-        let make = move || {
+        let load = move || {
             let tls = ServerTls::new(&*keys, &|path| std::fs::read(path));
             tls.map_err(String::from)
         };
-        let tls = self.listener.tls.then(|| milena_web::renewed(make));
+        let tls = self.listener.tls.then(|| milena_web::reloading_tls(load));
         tls.transpose()
     }
 
@@ -130,8 +130,8 @@ pub struct ClusterUsers {
 }
 
 impl ClusterUsers {
-    pub fn new(own: &Keys) -> Result<ClusterUsers, String> {
-        let get = |key: &str| own.get(key).map(|it| it.trim().to_uppercase());
+    pub fn new(client_properties: &Keys) -> Result<ClusterUsers, String> {
+        let get = |key: &str| client_properties.get(key).map(|it| it.trim().to_uppercase());
         let has_sasl = get("security.protocol").is_some_and(|it| it.starts_with("SASL"));
         let module = match get("sasl.mechanism").as_deref() {
             _ if !has_sasl => None,
@@ -143,7 +143,7 @@ impl ClusterUsers {
                 );
             }
         };
-        let mut properties = own.clone();
+        let mut properties = client_properties.clone();
         properties.retain(|key, _| key != "sasl.jaas.config" && !key.starts_with("ssl.key"));
         Ok(ClusterUsers { properties, module })
     }

@@ -74,7 +74,7 @@ pub struct Snapshot {
     pub writer: Option<Writer>,
     pub receipts: VecDeque<Receipt>,
     /// The timestamp of the last record of Redpanda's registry.
-    pub redpanda_wrote: Option<i64>,
+    pub redpanda_write_ms: Option<i64>,
     skipped: u64,
     leader_epoch: i32,
 }
@@ -128,7 +128,7 @@ impl Snapshot {
             .try_for_each(|read| read.map(drop));
         verified.map_err(|error| error.to_string())?;
         self.skip_lost_ids(header.leader_epoch().0);
-        let is_ours = header.has_producer_id() && header.producer_id() == PRODUCER_ID;
+        let is_from_milena = header.has_producer_id() && header.producer_id() == PRODUCER_ID;
         let (mut hasher, mut is_applied) = (DefaultHasher::new(), true);
         let mut scan = batch.scan(Limits::default());
         let bytes_max = RECORD_BYTES_MAX.max(batch.bytes().len());
@@ -150,13 +150,13 @@ impl Snapshot {
                 is_applied = false;
                 self.report_skipped(offset, reason);
             }
-            if is_ours {
+            if is_from_milena {
                 hash_record(key, value, &mut hasher);
             } else if key.windows(7).any(|it| it == br#","seq":"#) {
-                self.redpanda_wrote = Some(record.timestamp.0);
+                self.redpanda_write_ms = Some(record.timestamp.0);
             }
         }
-        if is_ours {
+        if is_from_milena {
             self.next_sequence = increment_sequence(header.last_sequence(), 1);
             self.receipts.truncate(RECEIPTS_MAX - 1);
             self.receipts.push_front(Receipt {

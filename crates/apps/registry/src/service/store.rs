@@ -187,7 +187,7 @@ async fn follow(
             }
             Ok(false) => exists.notified().await,
             Err(error) => {
-                topic.forget();
+                topic.invalidate();
                 failures = failures.saturating_add(1);
                 // A change of leader causes a few errors, which are not worth a warning.
                 if failures % 100 == 10 {
@@ -230,7 +230,7 @@ async fn read_more(
         let replayed = batch.and_then(|batch| snapshot.replay(&batch));
         replayed.map_err(|reason| KafkaError::Malformed {
             peer: "the broker".into(),
-            what: format!(
+            description: format!(
                 "an unreadable batch at offset {}: {reason}",
                 snapshot.next_offset
             ),
@@ -253,7 +253,7 @@ async fn serve_end_requests(mut topic: Topic, mut queue: mpsc::Receiver<Reply<To
         let position = position.await;
         // ListOffsets names the topic, so it does not fail if the topic was created again with another id.
         if position.is_err() || topic.is_stale() {
-            topic.forget();
+            topic.invalidate();
         }
         let cluster_id = topic.cluster_id.clone();
         let end = position.map(|position| TopicEnd {
@@ -267,23 +267,23 @@ async fn serve_end_requests(mut topic: Topic, mut queue: mpsc::Receiver<Reply<To
 }
 
 async fn execute(mut topic: Topic, settings: &Settings, mut queue: mpsc::Receiver<Command>) {
-    let mut checked: Option<Instant> = None;
+    let mut checked_at: Option<Instant> = None;
     while let Some(command) = queue.recv().await {
         match command {
-            Command::Prepare(reply) if checked.is_some_and(|it| it.elapsed() < CHECK_LIFETIME) => {
+            Command::Prepare(reply) if checked_at.is_some_and(|it| it.elapsed() < CHECK_LIFETIME) => {
                 let _ = reply.send(Ok(None));
             }
             Command::Prepare(reply) => {
-                topic.forget();
+                topic.invalidate();
                 let result = prepare(&mut topic, settings).await;
-                checked = (result == Ok(None)).then(Instant::now);
+                checked_at = (result == Ok(None)).then(Instant::now);
                 let _ = reply.send(result);
             }
             Command::Append(_, _, reply) if reply.is_closed() => {}
             Command::Append(sequence, records, reply) => {
                 let result = topic.append(sequence, &records).await;
                 if result.is_err() {
-                    topic.forget();
+                    topic.invalidate();
                 }
                 let _ = reply.send(result);
             }

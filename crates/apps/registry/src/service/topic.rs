@@ -73,7 +73,7 @@ impl Topic {
     }
 
     /// Discards the metadata. The caller must do this after every error.
-    pub fn forget(&mut self) {
+    pub fn invalidate(&mut self) {
         self.id = None;
     }
 
@@ -119,7 +119,7 @@ impl Topic {
         let connections = connections.into_values().flatten();
         let sent: Vec<_> = connections.flat_map(|it| it.send(&request)).collect();
         for pending in sent {
-            let response = pending.within(Duration::from_secs(1)).response().await;
+            let response = pending.with_timeout(Duration::from_secs(1)).response().await;
             if response.is_ok_and(|it| it.topics.iter().any(|topic| topic.error_code == 0)) {
                 return Err(Error::NotKnown(format!("{} is being created", self.name)));
             }
@@ -139,8 +139,8 @@ impl Topic {
     }
 
     /// Returns the offset for [`EARLIEST`] or [`LATEST`].
-    pub async fn offset(&mut self, which: i64) -> Result<i64, Error> {
-        let requested = BTreeMap::from([((self.name.clone(), 0), which)]);
+    pub async fn offset(&mut self, timestamp: i64) -> Result<i64, Error> {
+        let requested = BTreeMap::from([((self.name.clone(), 0), timestamp)]);
         let found = list_offsets(&mut self.client, &requested, false).await?;
         Ok(only(found.into_values())?.0)
     }

@@ -38,9 +38,9 @@ pub struct Change<'a> {
 fn require_same_delete(
     request: &Request,
     forwarded: Option<&[Record]>,
-    now: &[Record],
+    current: &[Record],
 ) -> Result<()> {
-    if request.method == "DELETE" && !now.is_empty() && forwarded.is_some_and(|it| it != now) {
+    if request.method == "DELETE" && !current.is_empty() && forwarded.is_some_and(|it| it != current) {
         let reason = "it did not respond, and it may have executed the delete";
         return Err(Error::Forwarding(reason.into()));
     }
@@ -69,7 +69,7 @@ impl Service {
                 return Err(Error::NoLeader);
             }
             if let Some(writer) = writer.as_ref().filter(is_other) {
-                self.counters.forwarded.one();
+                self.counters.forwarded.increment();
                 match self.forward(writer, change).await {
                     Ok(response) => return Ok(response),
                     Err(reason) => {
@@ -102,7 +102,7 @@ impl Service {
 
     async fn require_writable(&self, snapshot: &Snapshot) -> Result<()> {
         let is_recent = |time: i64| now_millis().saturating_sub(time) < REDPANDA_ACTIVE_MS;
-        let obstacle = if snapshot.redpanda_wrote.is_some_and(is_recent) {
+        let obstacle = if snapshot.redpanda_write_ms.is_some_and(is_recent) {
             Some("Redpanda's schema registry wrote to the topic in the last 5 minutes".into())
         } else {
             self.store.prepare().await?
@@ -123,7 +123,7 @@ impl Service {
             records.push(self.identity.record());
         }
         let (sequence, records) = (base.next_sequence, Arc::<[Record]>::from(records));
-        let now = loop {
+        let current = loop {
             let conflicts = [
                 ErrorCode::OutOfOrderSequenceNumber,
                 ErrorCode::DuplicateSequenceNumber,
@@ -133,13 +133,13 @@ impl Service {
                 Err(error) if error.code().is_some_and(|it| conflicts.contains(&it)) => {}
                 other => other.map_err(failure)?,
             }
-            let now = self.store.catch_up().await?;
-            if now.next_sequence != sequence || now.topic != base.topic {
-                break now;
+            let current = self.store.catch_up().await?;
+            if current.next_sequence != sequence || current.topic != base.topic {
+                break current;
             }
             sleep(RETRY_PAUSE).await;
         };
-        let receipt = now.receipts.iter().find(|it| it.sequence == sequence);
+        let receipt = current.receipts.iter().find(|it| it.sequence == sequence);
         let Some(receipt) = receipt.filter(|it| it.digest == digest(&records)) else {
             return Ok(false);
         };
@@ -149,7 +149,7 @@ impl Service {
             ));
         }
         if is_takeover {
-            self.counters.takeovers.one();
+            self.counters.takeovers.increment();
             tracing::info!("this node is now the schema registry's writer");
         }
         Ok(true)

@@ -59,11 +59,11 @@ impl Checker<'_> {
             (Type::Union(branches), _) => {
                 for branch in branches {
                     // Skipping branches by name keeps wide unions cheap.
-                    if let (Type::Named(own), Type::Named(other)) = (branch, writer)
-                        && !names_match(&self.reader[*own], &self.writer[*other])
-                        && !self.known.contains_key(&(*own, *other))
+                    if let (Type::Named(reader_side), Type::Named(writer_side)) = (branch, writer)
+                        && !names_match(&self.reader[*reader_side], &self.writer[*writer_side])
+                        && !self.known.contains_key(&(*reader_side, *writer_side))
                     {
-                        self.budget.spend(1 + self.reader[*own].aliases.len())?;
+                        self.budget.spend(1 + self.reader[*reader_side].aliases.len())?;
                         continue;
                     }
                     if self.types(branch, writer, depth)?.is_empty() {
@@ -86,7 +86,7 @@ impl Checker<'_> {
                 found.nest("/values", self.types(reader, writer, depth + 1)?)
             }
             (Type::Named(reader), Type::Named(writer)) => {
-                return self.named_once(*reader, *writer, depth);
+                return self.named_cached(*reader, *writer, depth);
             }
             _ => {
                 return Ok(mismatch(
@@ -98,7 +98,7 @@ impl Checker<'_> {
         Ok(found)
     }
 
-    fn named_once(&mut self, reader: usize, writer: usize, depth: usize) -> Result<Findings> {
+    fn named_cached(&mut self, reader: usize, writer: usize, depth: usize) -> Result<Findings> {
         if let Some(known) = self.known.get(&(reader, writer)) {
             self.budget.spend(known.steps())?;
             return Ok(known.clone());
@@ -111,9 +111,9 @@ impl Checker<'_> {
     }
 
     fn named(&mut self, reader: &Named, writer: &Named, depth: usize) -> Result<Findings> {
-        let (own, other) = (&reader.name.full, &writer.name.full);
+        let (reader_side, writer_side) = (&reader.name.full, &writer.name.full);
         if std::mem::discriminant(&reader.body) != std::mem::discriminant(&writer.body) {
-            return Ok(mismatch(own, other));
+            return Ok(mismatch(reader_side, writer_side));
         }
         let mut found = Findings::default();
         self.budget.spend(reader.aliases.len())?;
@@ -121,15 +121,15 @@ impl Checker<'_> {
             found.add(
                 "NAME_MISMATCH",
                 "/name",
-                format!("the reader's type {own} is not named or aliased {other}"),
+                format!("the reader's type {reader_side} is not named or aliased {writer_side}"),
             );
         }
         match (&reader.body, &writer.body) {
-            (Body::Fixed(own), Body::Fixed(other)) if own != other => {
+            (Body::Fixed(reader_side), Body::Fixed(writer_side)) if reader_side != writer_side => {
                 found.add(
                     "FIXED_SIZE_MISMATCH",
                     "/size",
-                    format!("the reader expects {own} bytes and the writer has {other}"),
+                    format!("the reader expects {reader_side} bytes and the writer has {writer_side}"),
                 );
             }
             (Body::Enum { default: None, .. }, Body::Enum { symbols, .. }) => {
@@ -142,18 +142,18 @@ impl Checker<'_> {
                     found.add(
                         "MISSING_ENUM_SYMBOLS",
                         "/symbols",
-                        format!("the reader's enum {own} has no default and lacks [{missing}]"),
+                        format!("the reader's enum {reader_side} has no default and lacks [{missing}]"),
                     );
                 }
             }
             (
                 Body::Record { fields, .. },
                 Body::Record {
-                    fields: written, ..
+                    fields: writer_fields, ..
                 },
             ) => {
                 for (index, field) in fields.iter().enumerate() {
-                    let inner = self.field(field, writer, written, depth)?;
+                    let inner = self.field(field, writer, writer_fields, depth)?;
                     if !inner.is_empty() {
                         found.nest(&format!("/fields/{index}"), inner);
                     }
@@ -168,7 +168,7 @@ impl Checker<'_> {
         &mut self,
         field: &Field,
         writer: &Named,
-        written: &[Field],
+        writer_fields: &[Field],
         depth: usize,
     ) -> Result<Findings> {
         self.budget.spend(1 + field.aliases.len())?;
@@ -187,7 +187,7 @@ impl Checker<'_> {
             (Some(source), None) => {
                 found.nest(
                     "/type",
-                    self.types(&field.schema, &written[*source].schema, depth + 1)?,
+                    self.types(&field.schema, &writer_fields[*source].schema, depth + 1)?,
                 );
                 for inner in found
                     .0

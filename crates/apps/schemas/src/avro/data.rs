@@ -86,7 +86,7 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    fn put(&mut self, text: impl Display) -> Result<()> {
+    fn emit(&mut self, text: impl Display) -> Result<()> {
         write!(self.out, "{text}").map_err(bad_data)?;
         Limit::RecordBytes.check(self.out.len())
     }
@@ -109,18 +109,18 @@ impl<'a> Decoder<'a> {
             Type::Map(values, _) => self.blocks(values, true, depth),
             Type::Named(index) => self.named(&self.named[*index].body, depth),
             Type::Union(branches) => match self.choose(branches)? {
-                Type::Primitive(Primitive::Null, _) => self.put("null"),
+                Type::Primitive(Primitive::Null, _) => self.emit("null"),
                 // The name of the underlying type would only mislead.
                 branch if is_optional(branches) && self.logical(branch).is_some() => {
                     self.value(branch, depth)
                 }
                 branch => {
-                    self.put(format_args!(
+                    self.emit(format_args!(
                         "{{{}:",
                         Quoted(branch_name(self.named, branch))
                     ))?;
                     self.value(branch, depth)?;
-                    self.put('}')
+                    self.emit('}')
                 }
             },
         }
@@ -128,22 +128,22 @@ impl<'a> Decoder<'a> {
 
     fn logical(&self, schema: &Type) -> Option<Logical> {
         let is_readable = self.notation == Notation::Readable;
-        is_readable.then(|| Logical::of(self.named, schema))?
+        is_readable.then(|| Logical::from_schema(self.named, schema))?
     }
 
     /// A value that has no readable form stays a number.
     fn temporal(&mut self, kind: Temporal) -> Result<()> {
         let value = read_long(&mut self.input)?;
         match kind.format(value) {
-            Some(text) => self.put(Quoted(&text)),
-            None => self.put(value),
+            Some(text) => self.emit(Quoted(&text)),
+            None => self.emit(value),
         }
     }
 
     fn binary(&mut self, kind: Binary, size: usize) -> Result<()> {
         self.budget.spend(decimal_steps(size))?;
         let text = kind.format(take(&mut self.input, size)?);
-        self.put(Quoted(
+        self.emit(Quoted(
             &text.ok_or_else(|| bad_data("a decimal is invalid or too long"))?,
         ))
     }
@@ -158,17 +158,17 @@ impl<'a> Decoder<'a> {
     fn named(&mut self, body: &Body, depth: usize) -> Result<()> {
         match body {
             Body::Record { fields, .. } => {
-                self.put('{')?;
+                self.emit('{')?;
                 for (index, field) in fields.iter().enumerate() {
                     let comma = if index == 0 { "" } else { "," };
-                    self.put(format_args!("{comma}{}:", Quoted(&field.name)))?;
+                    self.emit(format_args!("{comma}{}:", Quoted(&field.name)))?;
                     self.value(&field.schema, depth + 1)?;
                 }
-                self.put('}')
+                self.emit('}')
             }
             Body::Enum { symbols, .. } => {
                 let symbol = self.choose(symbols)?;
-                self.put(Quoted(symbol))
+                self.emit(Quoted(symbol))
             }
             Body::Fixed(size) => self.bytes(*size),
             Body::Undefined => unreachable!("the parser rejects undefined types"),
@@ -176,22 +176,22 @@ impl<'a> Decoder<'a> {
     }
 
     fn blocks(&mut self, inner: &Type, is_map: bool, depth: usize) -> Result<()> {
-        self.put(if is_map { '{' } else { '[' })?;
+        self.emit(if is_map { '{' } else { '[' })?;
         let mut comma = "";
         loop {
             let count = read_long(&mut self.input)?;
             if count == 0 {
-                return self.put(if is_map { '}' } else { ']' });
+                return self.emit(if is_map { '}' } else { ']' });
             }
             if count < 0 {
                 // A negative count is followed by the block's size in bytes.
                 read_long(&mut self.input)?;
             }
             for _ in 0..count.unsigned_abs() {
-                self.put(std::mem::replace(&mut comma, ","))?;
+                self.emit(std::mem::replace(&mut comma, ","))?;
                 if is_map {
                     self.primitive(Primitive::String)?;
-                    self.put(':')?;
+                    self.emit(':')?;
                 }
                 self.value(inner, depth + 1)?;
             }
@@ -223,10 +223,10 @@ impl<'a> Decoder<'a> {
             Primitive::String => {
                 let size = read_size(input)?;
                 let text = String::from_utf8_lossy(take(input, size)?);
-                return self.put(Quoted(&text));
+                return self.emit(Quoted(&text));
             }
         };
-        self.put(value)
+        self.emit(value)
     }
 
     fn bytes(&mut self, size: usize) -> Result<()> {
@@ -234,7 +234,7 @@ impl<'a> Decoder<'a> {
             .iter()
             .map(|byte| char::from(*byte))
             .collect();
-        self.put(Quoted(&text))
+        self.emit(Quoted(&text))
     }
 }
 
@@ -246,8 +246,8 @@ struct Encoder<'a> {
     notation: Option<Notation>,
 }
 
-fn expected(what: &str) -> Error {
-    bad_data(format!("expected a value of type {what}"))
+fn expected(type_name: &str) -> Error {
+    bad_data(format!("expected a value of type {type_name}"))
 }
 
 /// In Avro's JSON encoding, each character of a string is one byte.
@@ -273,7 +273,7 @@ impl Encoder<'_> {
         self.budget
             .spend(1 + value.as_str().map_or(0, str::len) / 64)?;
         self.budget.spend(property_count(self.named, schema) / 8)?;
-        match (Logical::of(self.named, schema), self.notation) {
+        match (Logical::from_schema(self.named, schema), self.notation) {
             (Some(logical), Some(Notation::Readable)) => {
                 self.readable(logical, schema, value, depth)
             }
@@ -299,8 +299,8 @@ impl Encoder<'_> {
             (Logical::Temporal(_), Json::Number(_)) => self.underlying(schema, value, depth)?,
             (Logical::Temporal(kind), _) => {
                 let units = value.as_str().and_then(|text| kind.parse(text));
-                let wrong = || bad_data(format!("expected {}", kind.description()));
-                write_long(&mut self.out, units.ok_or_else(wrong)?);
+                let mismatch = || bad_data(format!("expected {}", kind.description()));
+                write_long(&mut self.out, units.ok_or_else(mismatch)?);
             }
             (Logical::Binary(kind, size), _) => {
                 let bytes = kind.parse(value, size)?;
@@ -375,7 +375,7 @@ impl Encoder<'_> {
                 Err(Error::Data(_))
                     if index > 0 && matches!(branch, Type::Primitive(Primitive::Null, _)) => {}
                 Err(error @ Error::Data(_)) => last = error,
-                done => return done,
+                result => return result,
             }
             self.out.truncate(start);
         }
@@ -383,7 +383,7 @@ impl Encoder<'_> {
     }
 
     fn named(&mut self, named: &Named, value: &Json, depth: usize) -> Result<()> {
-        let wrong = || expected(&named.name.full);
+        let mismatch = || expected(&named.name.full);
         match (&named.body, value) {
             (Body::Record { fields, .. }, Json::Object(members)) => {
                 self.budget.spend(members.len() + fields.len())?;
@@ -401,15 +401,15 @@ impl Encoder<'_> {
             (Body::Enum { .. }, Json::String(symbol)) => {
                 write_long(
                     &mut self.out,
-                    *named.positions.get(symbol).ok_or_else(wrong)? as i64,
+                    *named.positions.get(symbol).ok_or_else(mismatch)? as i64,
                 );
             }
             (Body::Fixed(size), _) => self.out.extend(
                 latin1(value)
                     .filter(|it| it.len() == *size)
-                    .ok_or_else(wrong)?,
+                    .ok_or_else(mismatch)?,
             ),
-            _ => return Err(wrong()),
+            _ => return Err(mismatch()),
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ fn property<'a>(properties: &'a Properties, key: &str) -> Option<&'a Json> {
 }
 
 impl Logical {
-    pub fn of(named: &[Named], schema: &Type) -> Option<Logical> {
+    pub fn from_schema(named: &[Named], schema: &Type) -> Option<Logical> {
         let (primitive, size, properties) = match schema {
             Type::Primitive(primitive, properties) => (*primitive, None, properties),
             Type::Named(index) => match &named[*index] {

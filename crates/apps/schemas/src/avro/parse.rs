@@ -29,14 +29,14 @@ pub fn parse(text: &str, dependencies: &[Dependency], strict: bool) -> Result<Av
         .iter()
         .map(|it| document(it.text))
         .collect::<Result<_>>()?;
-    let own = document(text)?;
+    let root_json = document(text)?;
     let mut parser = Parser::default();
     for json in &referenced {
         parser.schema(json, "")?;
     }
     let imported: Vec<usize> = (0..parser.named.len()).collect();
     parser.strict = strict;
-    let root = parser.schema(&own, "")?;
+    let root = parser.schema(&root_json, "")?;
     if let Some(missing) = parser
         .named
         .iter()

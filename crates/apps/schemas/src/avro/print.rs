@@ -112,7 +112,7 @@ impl Printer<'_> {
         put(
             &mut members,
             "namespace",
-            Some(named.name.space.as_str()).filter(|own| *own != space),
+            Some(named.name.space.as_str()).filter(|namespace| *namespace != space),
         );
         put(
             &mut members,

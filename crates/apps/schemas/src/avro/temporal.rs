@@ -47,7 +47,7 @@ impl Temporal {
 
     /// A description with an example, for error messages.
     pub fn description(self) -> String {
-        let (what, example, digits) = match self {
+        let (kind, example, digits) = match self {
             Temporal::Date => return "a date such as \"2024-03-01\"".into(),
             Temporal::Time(digits) => ("a time", "14:30:00", digits),
             Temporal::Timestamp(digits) => {
@@ -57,7 +57,7 @@ impl Temporal {
                 ("a timestamp without a zone", "2024-03-01T14:30:00", digits)
             }
         };
-        format!("{what} such as \"{example}\", with at most {digits} decimal places")
+        format!("{kind} such as \"{example}\", with at most {digits} decimal places")
     }
 }
 

@@ -24,7 +24,7 @@ pub fn compare(reader: &JsonSchema, writer: &JsonSchema, budget: &mut Budget) ->
         deferred: Vec::new(),
     };
     let mut all = Findings::default();
-    all.nest("#", checker.settled(reader.root, writer.root)?);
+    all.nest("#", checker.compare_to_fixpoint(reader.root, writer.root)?);
     all.0
         .iter_mut()
         .filter(|it| it.path == "#")
@@ -64,7 +64,7 @@ pub struct Checker<'a> {
 
 impl Checker<'_> {
     /// Compares two nodes. If an assumption was wrong, the results that can have relied on it are computed again.
-    fn settled(&mut self, reader: Id, writer: Id) -> Result<Findings> {
+    fn compare_to_fixpoint(&mut self, reader: Id, writer: Id) -> Result<Findings> {
         let mut deep = Findings::default();
         loop {
             let mut found = self.nodes(reader, writer)?;
@@ -97,18 +97,18 @@ impl Checker<'_> {
     /// The nodes are compared by their static targets. This compares the targets that can override those.
     fn dynamic_anchors(&mut self, found: &mut Findings) -> Result<()> {
         let written = dynamic_targets(self.writer);
-        for (name, own) in dynamic_targets(self.reader) {
-            let other = written.get(name).map_or(&[][..], Vec::as_slice);
-            if own.len().max(other.len()) <= 1 {
+        for (name, reader_side) in dynamic_targets(self.reader) {
+            let writer_side = written.get(name).map_or(&[][..], Vec::as_slice);
+            if reader_side.len().max(writer_side.len()) <= 1 {
                 continue;
             }
-            if own.len() != other.len() {
+            if reader_side.len() != writer_side.len() {
                 let reason = "the dynamic anchor has other definitions in the reader, which cannot be compared";
                 found.add("DYNAMIC_ANCHOR_CHANGED", &format!("#{name}"), reason);
                 continue;
             }
-            for (reader, writer) in own.iter().zip(other) {
-                found.nest(&format!("#{name}"), self.settled(*reader, *writer)?);
+            for (reader, writer) in reader_side.iter().zip(writer_side) {
+                found.nest(&format!("#{name}"), self.compare_to_fixpoint(*reader, *writer)?);
             }
         }
         Ok(())
@@ -178,17 +178,17 @@ impl Checker<'_> {
                 Kind::String { length, pattern },
                 Kind::String {
                     length: written,
-                    pattern: other,
+                    pattern: writer_side,
                 },
             ) => {
                 bounds(&mut found, ["minLength", "maxLength"], *length, *written);
-                patterns(&mut found, pattern.as_ref(), other.as_ref());
+                patterns(&mut found, pattern.as_ref(), writer_side.as_ref());
             }
-            (Kind::Number(own), Kind::Number(other)) => numbers(&mut found, own, other),
-            (Kind::Enum(own), Kind::Enum(other)) => {
-                self.budget.spend(own.len() + other.len())?;
-                if let Some(missing) = other.difference(own).next() {
-                    let kind = if own.is_subset(other) {
+            (Kind::Number(reader_side), Kind::Number(writer_side)) => numbers(&mut found, reader_side, writer_side),
+            (Kind::Enum(reader_side), Kind::Enum(writer_side)) => {
+                self.budget.spend(reader_side.len() + writer_side.len())?;
+                if let Some(missing) = writer_side.difference(reader_side).next() {
+                    let kind = if reader_side.is_subset(writer_side) {
                         "ENUM_ARRAY_NARROWED"
                     } else {
                         "ENUM_ARRAY_CHANGED"
@@ -200,28 +200,28 @@ impl Checker<'_> {
                     );
                 }
             }
-            (Kind::Const(own), Kind::Const(other)) if own != other => {
+            (Kind::Const(reader_side), Kind::Const(writer_side)) if reader_side != writer_side => {
                 found.add(
                     "ENUM_ARRAY_CHANGED",
                     "/const",
                     "the reader's constant differs from the writer's",
                 );
             }
-            (Kind::Object(own), Kind::Object(other)) => return self.objects(own, other),
-            (Kind::Array(own), Kind::Array(other)) => return self.arrays(own, other),
-            (Kind::Combined(own, parts), Kind::Combined(other, written)) => {
-                return self.combined((*own, parts), (*other, written));
+            (Kind::Object(reader_side), Kind::Object(writer_side)) => return self.objects(reader_side, writer_side),
+            (Kind::Array(reader_side), Kind::Array(writer_side)) => return self.arrays(reader_side, writer_side),
+            (Kind::Combined(reader_side, parts), Kind::Combined(writer_side, written)) => {
+                return self.combined((*reader_side, parts), (*writer_side, written));
             }
-            (Kind::Not(own), Kind::Not(other)) => return self.negations(*own, *other),
-            (own, other) if discriminant(own) == discriminant(other) => {}
+            (Kind::Not(reader_side), Kind::Not(writer_side)) => return self.negations(*reader_side, *writer_side),
+            (reader_side, writer_side) if discriminant(reader_side) == discriminant(writer_side) => {}
             _ if reader.is_connect_bytes && writer.is_connect_bytes => {}
-            (own, other) => found.add(
+            (reader_side, writer_side) => found.add(
                 "TYPE_CHANGED",
                 "",
                 format!(
                     "the reader expects {} and the writer has {}",
-                    own.name(),
-                    other.name()
+                    reader_side.name(),
+                    writer_side.name()
                 ),
             ),
         }
@@ -251,33 +251,33 @@ impl Checker<'_> {
 
     fn combined(
         &mut self,
-        (own, parts): (Criterion, &[Id]),
-        (other, written): (Criterion, &[Id]),
+        (reader_side, parts): (Criterion, &[Id]),
+        (writer_side, written): (Criterion, &[Id]),
     ) -> Result<Findings> {
         let mut found = Findings::default();
-        let is_wider = own == other
-            || own == Criterion::Any
-            || (written.len() == 1 && (parts.len() == 1 || own == Criterion::One))
-            || (parts.len() == 1 && other == Criterion::All);
+        let is_wider = reader_side == writer_side
+            || reader_side == Criterion::Any
+            || (written.len() == 1 && (parts.len() == 1 || reader_side == Criterion::One))
+            || (parts.len() == 1 && writer_side == Criterion::All);
         if !is_wider {
             found.add(
                 "COMBINED_TYPE_CHANGED",
                 "",
                 format!(
                     "the reader has {} and the writer has {}",
-                    own.keyword(),
-                    other.keyword()
+                    reader_side.keyword(),
+                    writer_side.keyword()
                 ),
             );
             return Ok(found);
         }
-        if parts.len() > written.len() && own == Criterion::All {
+        if parts.len() > written.len() && reader_side == Criterion::All {
             found.add(
                 "PRODUCT_TYPE_EXTENDED",
                 "",
                 "the reader's allOf has more subschemas than the writer's",
             );
-        } else if parts.len() < written.len() && other != Criterion::All {
+        } else if parts.len() < written.len() && writer_side != Criterion::All {
             found.add(
                 "SUM_TYPE_NARROWED",
                 "",
@@ -293,7 +293,7 @@ impl Checker<'_> {
         if matching_size(&edges, parts.len(), self.budget)? < parts.len().min(written.len()) {
             let reason = format!(
                 "a subschema of the writer's {} has no compatible counterpart in the reader",
-                other.keyword()
+                writer_side.keyword()
             );
             found.add("COMBINED_TYPE_SUBSCHEMAS_CHANGED", "", reason);
         }
@@ -332,7 +332,7 @@ fn matching_size(edges: &[Vec<usize>], right_count: usize, budget: &mut Budget) 
 }
 
 /// Converts a keyword such as `maxLength` to the prefix of an error type, such as `MAX_LENGTH`.
-pub fn screaming(keyword: &str) -> String {
+pub fn screaming_snake_case(keyword: &str) -> String {
     let parts = keyword.chars().flat_map(|c| {
         [
             c.is_ascii_uppercase().then_some('_'),
@@ -347,16 +347,16 @@ pub fn bounds(found: &mut Findings, [min, max]: [&str; 2], reader: Bounds, write
         (max, reader.max, writer.max, -1.0, "DECREASED"),
         (min, reader.min, writer.min, 1.0, "INCREASED"),
     ];
-    for (keyword, own, other, sign, tightened) in sides {
-        let Some(own) = own else { continue };
-        let (change, written) = match other {
+    for (keyword, reader_side, writer_side, sign, tightened) in sides {
+        let Some(reader_side) = reader_side else { continue };
+        let (change, written) = match writer_side {
             None => ("ADDED", "absent".into()),
-            Some(other) if sign * own > sign * other => (tightened, other.to_string()),
+            Some(writer_side) if sign * reader_side > sign * writer_side => (tightened, writer_side.to_string()),
             Some(_) => continue,
         };
-        let reason = format!("{keyword} is {own} in the reader and {written} in the writer");
+        let reason = format!("{keyword} is {reader_side} in the reader and {written} in the writer");
         found.add(
-            &format!("{}_{change}", screaming(keyword)),
+            &format!("{}_{change}", screaming_snake_case(keyword)),
             &format!("/{keyword}"),
             reason,
         );
@@ -364,8 +364,8 @@ pub fn bounds(found: &mut Findings, [min, max]: [&str; 2], reader: Bounds, write
 }
 
 fn patterns(found: &mut Findings, reader: Option<&Pattern>, writer: Option<&Pattern>) {
-    if let Some(own) = reader
-        && writer.is_none_or(|it| it.source != own.source)
+    if let Some(reader_side) = reader
+        && writer.is_none_or(|it| it.source != reader_side.source)
     {
         let kind = if writer.is_some() {
             "PATTERN_CHANGED"
@@ -396,8 +396,8 @@ fn numbers(found: &mut Findings, reader: &Number, writer: &Number) {
     let change = match (reader.multiple_of, writer.multiple_of) {
         (None, _) => None,
         (Some(_), None) => Some("MULTIPLE_OF_ADDED"),
-        (Some(own), Some(other)) if is_multiple(other, own) => None,
-        (Some(own), Some(other)) if is_multiple(own, other) => Some("MULTIPLE_OF_EXPANDED"),
+        (Some(reader_side), Some(writer_side)) if is_multiple(writer_side, reader_side) => None,
+        (Some(reader_side), Some(writer_side)) if is_multiple(reader_side, writer_side) => Some("MULTIPLE_OF_EXPANDED"),
         _ => Some("MULTIPLE_OF_CHANGED"),
     };
     if let Some(kind) = change {

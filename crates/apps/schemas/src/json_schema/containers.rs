@@ -1,7 +1,7 @@
 //! Confluent's rules for objects and arrays. They depend on the content model: an open object allows any other
 //! property, a closed one allows none, and a partially open one restricts them with a schema.
 
-use super::compatibility::{Checker, bounds, screaming};
+use super::compatibility::{Checker, bounds, screaming_snake_case};
 use super::model::{Array, Id, Kind, NOTHING, Object, Rest};
 use crate::error::{Budget, Result};
 use crate::format::Findings;
@@ -39,27 +39,27 @@ impl Checker<'_> {
         self.budget
             .spend(reader.properties.len() + writer.properties.len())?;
         let mut found = Findings::default();
-        for (key, written) in &writer.properties {
+        for (key, writer_side) in &writer.properties {
             let inner = match reader.properties.get(key) {
-                Some(own) => self.nodes(*own, *written)?,
+                Some(reader_side) => self.nodes(*reader_side, *writer_side)?,
                 None => {
                     let content = object_content(reader, key, self.budget)?;
-                    self.removed("PROPERTY", content, *written)?
+                    self.removed("PROPERTY", content, *writer_side)?
                 }
             };
             found.nest(&format!("/properties/{key}"), inner);
         }
-        for (key, own) in &reader.properties {
+        for (key, reader_side) in &reader.properties {
             let is_required = reader.required.contains(key);
             if !writer.properties.contains_key(key) {
                 let content = object_content(writer, key, self.budget)?;
                 found.nest(
                     &format!("/properties/{key}"),
-                    self.added_property(content, *own, is_required)?,
+                    self.added_property(content, *reader_side, is_required)?,
                 );
             } else if is_required
                 && !writer.required.contains(key)
-                && !self.reader.has_default(*own)
+                && !self.reader.has_default(*reader_side)
             {
                 let reason = format!(
                     "the reader requires '{key}' without a default, and the writer does not require it"
@@ -92,7 +92,7 @@ impl Checker<'_> {
         self.budget.spend(reader.tuple.len() + writer.tuple.len())?;
         let mut found = Findings::default();
         match (reader.items, writer.items) {
-            (Some(own), Some(written)) => found.nest("/items", self.nodes(own, written)?),
+            (Some(reader_side), Some(writer_side)) => found.nest("/items", self.nodes(reader_side, writer_side)?),
             (Some(_), None) => found.add(
                 "SCHEMA_ADDED",
                 "/items",
@@ -102,9 +102,9 @@ impl Checker<'_> {
         }
         for index in 0..reader.tuple.len().max(writer.tuple.len()) {
             let inner = match (reader.tuple.get(index), writer.tuple.get(index)) {
-                (Some(own), Some(written)) => self.nodes(*own, *written)?,
-                (Some(own), None) => {
-                    self.added("ITEM", "ITEM", tuple_content(writer.rest), *own)?
+                (Some(reader_side), Some(writer_side)) => self.nodes(*reader_side, *writer_side)?,
+                (Some(reader_side), None) => {
+                    self.added("ITEM", "ITEM", tuple_content(writer.rest), *reader_side)?
                 }
                 (None, _) => {
                     self.removed("ITEM", tuple_content(reader.rest), writer.tuple[index])?
@@ -141,21 +141,21 @@ impl Checker<'_> {
     }
 
     /// Only the writer declares the property or item. `content` is the reader's.
-    fn removed(&mut self, what: &str, content: Content, written: Id) -> Result<Findings> {
+    fn removed(&mut self, prefix: &str, content: Content, writer_side: Id) -> Result<Findings> {
         let mut found = Findings::default();
         match content {
             Content::Open => {}
-            Content::Closed if matches!(self.writer.kind(written), Kind::Nothing) => {}
+            Content::Closed if matches!(self.writer.kind(writer_side), Kind::Nothing) => {}
             Content::Closed => found.add(
-                &format!("{what}_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
+                &format!("{prefix}_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
                 "",
                 "the writer declares it, and the reader's closed content model does not",
             ),
-            Content::Partial(own) => {
-                found = self.nodes(own, written)?;
+            Content::Partial(reader_side) => {
+                found = self.nodes(reader_side, writer_side)?;
                 if !found.is_empty() {
                     let kind =
-                        format!("{what}_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL");
+                        format!("{prefix}_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL");
                     found.add(&kind, "", "only the writer declares it, and the reader's schema for other content rejects it");
                 }
             }
@@ -166,24 +166,24 @@ impl Checker<'_> {
     /// Only the reader declares the property or item. `content` is the writer's.
     fn added(
         &mut self,
-        what: &str,
-        what_if_open: &str,
+        prefix: &str,
+        prefix_if_open: &str,
         content: Content,
-        own: Id,
+        reader_side: Id,
     ) -> Result<Findings> {
         let mut found = Findings::default();
         match content {
             Content::Closed => {}
-            Content::Open if matches!(self.reader.kind(own), Kind::Anything) => {}
+            Content::Open if matches!(self.reader.kind(reader_side), Kind::Anything) => {}
             Content::Open => found.add(
-                &format!("{what_if_open}_ADDED_TO_OPEN_CONTENT_MODEL"),
+                &format!("{prefix_if_open}_ADDED_TO_OPEN_CONTENT_MODEL"),
                 "",
                 "the reader restricts it, and the writer's open content model allows any value",
             ),
-            Content::Partial(written) => {
-                found = self.nodes(own, written)?;
+            Content::Partial(writer_side) => {
+                found = self.nodes(reader_side, writer_side)?;
                 if !found.is_empty() {
-                    let kind = format!("{what}_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL");
+                    let kind = format!("{prefix}_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL");
                     found.add(&kind, "", "only the reader declares it, and the writer's schema for other content allows more");
                 }
             }
@@ -191,15 +191,15 @@ impl Checker<'_> {
         Ok(found)
     }
 
-    fn added_property(&mut self, content: Content, own: Id, is_required: bool) -> Result<Findings> {
-        let has_default = self.reader.has_default(own);
-        let what = match (is_required, has_default) {
+    fn added_property(&mut self, content: Content, reader_side: Id, is_required: bool) -> Result<Findings> {
+        let has_default = self.reader.has_default(reader_side);
+        let prefix = match (is_required, has_default) {
             (false, _) => "OPTIONAL_PROPERTY",
             (true, false) => "REQUIRED_PROPERTY",
             (true, true) => "REQUIRED_PROPERTY_WITH_DEFAULT",
         };
         let is_open = matches!(content, Content::Open);
-        let mut found = self.added("PROPERTY", what, content, own)?;
+        let mut found = self.added("PROPERTY", prefix, content, reader_side)?;
         if !is_open && is_required && !has_default {
             found.add(
                 "REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL",
@@ -221,19 +221,19 @@ impl Checker<'_> {
             (additional, reader.additional, writer.additional),
             (unevaluated, reader.unevaluated, writer.unevaluated),
         ];
-        for (keyword, own, written) in pairs {
+        for (keyword, reader_side, writer_side) in pairs {
             let path = format!("/{keyword}");
-            let change = match (own, written) {
+            let change = match (reader_side, writer_side) {
                 (None, _) | (_, Some(NOTHING)) => continue,
                 (Some(NOTHING), _) => "REMOVED",
                 (Some(_), None) => "NARROWED",
-                (Some(own), Some(written)) => {
-                    found.nest(&path, self.nodes(own, written)?);
+                (Some(reader_side), Some(writer_side)) => {
+                    found.nest(&path, self.nodes(reader_side, writer_side)?);
                     continue;
                 }
             };
             found.add(
-                &format!("{}_{change}", screaming(keyword)),
+                &format!("{}_{change}", screaming_snake_case(keyword)),
                 &path,
                 format!("the reader allows fewer {keyword} than the writer"),
             );
@@ -247,12 +247,12 @@ impl Checker<'_> {
         reader: &Object,
         writer: &Object,
     ) -> Result<()> {
-        for (key, own) in &reader.dependent_keys {
-            self.budget.spend(1 + own.len())?;
+        for (key, reader_side) in &reader.dependent_keys {
+            self.budget.spend(1 + reader_side.len())?;
             let kind = match writer.dependent_keys.get(key) {
                 None => "DEPENDENCY_ARRAY_ADDED",
-                Some(written) if own.is_subset(written) => continue,
-                Some(written) if own.is_superset(written) => "DEPENDENCY_ARRAY_EXTENDED",
+                Some(writer_side) if reader_side.is_subset(writer_side) => continue,
+                Some(writer_side) if reader_side.is_superset(writer_side) => "DEPENDENCY_ARRAY_EXTENDED",
                 Some(_) => "DEPENDENCY_ARRAY_CHANGED",
             };
             found.add(
@@ -261,11 +261,11 @@ impl Checker<'_> {
                 "the reader has a dependency that the writer lacks",
             );
         }
-        for (key, own) in &reader.dependent_schemas {
+        for (key, reader_side) in &reader.dependent_schemas {
             self.budget.spend(1)?;
             let path = format!("/dependencies/{key}");
             match writer.dependent_schemas.get(key) {
-                Some(written) => found.nest(&path, self.nodes(*own, *written)?),
+                Some(writer_side) => found.nest(&path, self.nodes(*reader_side, *writer_side)?),
                 None => found.add(
                     "DEPENDENCY_SCHEMA_ADDED",
                     &path,

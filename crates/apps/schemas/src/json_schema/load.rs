@@ -133,8 +133,8 @@ fn targets(nodes: &[Node]) -> Result<Vec<Id>> {
     (0..nodes.len()).map(follow).collect()
 }
 
-fn wrong(key: &str, what: &str) -> Error {
-    invalid(format!("\"{key}\" must be {what}"))
+fn invalid_keyword(key: &str, expected: &str) -> Error {
+    invalid(format!("\"{key}\" must be {expected}"))
 }
 
 struct Loader<'a> {
@@ -320,7 +320,7 @@ impl<'a> Loader<'a> {
                 json,
                 declared
                     .as_str()
-                    .ok_or_else(|| wrong("type", "a string or an array"))?,
+                    .ok_or_else(|| invalid_keyword("type", "a string or an array"))?,
             );
         };
         let mut branches = Vec::new();
@@ -338,7 +338,7 @@ impl<'a> Loader<'a> {
             "string" => {
                 let pattern = json
                     .get("pattern")
-                    .map(|it| it.as_str().ok_or_else(|| wrong("pattern", "a string")));
+                    .map(|it| it.as_str().ok_or_else(|| invalid_keyword("pattern", "a string")));
                 Kind::String {
                     length: bounds(json, "minLength", "maxLength")?,
                     pattern: pattern.transpose()?.map(Pattern::new),
@@ -429,7 +429,7 @@ fn plain(kind: Kind) -> Node {
 fn array<'a>(json: Keywords<'a>, key: &str) -> Result<&'a [Json]> {
     match json.get(key) {
         Some(Json::Array(items)) => Ok(items),
-        _ => Err(wrong(key, "an array")),
+        _ => Err(invalid_keyword(key, "an array")),
     }
 }
 
@@ -437,7 +437,7 @@ fn members<'a>(json: Keywords<'a>, key: &str) -> Result<&'a [(String, Json)]> {
     match json.get(key) {
         Some(Json::Object(members)) => Ok(members),
         None => Ok(&[]),
-        _ => Err(wrong(key, "an object")),
+        _ => Err(invalid_keyword(key, "an object")),
     }
 }
 
@@ -449,12 +449,12 @@ fn names(list: &Json, key: &str) -> Result<BTreeSet<String>> {
         .collect();
     names
         .filter(|_| matches!(list, Json::Array(_)))
-        .ok_or_else(|| wrong(key, "an array of strings"))
+        .ok_or_else(|| invalid_keyword(key, "an array of strings"))
 }
 
 fn number(json: Keywords, key: &str) -> Result<Option<f64>> {
     json.get(key)
-        .map(|it| it.number().ok_or_else(|| wrong(key, "a number")))
+        .map(|it| it.number().ok_or_else(|| invalid_keyword(key, "a number")))
         .transpose()
 }
 
@@ -478,7 +478,7 @@ fn numeric(json: Keywords, is_integer: bool) -> Result<Number> {
     };
     let multiple_of = number(json, "multipleOf")?;
     if multiple_of.is_some_and(|factor| factor <= 0.0) {
-        return Err(wrong("multipleOf", "positive"));
+        return Err(invalid_keyword("multipleOf", "positive"));
     }
     Ok(Number {
         is_integer,

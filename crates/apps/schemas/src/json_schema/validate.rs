@@ -38,7 +38,7 @@ fn require(holds: bool, keyword: &str) -> Result<()> {
     }
 }
 
-fn at<T>(key: impl std::fmt::Display, result: Result<T>) -> Result<T> {
+fn with_path<T>(key: impl std::fmt::Display, result: Result<T>) -> Result<T> {
     result.map_err(|error| match error {
         Error::Data(reason) => bad_data(format!("{}: {reason}", abridge(&key.to_string()))),
         other => other,
@@ -187,8 +187,8 @@ impl<'a> Validator<'a> {
         let evaluated = BTreeSet::from_iter(evaluated);
         for index in (0..count).filter(|it| !evaluated.contains(it)) {
             match value.members().get(index) {
-                Some((key, member)) => at(key, self.check(id, member, depth))?,
-                None => at(index, self.check(id, &value.items()[index], depth))?,
+                Some((key, member)) => with_path(key, self.check(id, member, depth))?,
+                None => with_path(index, self.check(id, &value.items()[index], depth))?,
             };
         }
         Ok((0..count).collect())
@@ -207,11 +207,11 @@ impl<'a> Validator<'a> {
             .flatten();
         for key in rules.required.iter().chain(dependent) {
             self.budget.spend(1)?;
-            at(key, require(keys.contains(key), "required"))?;
+            with_path(key, require(keys.contains(key), "required"))?;
         }
         if let Some(id) = rules.names {
             for key in keys {
-                at(key, self.check(id, &key.as_str().into(), depth))?;
+                with_path(key, self.check(id, &key.as_str().into(), depth))?;
             }
         }
         Ok(())
@@ -230,7 +230,7 @@ impl<'a> Validator<'a> {
             }
             evaluated.extend((self.schema.has_unevaluated && !schemas.is_empty()).then_some(index));
             for id in schemas {
-                at(key, self.check(id, value, depth))?;
+                with_path(key, self.check(id, value, depth))?;
             }
             if let Some(id) = rules.dependent_schemas.get(key) {
                 evaluated.extend(self.check(*id, object, depth)?);
@@ -262,7 +262,7 @@ impl<'a> Validator<'a> {
         for (index, item) in items.iter().enumerate() {
             let schema = rules.tuple.get(index).copied().or(rest);
             if let Some(id) = schema {
-                at(index, self.check(id, item, depth))?;
+                with_path(index, self.check(id, item, depth))?;
             }
             let is_contained = match rules.contains {
                 Some(id) => self.accepts(id, item, depth)?.is_some(),

@@ -10,12 +10,12 @@ use crate::error::{Budget, Result};
 use crate::format::Findings;
 
 pub fn compare(reader: &Protobuf, writer: &Protobuf, budget: &mut Budget) -> Result<Findings> {
-    let (mut own, mut other) = (reader.effective_file(), writer.effective_file());
+    let (mut reader_side, mut writer_side) = (reader.effective_file(), writer.effective_file());
     // Confluent's rules apply unless both files stand for their imports, in which case they would compare nothing.
-    if own == reader.descriptor || other == writer.descriptor {
-        (own, other) = (reader.descriptor.clone(), writer.descriptor.clone());
+    if reader_side == reader.descriptor || writer_side == writer.descriptor {
+        (reader_side, writer_side) = (reader.descriptor.clone(), writer.descriptor.clone());
     }
-    let (reader, writer) = (own, other);
+    let (reader, writer) = (reader_side, writer_side);
     let mut checker = Checker {
         found: Findings::default(),
         pending: Vec::new(),
@@ -101,7 +101,7 @@ impl Checker {
         let reader: BTreeMap<String, _> = reader.map(|it| (it.name().into(), it)).collect();
         for written in writer.filter(|it| !it.is_map_entry()) {
             match reader.get(written.name()) {
-                Some(own) => self.enqueue(own, &written),
+                Some(reader_side) => self.enqueue(reader_side, &written),
                 None => {
                     let name = local_name(&written);
                     self.found.add(
@@ -127,17 +127,17 @@ impl Checker {
 
     fn message(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
         self.moves_into_oneofs(reader, writer);
-        let own_oneofs = reader.fields().filter_map(|it| oneof_of(&it));
-        let kept = writer
+        let reader_oneofs = reader.fields().filter_map(|it| oneof_of(&it));
+        let shared_fields = writer
             .fields()
             .filter(|it| reader.get_field(it.number()).is_some());
-        let surviving: BTreeSet<String> = kept
+        let surviving: BTreeSet<String> = shared_fields
             .filter_map(|it| oneof_of(&it))
-            .chain(own_oneofs)
+            .chain(reader_oneofs)
             .collect();
         for written in writer.fields() {
-            if let Some(own) = reader.get_field(written.number()) {
-                self.field(&own, &written, &own);
+            if let Some(reader_side) = reader.get_field(written.number()) {
+                self.field(&reader_side, &written, &reader_side);
             } else if oneof_of(&written).is_some_and(|name| surviving.contains(&name)) {
                 self.report(
                     "ONEOF_FIELD_REMOVED",
@@ -152,14 +152,14 @@ impl Checker {
                 );
             }
         }
-        for own in reader
+        for reader_side in reader
             .fields()
             .filter(|it| it.cardinality() == Cardinality::Required)
         {
-            if writer.get_field(own.number()).is_none() {
+            if writer.get_field(reader_side.number()).is_none() {
                 self.report(
                     "REQUIRED_FIELD_ADDED",
-                    &own,
+                    &reader_side,
                     "is required by the reader, and the writer lacks it",
                 );
             }
@@ -194,16 +194,16 @@ impl Checker {
         }
     }
 
-    /// `shown` is the field to report, which differs from `reader` for the key and the value of a map.
+    /// `reported_field` is the field to report, which differs from `reader` for the key and the value of a map.
     fn field(
         &mut self,
         reader: &FieldDescriptor,
         writer: &FieldDescriptor,
-        shown: &FieldDescriptor,
+        reported_field: &FieldDescriptor,
     ) {
-        let (own, other) = (reader.kind(), writer.kind());
-        if family(&own) != family(&other) {
-            let is_scalar = own.as_message().is_none() && other.as_message().is_none();
+        let (reader_side, writer_side) = (reader.kind(), writer.kind());
+        if family(&reader_side) != family(&writer_side) {
+            let is_scalar = reader_side.as_message().is_none() && writer_side.as_message().is_none();
             let kind = if is_scalar {
                 "FIELD_SCALAR_KIND_CHANGED"
             } else {
@@ -211,49 +211,49 @@ impl Checker {
             };
             return self.report(
                 kind,
-                shown,
+                reported_field,
                 &format!(
                     "is {} in the reader and {} in the writer",
-                    family(&own),
-                    family(&other)
+                    family(&reader_side),
+                    family(&writer_side)
                 ),
             );
         }
-        match (&own, &other) {
-            (Kind::Message(own), Kind::Message(other)) if own.is_map_entry() => {
-                if reader == shown {
+        match (&reader_side, &writer_side) {
+            (Kind::Message(reader_side), Kind::Message(writer_side)) if reader_side.is_map_entry() => {
+                if reader == reported_field {
                     self.field(
-                        &own.map_entry_key_field(),
-                        &other.map_entry_key_field(),
-                        shown,
+                        &reader_side.map_entry_key_field(),
+                        &writer_side.map_entry_key_field(),
+                        reported_field,
                     );
                     self.field(
-                        &own.map_entry_value_field(),
-                        &other.map_entry_value_field(),
-                        shown,
+                        &reader_side.map_entry_value_field(),
+                        &writer_side.map_entry_value_field(),
+                        reported_field,
                     );
                 }
             }
-            (Kind::Message(own), Kind::Message(other)) if local_name(own) == local_name(other) => {
-                self.enqueue(own, other)
+            (Kind::Message(reader_side), Kind::Message(writer_side)) if local_name(reader_side) == local_name(writer_side) => {
+                self.enqueue(reader_side, writer_side)
             }
-            (Kind::Message(own), Kind::Message(other)) => {
+            (Kind::Message(reader_side), Kind::Message(writer_side)) => {
                 let problem = format!(
                     "has the type {} in the reader and {} in the writer",
-                    own.full_name(),
-                    other.full_name()
+                    reader_side.full_name(),
+                    writer_side.full_name()
                 );
-                self.report("FIELD_NAMED_TYPE_CHANGED", shown, &problem);
+                self.report("FIELD_NAMED_TYPE_CHANGED", reported_field, &problem);
             }
             (Kind::String | Kind::Bytes, _) => {}
             _ => {
                 if written_label(reader)
                     .zip(written_label(writer))
-                    .is_some_and(|(own, other)| own != other)
+                    .is_some_and(|(reader_side, writer_side)| reader_side != writer_side)
                 {
                     self.report(
                         "FIELD_NUMERIC_LABEL_CHANGED",
-                        shown,
+                        reported_field,
                         "is numeric and has different labels in the reader and the writer",
                     );
                 }

@@ -53,10 +53,10 @@ impl<'a> Lexer<'a> {
         self.rest.len()
     }
 
-    pub fn expected(&self, what: &str) -> Error {
+    pub fn expected(&self, description: &str) -> Error {
         let read = &self.text[..self.text.len() - self.rest.len()];
         let line = 1 + read.matches('\n').count().max(read.matches('\r').count());
-        invalid(format!("syntax error in line {line}: expected {what}"))
+        invalid(format!("syntax error in line {line}: expected {description}"))
     }
 
     /// The next word or punctuation character; empty at the end of the text.
@@ -84,11 +84,11 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn word_if(&mut self, what: &str, accept: impl Fn(&str) -> bool) -> Result<String> {
+    fn word_if(&mut self, description: &str, accept: impl Fn(&str) -> bool) -> Result<String> {
         let word = self.peek();
         Limit::NameBytes.check(word.len())?;
         if !accept(word) {
-            return Err(self.expected(what));
+            return Err(self.expected(description));
         }
         self.advance(word.len());
         Ok(word.into())

@@ -180,12 +180,12 @@ fn field(proto: &DynamicMessage, is_proto3: bool) -> Result<Field> {
     })
 }
 
-/// `beyond` is the distance from the last number to `end`: 1 in a message, and 0 in an enum.
-fn range(proto: &DynamicMessage, beyond: i32) -> Ranges {
+/// `end_offset` is the distance from the last number to `end`: 1 in a message, and 0 in an enum.
+fn range(proto: &DynamicMessage, end_offset: i32) -> Ranges {
     let first = number(proto, "start").unwrap_or_default();
     let last = number(proto, "end")
         .unwrap_or_default()
-        .saturating_sub(beyond);
+        .saturating_sub(end_offset);
     Ranges {
         ranges: vec![Range::Numbers(
             first,
@@ -195,7 +195,7 @@ fn range(proto: &DynamicMessage, beyond: i32) -> Ranges {
     }
 }
 
-fn reserved(proto: &DynamicMessage, beyond: i32) -> Vec<Ranges> {
+fn reserved(proto: &DynamicMessage, end_offset: i32) -> Vec<Ranges> {
     let names = list(proto, "reserved_name")
         .into_iter()
         .filter_map(|it| it.as_str().map(String::from));
@@ -204,7 +204,7 @@ fn reserved(proto: &DynamicMessage, beyond: i32) -> Vec<Ranges> {
         options: Vec::new(),
     });
     children(proto, "reserved_range")
-        .map(|it| range(&it, beyond))
+        .map(|it| range(&it, end_offset))
         .chain(names)
         .collect()
 }

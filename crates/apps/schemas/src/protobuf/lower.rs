@@ -215,7 +215,7 @@ fn oneof(name: String) -> OneofDescriptorProto {
 /// Each `optional` field of proto3 is the only member of a generated oneof.
 fn add_synthetic_oneofs(proto: &mut DescriptorProto) {
     let oneofs = proto.oneof_decl.iter().map(|it| it.name().to_owned());
-    let mut taken: BTreeSet<String> = proto
+    let mut used_names: BTreeSet<String> = proto
         .field
         .iter()
         .map(|it| it.name().into())
@@ -223,7 +223,7 @@ fn add_synthetic_oneofs(proto: &mut DescriptorProto) {
         .collect();
     for field in proto.field.iter_mut().filter(|it| it.proto3_optional()) {
         let mut name = format!("_{}", field.name());
-        while !taken.insert(name.clone()) && name.len() < Limit::NameBytes.max() {
+        while !used_names.insert(name.clone()) && name.len() < Limit::NameBytes.max() {
             name.insert(0, 'X');
         }
         field.oneof_index = Some(proto.oneof_decl.len() as i32);

@@ -100,10 +100,10 @@ fn validated(file: &File) -> Result<File> {
 
 fn dynamic_file(bytes: &[u8], pool: &DescriptorPool) -> Result<DynamicMessage> {
     let name = "google.protobuf.FileDescriptorProto";
-    let own = pool
+    let from_pool = pool
         .get_message_by_name(name)
         .filter(|it| it.parent_file().name() == "google/protobuf/descriptor.proto");
-    let descriptor = own
+    let descriptor = from_pool
         .or_else(|| DescriptorPool::global().get_message_by_name(name))
         .expect("descriptor.proto is built in");
     DynamicMessage::decode(descriptor, bytes).map_err(|error| {

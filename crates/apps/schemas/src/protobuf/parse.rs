@@ -221,9 +221,9 @@ fn service(lexer: &mut Lexer) -> Result<Service> {
             name: lexer.identifier()?,
             ..Method::default()
         };
-        method.message_types[0] = method_end(lexer)?;
+        method.message_types[0] = method_type(lexer)?;
         lexer.expect("returns")?;
-        method.message_types[1] = method_end(lexer)?;
+        method.message_types[1] = method_type(lexer)?;
         if lexer.eat("{") {
             while option_statement(lexer, &mut method.options)? {}
             lexer.expect("}")?;
@@ -235,7 +235,7 @@ fn service(lexer: &mut Lexer) -> Result<Service> {
     Ok(service)
 }
 
-fn method_end(lexer: &mut Lexer) -> Result<(bool, String)> {
+fn method_type(lexer: &mut Lexer) -> Result<(bool, String)> {
     lexer.expect("(")?;
     let end = (lexer.eat("stream"), lexer.path()?);
     lexer.expect(")")?;

@@ -58,9 +58,9 @@ impl Repairs {
         let names = messages.iter().map(|it| it.name());
         let names = names.chain(enums.iter().map(|it| it.name()));
         let names = names.chain(fields.iter().map(|it| it.name()));
-        let mut taken: BTreeSet<String> = names.map(Into::into).collect();
+        let mut used_names: BTreeSet<String> = names.map(Into::into).collect();
         for declared in enums {
-            self.value_names(declared, &mut taken);
+            self.value_names(declared, &mut used_names);
             self.value_numbers(declared);
         }
         for message in messages {
@@ -81,9 +81,9 @@ impl Repairs {
             .get_or_insert_with(|| format!("the enum {} {problem}", declared.name()));
     }
 
-    fn value_names(&mut self, declared: &mut EnumDescriptorProto, taken: &mut BTreeSet<String>) {
-        let own: BTreeSet<String> = declared.value.iter().map(|it| it.name().into()).collect();
-        if let Some(name) = own.iter().find(|it| taken.contains(*it)) {
+    fn value_names(&mut self, declared: &mut EnumDescriptorProto, used_names: &mut BTreeSet<String>) {
+        let names: BTreeSet<String> = declared.value.iter().map(|it| it.name().into()).collect();
+        if let Some(name) = names.iter().find(|it| used_names.contains(*it)) {
             self.report(
                 declared,
                 &format!("has the value {name}, whose name is already used beside the enum"),
@@ -93,11 +93,11 @@ impl Repairs {
         for value in declared
             .value
             .iter_mut()
-            .filter(|it| taken.contains(it.name()))
+            .filter(|it| used_names.contains(it.name()))
         {
             value.name = Some(format!("{}#{owner}", value.name()));
         }
-        taken.extend(own);
+        used_names.extend(names);
     }
 
     fn value_numbers(&mut self, declared: &mut EnumDescriptorProto) {

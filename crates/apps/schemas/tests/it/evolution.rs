@@ -24,11 +24,11 @@ impl Choices {
     }
 
     fn pick<T: Copy>(&mut self, all: &[T]) -> T {
-        let (shared, own) = (
+        let (shared, independent) = (
             self.shared.below(all.len() as u64),
             self.noise.below(all.len() as u64),
         );
-        all[if self.noise.chance(1, 8) { own } else { shared } as usize]
+        all[if self.noise.chance(1, 8) { independent } else { shared } as usize]
     }
 }
 

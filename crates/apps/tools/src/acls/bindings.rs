@@ -72,8 +72,8 @@ pub fn pattern_type(options: &Options) -> Result<PatternType, String> {
     let text = options.value("resource-pattern-type")?.unwrap_or_default();
     let known = PatternType::ALL.iter().copied();
     let mut known = known.filter(|known| known.name().eq_ignore_ascii_case(text));
-    let wrong = || format!("Cannot parse argument '{text}' of option resource-pattern-type");
-    known.next().ok_or_else(wrong)
+    let invalid = || format!("Cannot parse argument '{text}' of option resource-pattern-type");
+    known.next().ok_or_else(invalid)
 }
 
 /// The resource patterns in the flags; there may be none.
@@ -90,12 +90,12 @@ pub fn patterns(options: &Options) -> Result<BTreeSet<Pattern>, String> {
     }
     let cluster = options.has("cluster") || options.has("idempotent");
     if cluster && pattern_type == PatternType::Literal {
-        found.insert(the_cluster());
+        found.insert(cluster_pattern());
     }
     Ok(found)
 }
 
-fn the_cluster() -> Pattern {
+fn cluster_pattern() -> Pattern {
     Pattern {
         resource_type: ResourceType::Cluster,
         name: CLUSTER_NAME.to_owned(),
@@ -133,45 +133,45 @@ pub fn acls(options: &Options) -> Result<Acls, Stop> {
         let known = acls.entry(pattern.clone()).or_default();
         known.extend(entries);
     };
-    let of_role = options.has("producer") || options.has("consumer");
+    let has_role = options.has("producer") || options.has("consumer");
     for pattern in &patterns {
         let kind = pattern.resource_type;
-        if !of_role {
+        if !has_role {
             let entries = entries(options, &operations(options, kind)?)?;
             add(pattern, entries);
         }
-        let produces: &[AclOperation] = match kind {
+        let producer_operations: &[AclOperation] = match kind {
             ResourceType::Topic => &[Write, Describe, Create],
             ResourceType::TransactionalId => &[Write, Describe],
             _ => &[],
         };
-        if options.has("producer") && !produces.is_empty() {
-            add(pattern, entries(options, produces)?);
+        if options.has("producer") && !producer_operations.is_empty() {
+            add(pattern, entries(options, producer_operations)?);
         }
-        let consumes: &[AclOperation] = match kind {
+        let consumer_operations: &[AclOperation] = match kind {
             ResourceType::Topic => &[Read, Describe],
             ResourceType::Group => &[Read],
             _ => &[],
         };
-        if options.has("consumer") && !consumes.is_empty() {
-            add(pattern, entries(options, consumes)?);
+        if options.has("consumer") && !consumer_operations.is_empty() {
+            add(pattern, entries(options, consumer_operations)?);
         }
     }
     if options.has("idempotent") {
-        add(&the_cluster(), entries(options, &[IdempotentWrite])?);
+        add(&cluster_pattern(), entries(options, &[IdempotentWrite])?);
     }
     Ok(acls)
 }
 
 /// The operations of `--operation`, if this resource type supports them.
 fn operations(options: &Options, kind: ResourceType) -> Result<Vec<AclOperation>, Stop> {
-    let mut given = options.values("operation");
-    if given.is_empty() {
-        given.push("ALL");
+    let mut names = options.values("operation");
+    if names.is_empty() {
+        names.push("ALL");
     }
     let known = known_operations(kind);
     let mut found = Vec::new();
-    for name in given {
+    for name in names {
         match AclOperation::from_name(name.trim()) {
             Some(AclOperation::Any) => {
                 return Err(Stop::Message("operation must not be ANY".into()));
@@ -211,8 +211,8 @@ fn entries(options: &Options, operations: &[AclOperation]) -> Result<BTreeSet<En
         ("deny-principal", "deny-host", Permission::Deny),
     ];
     let mut found = BTreeSet::new();
-    for (principal_flag, from, permission) in sides {
-        let mut hosts: Vec<&str> = options.values(from).into_iter().map(str::trim).collect();
+    for (principal_flag, host_flag, permission) in sides {
+        let mut hosts: Vec<&str> = options.values(host_flag).into_iter().map(str::trim).collect();
         if hosts.is_empty() {
             hosts.push(WILDCARD);
         }

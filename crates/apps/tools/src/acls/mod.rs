@@ -26,13 +26,13 @@ pub fn main(args: Vec<String>) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
     flags::check(&options)?;
-    let done = if options.has("list") {
+    let result = if options.has("list") {
         list(&options)
     } else {
         change(&options)
     };
     // As in Kafka, errors are on standard output, where scripts look for them.
-    done.or_else(|stop| match stop {
+    result.or_else(|stop| match stop {
         Stop::Message(reason) => {
             out(format_args!("Error while executing ACL command: {reason}\n"));
             Ok(1)
@@ -41,12 +41,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     })
 }
 
-fn shown(error: Error) -> Stop {
+fn request_failure(error: Error) -> Stop {
     Stop::Message(output::with_exception(&error))
 }
 
 fn client(options: &Options) -> Result<Client, Stop> {
-    let mut properties = connect::of_flags(options)?;
+    let mut properties = connect::properties_from_flags(options)?;
     if let Some(controllers) = options.value("bootstrap-controller")? {
         properties.remove("bootstrap.servers");
         properties.insert("bootstrap.controllers".into(), controllers.into());
@@ -56,29 +56,29 @@ fn client(options: &Options) -> Result<Client, Stop> {
 
 fn change(options: &Options) -> Result<i32, Stop> {
     let pattern_type = bindings::pattern_type(options)?;
-    let adds = options.has("add");
-    if adds && !matches!(pattern_type, PatternType::Literal | PatternType::Prefixed) {
+    let is_add = options.has("add");
+    if is_add && !matches!(pattern_type, PatternType::Literal | PatternType::Prefixed) {
         return Err(Stop::Usage(format!(
             "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
         )));
     }
     let acls = bindings::acls(options)?;
-    if adds && acls.values().any(BTreeSet::is_empty) {
+    if is_add && acls.values().any(BTreeSet::is_empty) {
         let text =
             "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
         return Err(Stop::Usage(text.into()));
     }
     let client = client(options)?;
-    if adds {
-        crate::progress::run(add(client, acls)).map_err(shown)?;
+    if is_add {
+        crate::progress::run(add(client, acls)).map_err(request_failure)?;
     } else {
         let confirmed = acls.into_iter().map(|(pattern, entries)| {
-            let goes = options.has("force") || confirms(&pattern, &entries)?;
-            Ok(goes.then_some((pattern, entries)))
+            let is_confirmed = options.has("force") || confirm_removal(&pattern, &entries)?;
+            Ok(is_confirmed.then_some((pattern, entries)))
         });
         let confirmed: Result<Vec<_>, Stop> = confirmed.collect();
         let confirmed = confirmed?.into_iter().flatten().collect();
-        crate::progress::run(remove(client, confirmed)).map_err(shown)?;
+        crate::progress::run(remove(client, confirmed)).map_err(request_failure)?;
     }
     Ok(0)
 }
@@ -91,8 +91,8 @@ fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
 
 async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
     for (pattern, mut entries) in acls {
-        let known = describe(&mut client, Some(&pattern)).await?;
-        for entry in known.get(&pattern).into_iter().flatten() {
+        let existing = describe(&mut client, Some(&pattern)).await?;
+        for entry in existing.get(&pattern).into_iter().flatten() {
             if entries.remove(entry) {
                 out(format_args!(
                     "Acl (pattern={pattern}, entry={entry}) already exists.\n"
@@ -132,7 +132,7 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
 }
 
 /// Prompts for confirmation. Nothing is removed without it.
-fn confirms(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> {
+fn confirm_removal(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> {
     let prompt: &dyn Display = if entries.is_empty() {
         &format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`?")
     } else {
@@ -190,7 +190,7 @@ fn list(options: &Options) -> Result<i32, Stop> {
     let patterns = bindings::patterns(options)?;
     let principals = bindings::principals(options, "principal")?;
     let client = client(options)?;
-    let found = crate::progress::run(find(client, patterns)).map_err(shown)?;
+    let found = crate::progress::run(find(client, patterns)).map_err(request_failure)?;
     if principals.is_empty() {
         show(&found, |_| true);
     }

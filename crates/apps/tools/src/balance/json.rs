@@ -84,21 +84,21 @@ pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>
 }
 
 pub fn cancelled(cancelled: &Cancelled) -> String {
-    let refused = cancelled.refused.iter();
-    let refused = refused.map(|((topic, index), error)| json!({"topic": topic, "partition": index, "error": error.to_string()}));
+    let rejected = cancelled.refused.iter();
+    let rejected = rejected.map(|((topic, index), error)| json!({"topic": topic, "partition": index, "error": error.to_string()}));
     line(json!({
         "type": "cancelled",
         "partitions": partitions(&cancelled.partitions),
-        "refused": refused.collect::<Value>(),
+        "refused": rejected.collect::<Value>(),
         "notes": cancelled.notes,
     }))
 }
 
 pub fn event(event: &Event) -> String {
     line(match event {
-        Event::Progress(done) => json!({
+        Event::Progress(progress) => json!({
             "type": "progress",
-            "moves_done": done.moves_done, "moves": done.moves, "bytes_done": done.bytes_done, "bytes": done.bytes,
+            "moves_done": progress.moves_done, "moves": progress.moves, "bytes_done": progress.bytes_done, "bytes": progress.bytes,
         }),
         Event::Stalled((topic, index), obstacle) => {
             json!({"type": "stalled", "topic": topic, "partition": index, "reason": obstacle.to_string()})

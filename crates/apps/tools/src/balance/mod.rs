@@ -150,12 +150,12 @@ fn prepare(spec: &Spec, args: &[String]) -> Result<(Command, Client), Stop> {
         return Err(Stop::Status(0));
     }
     let command = Command::parse(&options)?;
-    Ok((command, connect::open(&connect::of_flags(&options)?)?))
+    Ok((command, connect::open(&connect::properties_from_flags(&options)?)?))
 }
 
 impl Command {
     fn parse(options: &Options) -> Result<Command, String> {
-        options.refuse_operands()?;
+        options.reject_operands()?;
         options.require(&["bootstrap-server"])?;
         let actions = [
             ("execute", Action::Execute),
@@ -172,9 +172,9 @@ impl Command {
             "topic",
             "replication-factor",
         ];
-        let given: Vec<&str> = exclusive.into_iter().filter(has).collect();
+        let present: Vec<&str> = exclusive.into_iter().filter(has).collect();
         for flag in ["status", "cancel"] {
-            options.exclude(flag, &given)?;
+            options.exclude(flag, &present)?;
         }
         if has(&"no-wait") {
             options.require(&["execute"])?;
@@ -222,13 +222,13 @@ impl Command {
         }
         let state = State::fetch(client).await?;
         if self.action == Action::Status {
-            let mut status = Status::of(&state);
+            let mut status = Status::from_state(&state);
             let mut broker_status = None;
             if let Goal::Drain(broker) = self.goal {
                 status
                     .transfers
                     .retain(|transfer| transfer.removing.contains(&broker));
-                broker_status = Some((broker, DecommissionStatus::of(&state, broker)?));
+                broker_status = Some((broker, DecommissionStatus::from_state(&state, broker)?));
             }
             let print = if self.is_json {
                 json::status
@@ -276,7 +276,7 @@ impl Command {
         let mut printer = Printer {
             is_json: self.is_json,
             last_line: None,
-            began: Instant::now(),
+            started_at: Instant::now(),
             has_finished: false,
             plan_notes: proposal.notes,
         };
@@ -328,7 +328,7 @@ struct Printer {
     is_json: bool,
     /// When progress was last printed as a line.
     last_line: Option<Instant>,
-    began: Instant,
+    started_at: Instant,
     /// Whether all moves had finished at the last report.
     has_finished: bool,
     /// The execution repeats some of the notes that were printed with the plan.
@@ -346,7 +346,7 @@ impl Printer {
             }
             self.has_finished = progress.moves_done == progress.moves;
             if !self.is_json && std::io::stderr().is_terminal() {
-                return progress::show(&text::bar(progress, self.began.elapsed()));
+                return progress::show(&text::bar(progress, self.started_at.elapsed()));
             }
             if !self.has_finished
                 && self

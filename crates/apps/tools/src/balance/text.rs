@@ -169,8 +169,8 @@ pub fn cancelled(cancelled: &Cancelled) -> String {
             names(cancelled.partitions.iter())
         )
     }];
-    let refused = cancelled.refused.iter();
-    sentences.extend(refused.map(|(partition, error)| {
+    let rejected = cancelled.refused.iter();
+    sentences.extend(rejected.map(|(partition, error)| {
         format!(
             "The move of {} cannot be cancelled: {error}",
             name(partition)
@@ -190,27 +190,27 @@ fn progress(progress: &Progress) -> String {
     )
 }
 
-pub fn bar(done: &Progress, elapsed: Duration) -> String {
-    let fraction = if done.bytes > 0 {
-        done.bytes_done as f64 / done.bytes as f64
+pub fn bar(current: &Progress, elapsed: Duration) -> String {
+    let fraction = if current.bytes > 0 {
+        current.bytes_done as f64 / current.bytes as f64
     } else {
-        done.moves_done as f64 / done.moves as f64
+        current.moves_done as f64 / current.moves as f64
     };
     let filled = "#".repeat((fraction * BAR_WIDTH as f64) as usize);
-    let left = Duration::try_from_secs_f64(elapsed.as_secs_f64() * (1.0 - fraction) / fraction);
-    let left = left
-        .map(|left| format!(", {} left", duration(left)))
+    let remaining = Duration::try_from_secs_f64(elapsed.as_secs_f64() * (1.0 - fraction) / fraction);
+    let remaining = remaining
+        .map(|remaining| format!(", {} left", duration(remaining)))
         .unwrap_or_default();
     format!(
-        "[{filled:<BAR_WIDTH$}] {} of {}{left}",
-        bytes(done.bytes_done),
-        bytes(done.bytes)
+        "[{filled:<BAR_WIDTH$}] {} of {}{remaining}",
+        bytes(current.bytes_done),
+        bytes(current.bytes)
     )
 }
 
 pub fn event(event: &Event) -> String {
     let sentence = match event {
-        Event::Progress(done) => format!("{}.", progress(done)),
+        Event::Progress(current) => format!("{}.", progress(current)),
         Event::Stalled(partition, obstacle) => {
             format!("The move of {} is stalled: {obstacle}.", name(partition))
         }
@@ -238,16 +238,16 @@ mod tests {
 
     #[test]
     fn the_bar_estimates_the_time_left_once_something_is_copied() {
-        let mut done = Progress {
+        let mut current = Progress {
             moves: 4,
             bytes: 4 << 30,
             ..Progress::default()
         };
         let minute = Duration::from_secs(60);
-        assert_eq!(bar(&done, minute), "[                    ] 0 B of 4.0 GiB");
-        done.bytes_done = 1 << 30;
+        assert_eq!(bar(&current, minute), "[                    ] 0 B of 4.0 GiB");
+        current.bytes_done = 1 << 30;
         assert_eq!(
-            bar(&done, minute),
+            bar(&current, minute),
             "[#####               ] 1.0 GiB of 4.0 GiB, 3 min left"
         );
     }

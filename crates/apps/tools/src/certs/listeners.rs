@@ -16,7 +16,7 @@ pub struct Listener {
 }
 
 /// The listeners of every broker in the cluster.
-pub async fn of_cluster(client: &mut Client) -> Result<Vec<(i32, Vec<Listener>)>, Error> {
+pub async fn from_cluster(client: &mut Client) -> Result<Vec<(i32, Vec<Listener>)>, Error> {
     client.metadata("metadata", Some(&[])).await?;
     let nodes = client.nodes().clone();
     let mut all = Vec::new();
@@ -54,9 +54,9 @@ pub fn listeners(host: &str, bound: &str, advertised: &str, protocols: &str) -> 
             continue;
         };
         let name = name.to_uppercase();
-        let everywhere = ["", "0.0.0.0", "[::]"];
+        let wildcards = ["", "0.0.0.0", "[::]"];
         let address = match address.rsplit_once(':') {
-            Some((any, port)) if everywhere.contains(&any) => {
+            Some((bound_host, port)) if wildcards.contains(&bound_host) => {
                 port.parse().ok().map(|port| Address::new(host, port))
             }
             _ => Address::parse(address),

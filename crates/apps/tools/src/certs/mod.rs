@@ -38,27 +38,27 @@ pub fn main(args: &[String]) -> i32 {
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let found = match args {
-        [path] if !path.starts_with('-') => of_file(path)?,
+        [path] if !path.starts_with('-') => from_file(path)?,
         _ => {
             let options = SPEC.parse(args)?;
-            output::own_help(&options)?;
-            options.refuse_operands()?;
+            output::help_to_stdout(&options)?;
+            options.reject_operands()?;
             if !options.has("bootstrap-server") {
                 return Err(Stop::Usage(SPEC.about.into()));
             }
-            let client = connect::open(&connect::of_flags(&options)?)?;
-            crate::progress::run(of_cluster(client))?
+            let client = connect::open(&connect::properties_from_flags(&options)?)?;
+            crate::progress::run(from_cluster(client))?
         }
     };
     Ok(report(&found, now_millis() / 1000))
 }
 
 /// The listeners of a properties file.
-fn of_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
+fn from_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
     let properties = settings::load(Path::new(path))?;
     let config = NodeConfig::from_properties(&properties);
     let (config, _) = config.map_err(|error| format!("{path}: {error}"))?;
-    let found = of_config(&config).into_iter();
+    let found = from_config(&config).into_iter();
     let found = found.map(|(listener, certificates)| ListenerCertificates {
         listener: format!(
             "{} {}:{}",
@@ -68,16 +68,16 @@ fn of_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
         ),
         certificates,
     });
-    Ok(found.chain(beside_listeners(&config)).collect())
+    Ok(found.chain(client_and_ca_certificates(&config)).collect())
 }
 
 /// The certificate that a broker presents to controllers, and the unexpired CAs in its trust stores.
-fn beside_listeners(config: &NodeConfig) -> Vec<ListenerCertificates> {
-    let own = config.listeners().iter().map(|l| &l.endpoint.listener);
+fn client_and_ca_certificates(config: &NodeConfig) -> Vec<ListenerCertificates> {
+    let listener_names = config.listeners().iter().map(|l| &l.endpoint.listener);
     let controllers = config.controller_listener_names().first();
     let controllers = controllers.filter(|_| !config.is_controller());
     let mut found = Vec::new();
-    for name in own.chain(controllers) {
+    for name in listener_names.chain(controllers) {
         let protocol = config.security_protocols().get(name);
         if !matches!(
             protocol,
@@ -87,8 +87,8 @@ fn beside_listeners(config: &NodeConfig) -> Vec<ListenerCertificates> {
         }
         let keys = |key: &str| config.at_listener(name, key);
         let read = |path: &Path| std::fs::read(path);
-        let mut add = |what: &str, certificates| {
-            let listener = format!("{} {name} {what}", config.node_id().0);
+        let mut add = |role: &str, certificates| {
+            let listener = format!("{} {name} {role}", config.node_id().0);
             found.push(ListenerCertificates {
                 listener,
                 certificates,
@@ -113,7 +113,7 @@ fn beside_listeners(config: &NodeConfig) -> Vec<ListenerCertificates> {
 }
 
 /// The certificates of each listener with TLS, or why they can't be read.
-pub(crate) fn of_config(config: &NodeConfig) -> Vec<(&Endpoint, Result<Vec<Certificate>, String>)> {
+pub(crate) fn from_config(config: &NodeConfig) -> Vec<(&Endpoint, Result<Vec<Certificate>, String>)> {
     let endpoints = config.listeners().iter().map(|listener| &listener.endpoint);
     let secured = endpoints.filter(|endpoint| {
         matches!(
@@ -134,8 +134,8 @@ pub(crate) fn of_config(config: &NodeConfig) -> Vec<(&Endpoint, Result<Vec<Certi
 }
 
 /// The listeners of every broker.
-async fn of_cluster(mut client: Client) -> Result<Vec<ListenerCertificates>, String> {
-    let brokers = listeners::of_cluster(&mut client).await;
+async fn from_cluster(mut client: Client) -> Result<Vec<ListenerCertificates>, String> {
+    let brokers = listeners::from_cluster(&mut client).await;
     let mut all = Vec::new();
     for (id, listeners) in brokers.map_err(|error| error.to_string())? {
         for listener in listeners.into_iter().filter(|listener| listener.has_tls) {
@@ -186,16 +186,16 @@ fn report(found: &[ListenerCertificates], now: i64) -> i32 {
 }
 
 fn row(listener: &str, certificate: &Certificate, now: i64) -> Vec<String> {
-    let left = certificate.expires_at - now;
-    let left = if left < 0 {
+    let remaining = certificate.expires_at - now;
+    let remaining = if remaining < 0 {
         "expired".into()
     } else {
-        (left / DAY_SECONDS).to_string()
+        (remaining / DAY_SECONDS).to_string()
     };
     let names: Vec<&str> = certificate.names.iter().map(String::as_str).collect();
     vec![
         listener.to_owned(),
-        left,
+        remaining,
         certificate.end_date.clone(),
         certificate.subject.clone(),
         certificate.issuer.clone(),
@@ -213,7 +213,7 @@ mod tests {
             subject: "CN=kafka".into(),
             issuer: "CN=ca".into(),
             names: ["DNS:a".to_owned()].into(),
-            begins: 0,
+            not_before: 0,
             expires_at: 10 * DAY_SECONDS,
             end_date: "1970-01-11".into(),
         };

@@ -38,13 +38,13 @@ pub async fn run(
             alter_quotas(client, entities, &added, &deleted).await?;
         }
         _ => {
-            let number = resources::kind_of(kind).expect("the kinds were checked");
-            if number == ConfigResource::BROKER_LOGGER {
+            let resource_type = resources::kind_of(kind).expect("the kinds were checked");
+            if resource_type == ConfigResource::BROKER_LOGGER {
                 check_loggers(client, name, &added, &deleted).await?;
             }
             let set = added.iter().map(|(k, v)| (k.as_str(), v.as_str()));
             let delete = deleted.iter().map(String::as_str);
-            resources::alter(client, number, name, set, delete).await?;
+            resources::alter(client, resource_type, name, set, delete).await?;
         }
     }
     if name.is_empty() {
@@ -67,8 +67,8 @@ async fn check_loggers(
     deleted: &[String],
 ) -> Result<(), Failure> {
     let known = resources::describe(client, ConfigResource::BROKER_LOGGER, name).await?;
-    let named = deleted.iter().chain(added.keys());
-    let unknown = named.filter(|logger| !known.iter().any(|k| *k.name == ***logger));
+    let loggers = deleted.iter().chain(added.keys());
+    let unknown = loggers.filter(|logger| !known.iter().any(|k| *k.name == ***logger));
     let unknown: Vec<&str> = unknown.map(String::as_str).collect();
     if unknown.is_empty() {
         Ok(())
@@ -101,22 +101,22 @@ struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    fn of(keys: impl Iterator<Item = &'a String>) -> Keys<'a> {
-        let mut sorted = Keys {
+    fn classify(keys: impl Iterator<Item = &'a String>) -> Keys<'a> {
+        let mut classified = Keys {
             quotas: false,
             scram: Vec::new(),
             unknown: Vec::new(),
         };
         for key in keys {
             if CLIENT_QUOTAS.contains(&key.as_str()) {
-                sorted.quotas = true;
+                classified.quotas = true;
             } else if ScramMechanism::from_name(key).is_some() {
-                sorted.scram.push(key);
+                classified.scram.push(key);
             } else {
-                sorted.unknown.push(key);
+                classified.unknown.push(key);
             }
         }
-        sorted
+        classified
     }
 }
 
@@ -126,23 +126,23 @@ pub fn check_client_keys(
     added: &Added,
     deleted: &[String],
 ) -> Result<(), String> {
-    let (add, delete) = (Keys::of(added.keys()), Keys::of(deleted.iter()));
-    let of_client = entities.types.len() == 2 || entities.types[0] == "clients";
-    for (keys, done, list) in [(&add, "added", "Set"), (&delete, "deleted", "ArrayBuffer")] {
+    let (add, delete) = (Keys::classify(added.keys()), Keys::classify(deleted.iter()));
+    let is_client = entities.types.len() == 2 || entities.types[0] == "clients";
+    for (keys, verb, list) in [(&add, "added", "Set"), (&delete, "deleted", "ArrayBuffer")] {
         let mut unexpected = keys.unknown.clone();
-        if of_client {
+        if is_client {
             unexpected.extend(&keys.scram);
         }
         if unexpected.is_empty() {
             continue;
         }
-        let (what, kind) = if of_client {
+        let (allowed, kind) = if is_client {
             ("quota", "clients")
         } else {
             ("quota and SCRAM credential", "users")
         };
         return Err(format!(
-            "Only {what} configs can be {done} for '{kind}' using --bootstrap-server. Unexpected config names: {list}({})",
+            "Only {allowed} configs can be {verb} for '{kind}' using --bootstrap-server. Unexpected config names: {list}({})",
             unexpected.join(", ")
         ));
     }
@@ -165,7 +165,7 @@ async fn alter_client(
     deleted: &[String],
 ) -> Result<(), Failure> {
     check_client_keys(entities, added, deleted)?;
-    let quotas = Keys::of(added.keys()).quotas || Keys::of(deleted.iter()).quotas;
+    let quotas = Keys::classify(added.keys()).quotas || Keys::classify(deleted.iter()).quotas;
     if quotas {
         return alter_quotas(client, entities, added, deleted).await;
     }

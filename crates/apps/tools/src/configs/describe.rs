@@ -34,9 +34,9 @@ pub async fn run(
 ) -> Result<(), Failure> {
     let kind = &entities.types[0];
     match resources::kind_of(kind) {
-        Some(number) => {
+        Some(resource_type) => {
             let name = entities.names.first().map(String::as_str);
-            describe_resources(client, kind, number, name, options.has("all")).await
+            describe_resources(client, kind, resource_type, name, options.has("all")).await
         }
         None => describe_quotas(client, entities).await,
     }
@@ -50,20 +50,20 @@ pub fn singular(kind: &str) -> &str {
 async fn describe_resources(
     client: &mut Client,
     kind: &str,
-    number: i8,
+    resource_type: i8,
     name: Option<&str>,
     all: bool,
 ) -> Result<(), Failure> {
     let names = match name {
         None => {
-            let mut names = resources::names(client, number).await?;
-            if number == ConfigResource::BROKER {
+            let mut names = resources::names(client, resource_type).await?;
+            if resource_type == ConfigResource::BROKER {
                 names.push(String::new());
             }
             names
         }
         Some(name) => {
-            if !all && !name.is_empty() && !exists(client, number, name).await? {
+            if !all && !name.is_empty() && !exists(client, resource_type, name).await? {
                 let kind = singular(kind);
                 out(format_args!(
                     "The {kind} '{name}' doesn't exist and doesn't have dynamic config.\n"
@@ -74,21 +74,21 @@ async fn describe_resources(
         }
     };
     for name in names {
-        let configs = resources::describe(client, number, &name).await?;
-        out(table(kind, number, &name, &configs, all));
+        let configs = resources::describe(client, resource_type, &name).await?;
+        out(table(kind, resource_type, &name, &configs, all));
     }
     Ok(())
 }
 
-async fn exists(client: &mut Client, number: i8, name: &str) -> Result<bool, Error> {
-    let names = resources::names(client, number).await?;
+async fn exists(client: &mut Client, resource_type: i8, name: &str) -> Result<bool, Error> {
+    let names = resources::names(client, resource_type).await?;
     Ok(names.iter().any(|known| known == name))
 }
 
 /// The configs of one resource: all, or only those that were set for it.
 pub fn table(
     kind: &str,
-    number: i8,
+    resource_type: i8,
     name: &str,
     configs: &[DescribeConfigsResourceResult],
     all: bool,
@@ -98,7 +98,7 @@ pub fn table(
         (false, true) => format!("All configs for {} {name} are:\n", singular(kind)),
         (false, false) => format!("Dynamic configs for {} {name} are:\n", singular(kind)),
     };
-    let own = match number {
+    let dynamic_source = match resource_type {
         ConfigResource::TOPIC => Some(1),
         ConfigResource::BROKER if name.is_empty() => Some(3),
         ConfigResource::BROKER => Some(2),
@@ -106,11 +106,11 @@ pub fn table(
         ConfigResource::GROUP => Some(8),
         _ => None,
     };
-    let shown = |config: &&DescribeConfigsResourceResult| {
-        all || own.is_none_or(|own| config.config_source == own)
+    let is_shown = |config: &&DescribeConfigsResourceResult| {
+        all || dynamic_source.is_none_or(|dynamic_source| config.config_source == dynamic_source)
     };
     let value = |value: &Option<Str>| value.as_deref().unwrap_or("null").to_owned();
-    for config in configs.iter().filter(shown) {
+    for config in configs.iter().filter(is_shown) {
         let synonyms = config.synonyms.iter().map(|synonym| {
             let source = SOURCES.get(synonym.source as usize).unwrap_or(&SOURCES[0]);
             format!("{source}:{}={}", synonym.name, value(&synonym.value))
@@ -132,10 +132,10 @@ async fn describe_quotas(client: &mut Client, entities: &Entities) -> Result<(),
     for entry in quotas::describe(client, entities).await? {
         out(quota_line(&entry));
     }
-    let of_clients = entities.types.iter().any(|kind| kind == "clients");
-    let of_ips = entities.types.iter().any(|kind| kind == "ips");
-    let of_default = entities.names.iter().any(String::is_empty);
-    if of_clients || of_ips || of_default {
+    let has_clients = entities.types.iter().any(|kind| kind == "clients");
+    let has_ips = entities.types.iter().any(|kind| kind == "ips");
+    let has_default = entities.names.iter().any(String::is_empty);
+    if has_clients || has_ips || has_default {
         return Ok(());
     }
     for (user, result) in users::credentials(client, &entities.names).await? {
@@ -154,14 +154,14 @@ async fn describe_quotas(client: &mut Client, entities: &Entities) -> Result<(),
 }
 
 pub fn quota_line(entry: &EntryData) -> String {
-    let part = |(kind, called): (&str, &str)| {
+    let part = |(kind, label): (&str, &str)| {
         let part = entry
             .entity
             .iter()
             .find(|part| *part.entity_type == *kind)?;
         Some(match &part.entity_name {
-            Some(name) => format!("{called} '{name}'"),
-            None => format!("the default {called}"),
+            Some(name) => format!("{label} '{name}'"),
+            None => format!("the default {label}"),
         })
     };
     let kinds = [

@@ -125,14 +125,14 @@ pub struct Entities {
 }
 
 impl Entities {
-    pub fn of(options: &Options) -> Result<Entities, String> {
+    pub fn from_options(options: &Options) -> Result<Entities, String> {
         let owned = |texts: Vec<&str>| texts.into_iter().map(str::to_owned).collect::<Vec<_>>();
         let mut types = owned(options.values("entity-type"));
-        let given = ENTITY_FLAGS
+        let present = ENTITY_FLAGS
             .iter()
             .chain(&DEFAULT_FLAGS)
             .filter(|(flag, _)| options.has(flag));
-        types.extend(given.map(|(_, kind)| kind.to_string()));
+        types.extend(present.map(|(_, kind)| kind.to_string()));
         let mut by_name = options.values("entity-name").into_iter();
         let mut names = Vec::new();
         for flag in options.order() {
@@ -154,7 +154,7 @@ impl Entities {
         self.types.iter().any(|kind| kinds.contains(&kind.as_str()))
     }
 
-    fn listed(&self) -> String {
+    fn type_list(&self) -> String {
         self.types.join(",")
     }
 }
@@ -172,7 +172,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     options
         .exclude("describe", &["add-config", "delete-config"])
         .map_err(Stop::Usage)?;
-    let entities = Entities::of(options)?;
+    let entities = Entities::from_options(options)?;
     check_types(options, &entities)?;
     check_names(options, &entities)?;
     if options.has("describe") {
@@ -186,15 +186,15 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 
 fn check_types(options: &Options, entities: &Entities) -> Result<(), String> {
     let types = &entities.types;
-    let again = types
+    let duplicates = types
         .iter()
         .enumerate()
         .filter(|(at, kind)| types[..*at].contains(kind));
-    let again: Vec<&str> = again.map(|(_, kind)| kind.as_str()).collect();
-    if !again.is_empty() {
+    let duplicates: Vec<&str> = duplicates.map(|(_, kind)| kind.as_str()).collect();
+    if !duplicates.is_empty() {
         return Err(format!(
             "Duplicate entity type(s) specified: {}",
-            again.join(",")
+            duplicates.join(",")
         ));
     }
     if options.count_of(&["bootstrap-server", "bootstrap-controller"]) == 0 {
@@ -232,19 +232,19 @@ fn check_names(options: &Options, entities: &Entities) -> Result<(), String> {
         let text = "Only one of --bootstrap-server or --bootstrap-controller can be specified";
         return Err(text.into());
     }
-    let listed = entities.listed();
+    let types = entities.type_list();
     for name in entities.names.iter().filter(|name| !name.is_empty()) {
         if entities.has(&["brokers", "broker-loggers"]) && name.parse::<i32>().is_err() {
             return Err(format!(
-                "The entity name for {listed} must be a valid integer broker id, but it is: {name}"
+                "The entity name for {types} must be a valid integer broker id, but it is: {name}"
             ));
         }
         // Connections are counted by IP address, so a host name would have to be resolved repeatedly. A quota that was
         // stored for a host name can still be described and deleted.
-        let sets = options.count_of(&["add-config", "add-config-file"]) > 0;
-        if entities.has(&["ips"]) && sets && name.parse::<IpAddr>().is_err() {
+        let adds_configs = options.count_of(&["add-config", "add-config-file"]) > 0;
+        if entities.has(&["ips"]) && adds_configs && name.parse::<IpAddr>().is_err() {
             return Err(format!(
-                "The entity name for {listed} must be a valid IP address, but it is: {name}"
+                "The entity name for {types} must be a valid IP address, but it is: {name}"
             ));
         }
     }
@@ -252,33 +252,33 @@ fn check_names(options: &Options, entities: &Entities) -> Result<(), String> {
 }
 
 fn check_describe(options: &Options, entities: &Entities) -> Result<(), String> {
-    let listed = entities.listed();
+    let types = entities.type_list();
     let with_defaults = entities.has(&["users", "clients", "brokers", "ips"]);
     if !with_defaults && options.has("entity-default") {
         return Err(format!(
-            "--entity-default must not be specified with --describe of {listed}"
+            "--entity-default must not be specified with --describe of {types}"
         ));
     }
-    let named = entities.names.iter().any(|name| !name.is_empty());
-    if entities.has(&["broker-loggers"]) && !named {
+    let has_name = entities.names.iter().any(|name| !name.is_empty());
+    if entities.has(&["broker-loggers"]) && !has_name {
         return Err(format!(
-            "An entity name must be specified with --describe of {listed}"
+            "An entity name must be specified with --describe of {types}"
         ));
     }
     Ok(())
 }
 
 fn check_alter(options: &Options, entities: &Entities) -> Result<(), String> {
-    let named = entities.names.iter().any(|name| !name.is_empty());
+    let has_name = entities.names.iter().any(|name| !name.is_empty());
     if entities.has(&["users", "clients", "brokers", "ips"]) {
         if entities.names.is_empty() {
             let text = "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips";
             return Err(text.into());
         }
-    } else if !named {
-        let listed = entities.listed();
+    } else if !has_name {
+        let types = entities.type_list();
         return Err(format!(
-            "An entity name must be specified with --alter of {listed}"
+            "An entity name must be specified with --alter of {types}"
         ));
     }
     if options.count_of(&["add-config", "add-config-file"]) == 2 {

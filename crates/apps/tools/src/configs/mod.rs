@@ -48,7 +48,7 @@ impl From<Error> for Failure {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
-    let entities = Entities::of(&options)?;
+    let entities = Entities::from_options(&options)?;
     let mut properties = match options.value("command-config")? {
         Some(path) => connect::load(path)?,
         None => connect::Properties::new(),
@@ -65,14 +65,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         Err(Failure::Usage(text)) => Err(Stop::Message(text)),
         Err(Failure::Failed(error)) => Err(Stop::Message(format!(
             "Error while executing config command with args '{}'\njava.util.concurrent.ExecutionException: {}",
-            shown(args),
+            redact_passwords(args),
             output::with_exception(&error)
         ))),
     }
 }
 
 /// The arguments, without passwords.
-fn shown(args: &[String]) -> String {
+fn redact_passwords(args: &[String]) -> String {
     let text = args.join(" ");
     let mut out = String::with_capacity(text.len());
     let mut rest = text.as_str();

@@ -30,8 +30,8 @@ pub fn added(options: &Options) -> Result<Added, String> {
 
 /// The keys of `--delete-config`.
 pub fn deleted(options: &Options) -> Vec<String> {
-    let given = options.values("delete-config").into_iter();
-    let keys = given.flat_map(|text| text.split(','));
+    let values = options.values("delete-config").into_iter();
+    let keys = values.flat_map(|text| text.split(','));
     keys.map(str::trim)
         .filter(|key| !key.is_empty())
         .map(str::to_owned)
@@ -77,19 +77,19 @@ fn split(text: &str, separator: char) -> Vec<&str> {
 
 /// The iterations and password of a SCRAM credential. An error does not repeat the text, since it may have a password.
 pub fn credential(mechanism: &str, text: &str) -> Result<(i32, String), String> {
-    let wrong = || {
+    let invalid = || {
         format!(
             "Invalid credential property {mechanism}: expected [iterations=NUMBER,password=TEXT]"
         )
     };
     let (iterations, rest) = match text.strip_prefix("iterations=") {
         Some(rest) => {
-            let (count, rest) = rest.split_once(',').ok_or_else(wrong)?;
-            (count.parse::<i32>().map_err(|_| wrong())?, rest)
+            let (count, rest) = rest.split_once(',').ok_or_else(invalid)?;
+            (count.parse::<i32>().map_err(|_| invalid())?, rest)
         }
         None => (4096, text),
     };
-    let password = rest.strip_prefix("password=").ok_or_else(wrong)?;
+    let password = rest.strip_prefix("password=").ok_or_else(invalid)?;
     if iterations < 4096 {
         return Err(format!(
             "Iterations {iterations} is less than the minimum 4096 required for {mechanism}"
@@ -101,6 +101,6 @@ pub fn credential(mechanism: &str, text: &str) -> Result<(i32, String), String> 
 /// `Double.parseDouble`, for quotas.
 pub fn quota(key: &str, text: &str) -> Result<f64, String> {
     let number = text.trim().trim_end_matches(['d', 'D', 'f', 'F']);
-    let wrong = || format!("Cannot parse quota configuration value for {key}: {text}");
-    number.parse().map_err(|_| wrong())
+    let invalid = || format!("Cannot parse quota configuration value for {key}: {text}");
+    number.parse().map_err(|_| invalid())
 }

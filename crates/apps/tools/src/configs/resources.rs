@@ -27,8 +27,8 @@ pub fn kind_of(entity_type: &str) -> Option<i8> {
 
 /// Requests for a broker's configs go to this broker, all others to any broker.
 async fn target(client: &mut Client, kind: i8, name: &str) -> Result<Target, Error> {
-    let of_broker = matches!(kind, ConfigResource::BROKER | ConfigResource::BROKER_LOGGER);
-    let Some(id) = name.parse().ok().filter(|_| of_broker) else {
+    let is_broker = matches!(kind, ConfigResource::BROKER | ConfigResource::BROKER_LOGGER);
+    let Some(id) = name.parse().ok().filter(|_| is_broker) else {
         return Ok(Target::Any);
     };
     client
@@ -113,10 +113,10 @@ pub async fn list(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> {
         .call("listConfigResources", Target::Any, &request)
         .await?;
     Error::check(response.error_code, None)?;
-    let named = response.config_resources.into_iter();
+    let rows = response.config_resources.into_iter();
     // An old broker lists only client metrics, with the type 0.
-    let mine = named.filter(|row| row.resource_type == kind || row.resource_type == 0);
-    Ok(mine.map(|row| row.resource_name.to_string()).collect())
+    let matching = rows.filter(|row| row.resource_type == kind || row.resource_type == 0);
+    Ok(matching.map(|row| row.resource_name.to_string()).collect())
 }
 
 /// The names of all resources of a type, sorted.

@@ -18,12 +18,12 @@ pub const SPEC: Spec = Spec {
         value("topic", "topic", "Read this topic."),
         value("include", "Java regex (String)", "Read the topics whose names match this regular expression; commas separate alternatives."),
         value("partition", "partition", "Read only this partition, without a consumer group. Starts at the latest offset unless --offset is given."),
-        value("offset", "consume offset", "Start at this offset of --partition: a number, earliest or latest.").or("latest"),
+        value("offset", "consume offset", "Start at this offset of --partition: a number, earliest or latest.").with_default("latest"),
         value("consumer-property", "consumer_prop", "Deprecated: use --command-property."),
         value("command-property", "consumer_prop", "Set a property of the consumer, key=value; may be repeated."),
         value("consumer.config", "config file", "Deprecated: use --command-config."),
         value("command-config", "config file", "Read the consumer's properties from this file; --command-property overrides them."),
-        value("formatter", "class", "Print the records with this formatter: Default-, Logging-, NoOp-, Offsets-, GroupMetadata-, TransactionLog- or ShareGroupStateMessageFormatter.").or(DEFAULT_FORMATTER),
+        value("formatter", "class", "Print the records with this formatter: Default-, Logging-, NoOp-, Offsets-, GroupMetadata-, TransactionLog- or ShareGroupStateMessageFormatter.").with_default(DEFAULT_FORMATTER),
         value("property", "prop", "Deprecated: use --formatter-property."),
         value("formatter-property", "prop", FORMATTER_HELP),
         value("formatter-config", "config file", "Read the formatter's properties from this file; --formatter-property overrides them."),
@@ -38,7 +38,7 @@ pub const SPEC: Spec = Spec {
         value("value-deserializer", "deserializer for values", "Set the formatter's property value.deserializer."),
         switch("enable-systest-events", "Print an event when the consumer has shut down."),
         value("isolation-level", "level", "Read records at this isolation level. With read_committed, records of aborted and open transactions are \
-         excluded.").or("read_uncommitted"),
+         excluded.").with_default("read_uncommitted"),
         value("group", "consumer group id", "Read as a member of this consumer group. By default, the consumer uses a generated group and commits no \
          offsets."),
     ],
@@ -122,7 +122,7 @@ pub fn consumer_properties(options: &Options, random: u64) -> Result<Properties,
         ));
     }
     let group = groups.first().map(|group| group.to_string());
-    begin(options, &mut properties)?;
+    set_offset_reset(options, &mut properties)?;
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
     properties.insert("bootstrap.servers".into(), servers.into());
     let id = properties.entry("client.id".into());
@@ -140,7 +140,7 @@ pub fn consumer_properties(options: &Options, random: u64) -> Result<Properties,
     Ok(properties)
 }
 
-fn begin(options: &Options, properties: &mut Properties) -> Result<(), Stop> {
+fn set_offset_reset(options: &Options, properties: &mut Properties) -> Result<(), Stop> {
     let from_beginning = options.has("from-beginning");
     match properties.get("auto.offset.reset") {
         Some(other) if from_beginning && other != "earliest" => Err(Stop::Message(format!(
@@ -190,7 +190,7 @@ pub fn formatter_properties(options: &Options) -> Result<Properties, String> {
             properties.insert(format!("{side}.deserializer"), class.into());
         }
     }
-    properties.extend(connect::pairs(&options.values("property")));
-    properties.extend(connect::pairs(&options.values("formatter-property")));
+    properties.extend(connect::parse_pairs(&options.values("property")));
+    properties.extend(connect::parse_pairs(&options.values("formatter-property")));
     Ok(properties)
 }

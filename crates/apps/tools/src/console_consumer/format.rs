@@ -48,9 +48,9 @@ pub struct Columns {
     line_separator: Vec<u8>,
     headers_separator: Vec<u8>,
     null_literal: Bytes,
-    key_form: Deserializer,
-    value_form: Deserializer,
-    headers_form: Deserializer,
+    key_deserializer: Deserializer,
+    value_deserializer: Deserializer,
+    headers_deserializer: Deserializer,
 }
 
 /// Kafka's deserializers whose values can be printed.
@@ -122,9 +122,9 @@ impl Formatter {
 
 /// `None` in message format 0, which has no timestamps.
 fn time_of(record: &ConsumerRecord) -> Option<String> {
-    let clock = record.timestamp_type;
-    let has_time = clock != TimestampType::NoTimestampType;
-    has_time.then(|| format!("{}:{}", clock.name(), record.timestamp))
+    let timestamp_type = record.timestamp_type;
+    let has_time = timestamp_type != TimestampType::NoTimestampType;
+    has_time.then(|| format!("{}:{}", timestamp_type.name(), record.timestamp))
 }
 
 impl Columns {
@@ -137,7 +137,7 @@ impl Columns {
             let value = properties.get(key).map_or(default, String::as_str);
             value.as_bytes().to_vec()
         };
-        let form = |key: &str| {
+        let deserializer = |key: &str| {
             let class = properties.get(key);
             class.map_or(Deserializer::Raw, |class| Deserializer::new(class))
         };
@@ -154,9 +154,9 @@ impl Columns {
             line_separator: text("line.separator", "\n"),
             headers_separator: text("headers.separator", ","),
             null_literal: text("null.literal", "null").into(),
-            key_form: form("key.deserializer"),
-            value_form: form("value.deserializer"),
-            headers_form: form("headers.deserializer"),
+            key_deserializer: deserializer("key.deserializer"),
+            value_deserializer: deserializer("value.deserializer"),
+            headers_deserializer: deserializer("headers.deserializer"),
         }
     }
 
@@ -185,10 +185,10 @@ impl Columns {
             columns.push(self.headers(record)?);
         }
         if self.key {
-            columns.push(self.field(&record.key, self.key_form)?);
+            columns.push(self.field(&record.key, self.key_deserializer)?);
         }
         if self.value {
-            columns.push(self.field(&record.value, self.value_form)?);
+            columns.push(self.field(&record.value, self.value_deserializer)?);
         }
         if !columns.is_empty() {
             out.extend(columns.join(&self.key_separator[..]));
@@ -197,9 +197,9 @@ impl Columns {
         Ok(())
     }
 
-    fn field(&self, bytes: &Option<Bytes>, form: Deserializer) -> Result<Vec<u8>, String> {
+    fn field(&self, bytes: &Option<Bytes>, deserializer: Deserializer) -> Result<Vec<u8>, String> {
         match bytes {
-            Some(bytes) => form.text(bytes),
+            Some(bytes) => deserializer.text(bytes),
             None => Ok(self.null_literal.to_vec()),
         }
     }
@@ -211,7 +211,7 @@ impl Columns {
         let header = |header: &milena_records::Header| {
             let mut text = header.key.to_vec();
             text.push(b':');
-            text.extend(self.field(&header.value, self.headers_form)?);
+            text.extend(self.field(&header.value, self.headers_deserializer)?);
             Ok::<_, String>(text)
         };
         let headers = record
@@ -251,14 +251,14 @@ impl Deserializer {
 
     fn text(self, bytes: &Bytes) -> Result<Vec<u8>, String> {
         fn fixed<const N: usize>(bytes: &Bytes) -> Result<[u8; N], String> {
-            let wrong = |_| {
+            let invalid = |_| {
                 let found = bytes.len();
                 format!(
                     "org.apache.kafka.common.errors.SerializationException: expected a value of {N} bytes, but \
                      found {found}"
                 )
             };
-            <[u8; N]>::try_from(&bytes[..]).map_err(wrong)
+            <[u8; N]>::try_from(&bytes[..]).map_err(invalid)
         }
         let text = match self {
             Deserializer::Raw | Deserializer::Uuid => return Ok(bytes.to_vec()),
@@ -278,7 +278,7 @@ impl Internal {
     fn json(self, record: &ConsumerRecord) -> Option<Json> {
         let key = record.key.as_ref()?;
         let value = record.value.as_ref();
-        let (type_id, shown, value) = match self {
+        let (type_id, key_json, value) = match self {
             Internal::Offsets | Internal::GroupMetadata => {
                 let key = GroupCoordinatorKey::decode(key).ok()?;
                 let offsets = matches!(key.type_id(), 0 | 1);
@@ -289,7 +289,7 @@ impl Internal {
                 (
                     key.type_id(),
                     key.json(0),
-                    shown(value, |value, v| value.json(v)),
+                    value_json(value, |value, v| value.json(v)),
                 )
             }
             Internal::TransactionLog => {
@@ -299,7 +299,7 @@ impl Internal {
                 (
                     key.type_id(),
                     key.json(0),
-                    shown(value, |value, v| value.json(v).map(with_state_name)),
+                    value_json(value, |value, v| value.json(v).map(with_state_name)),
                 )
             }
             Internal::ShareGroupState => {
@@ -308,17 +308,17 @@ impl Internal {
                 (
                     key.type_id(),
                     key.json(0),
-                    shown(value, |value, v| value.json(v)),
+                    value_json(value, |value, v| value.json(v)),
                 )
             }
         };
-        let data = shown.ok()?;
+        let data = key_json.ok()?;
         let key = Json::object([("type", Json::Int(type_id.into())), ("data", data)]);
         Some(Json::object([("key", key), ("value", value)]))
     }
 }
 
-fn shown<V>(
+fn value_json<V>(
     value: Option<Result<(V, i16), DecodeError>>,
     json: impl Fn(&V, i16) -> Result<Json, milena_protocol::EncodeError>,
 ) -> Json {

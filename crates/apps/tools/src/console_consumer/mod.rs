@@ -70,7 +70,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     };
     let config = ConsumerConfig::new(&properties).map_err(config_error)?;
     let client = ClientConfig::new(&properties).map_err(config_error)?;
-    let client = Client::new(client, seed).with_notice(connect::warn);
+    let client = Client::new(client, seed).with_error_listener(connect::warn);
     let printer = Printer {
         formatter,
         resolver,
@@ -89,15 +89,15 @@ fn subscription(options: &Options) -> Result<Subscription, Stop> {
     let Some(topic) = options.value("topic")? else {
         let filter = NameFilter::new(options.value("include")?.unwrap_or_default())?;
         return Ok(Subscription::Pattern(Box::new(move |name| {
-            filter.takes(name)
+            filter.matches(name)
         })));
     };
     let topic = Str::copy(topic);
     match options.number("partition")? {
         Some(partition) => {
             let start = flags::start(options)?;
-            let places = BTreeMap::from([((topic, partition), start)]);
-            Ok(Subscription::Partitions(places))
+            let positions = BTreeMap::from([((topic, partition), start)]);
+            Ok(Subscription::Partitions(positions))
         }
         None => Ok(Subscription::Topics(vec![topic])),
     }
@@ -118,31 +118,31 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
     let mut events = Events::new();
     let mut count = 0;
     let mut out = Vec::new();
-    let ended = loop {
+    let stop_reason = loop {
         if limits.messages.is_some_and(|max| count >= max) {
             break StopReason::LimitReached;
         }
         if !consumer.has_buffered() && flush(&mut out).is_err() {
             break StopReason::OutputClosed;
         }
-        match one(&mut consumer, &mut printer, limits, &mut events, &mut out).await {
+        match consume_record(&mut consumer, &mut printer, limits, &mut events, &mut out).await {
             Ok(()) => count += 1,
-            Err(ended) => {
-                count += u64::from(matches!(ended, StopReason::Unreadable(_)));
-                break ended;
+            Err(stop_reason) => {
+                count += u64::from(matches!(stop_reason, StopReason::Unreadable(_)));
+                break stop_reason;
             }
         }
         if out.len() >= OUTPUT_BYTES && flush(&mut out).is_err() {
             break StopReason::OutputClosed;
         }
     };
-    let ended = if flush(&mut out).is_err() {
+    let stop_reason = if flush(&mut out).is_err() {
         StopReason::OutputClosed
     } else {
-        ended
+        stop_reason
     };
     let mut unreadable = None;
-    let status = match ended {
+    let status = match stop_reason {
         StopReason::LimitReached => 0,
         StopReason::Signal(number) => 128 + number,
         StopReason::OutputClosed => {
@@ -191,7 +191,7 @@ impl Printer {
 }
 
 /// Reads and formats one record.
-async fn one(
+async fn consume_record(
     consumer: &mut Consumer,
     printer: &mut Printer,
     limits: &Limits,
@@ -200,8 +200,8 @@ async fn one(
 ) -> Result<(), StopReason> {
     let deadline = limits.timeout.map(|timeout| Instant::now() + timeout);
     loop {
-        if let Some(ended) = events.pending().await {
-            return Err(ended);
+        if let Some(stop_reason) = events.pending().await {
+            return Err(stop_reason);
         }
         // Poll briefly, so that a signal is handled promptly.
         let poll_deadline = Instant::now() + Duration::from_millis(100);
@@ -211,9 +211,9 @@ async fn one(
             return match printer.write(record, out).await {
                 Ok(()) => Ok(()),
                 Err(reason) if limits.skip_errors => {
-                    let what =
+                    let message =
                         format_args!("Error processing message, skipping this message: {reason}");
-                    output::log("ERROR", what, LOGGER);
+                    output::log("ERROR", message, LOGGER);
                     Ok(())
                 }
                 Err(reason) => Err(StopReason::Unreadable(reason)),
@@ -242,7 +242,7 @@ pub(crate) fn flush(out: &mut Vec<u8>) -> std::io::Result<()> {
 /// output (as with `head`).
 pub(crate) struct Events {
     signals: Vec<(i32, Signal)>,
-    reader: output::StdoutWatcher,
+    stdout: output::StdoutWatcher,
 }
 
 impl Events {
@@ -251,22 +251,22 @@ impl Events {
         let listen = |kind: SignalKind| Some((kind.as_raw_value(), signal(kind).ok()?));
         Events {
             signals: kinds.into_iter().filter_map(listen).collect(),
-            reader: output::StdoutWatcher::new(),
+            stdout: output::StdoutWatcher::new(),
         }
     }
 
     /// Returns a pending event without waiting.
     pub async fn pending(&mut self) -> Option<StopReason> {
-        let mut closed = pin!(self.reader.closed());
+        let mut closed = pin!(self.stdout.closed());
         std::future::poll_fn(|context| {
             let signals = self.signals.iter_mut();
-            let come = |(number, signal): &mut (i32, Signal)| {
-                let come = signal.poll_recv(context).is_ready();
-                come.then_some(StopReason::Signal(*number))
+            let received = |(number, signal): &mut (i32, Signal)| {
+                let received = signal.poll_recv(context).is_ready();
+                received.then_some(StopReason::Signal(*number))
             };
-            let come = signals.filter_map(come).last();
-            let mut deaf = || closed.as_mut().poll(context).is_ready();
-            Poll::Ready(come.or_else(|| deaf().then_some(StopReason::OutputClosed)))
+            let received = signals.filter_map(received).last();
+            let mut is_closed = || closed.as_mut().poll(context).is_ready();
+            Poll::Ready(received.or_else(|| is_closed().then_some(StopReason::OutputClosed)))
         })
         .await
     }

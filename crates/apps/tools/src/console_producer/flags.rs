@@ -23,73 +23,73 @@ pub const SPEC: Spec = Spec {
             "Compress batches with gzip, snappy, lz4, zstd or none. Without a value, gzip is used.",
         )
         .optional(),
-        value("batch-size", "size", "Send a batch once it has this many bytes (batch.size).").or("16384"),
+        value("batch-size", "size", "Send a batch once it has this many bytes (batch.size).").with_default("16384"),
         value(
             "message-send-max-retries",
             "retries",
             "Retry a failed batch at most this many times (retries).",
         )
-        .or("3"),
+        .with_default("3"),
         value(
             "retry-backoff-ms",
             "ms",
             "Wait this many milliseconds before a retry (retry.backoff.ms).",
         )
-        .or("100"),
+        .with_default("100"),
         value(
             "timeout",
             "timeout_ms",
             "Wait up to this many milliseconds for more records before sending a batch (linger.ms).",
         )
-        .or("1000"),
+        .with_default("1000"),
         value(
             "request-required-acks",
             "request required acks",
             "The required acknowledgements: none (0), the leader (1) or all in-sync replicas (-1 or all) (acks).",
         )
-        .or("-1"),
+        .with_default("-1"),
         value(
             "request-timeout-ms",
             "request timeout ms",
             "Wait at most this many milliseconds for a response (request.timeout.ms).",
         )
-        .or("1500"),
+        .with_default("1500"),
         value(
             "metadata-expiry-ms",
             "metadata expiration interval",
             "Refresh metadata after this many milliseconds (metadata.max.age.ms).",
         )
-        .or("300000"),
+        .with_default("300000"),
         value(
             "max-block-ms",
             "max block on send",
             "Wait at most this many milliseconds for metadata or for buffer space (max.block.ms).",
         )
-        .or("60000"),
+        .with_default("60000"),
         value(
             "max-memory-bytes",
             "total memory in bytes",
             "Buffer at most this many bytes of records (buffer.memory).",
         )
-        .or("33554432"),
+        .with_default("33554432"),
         value(
             "max-partition-memory-bytes",
             "memory in bytes per partition",
             "Deprecated: use --batch-size, which this flag overrides.",
         )
-        .or("16384"),
+        .with_default("16384"),
         value(
             "line-reader",
             "reader_class",
             "Read records with this class. Only Kafka's line reader is supported.",
         )
-        .or(LINE_READER),
+        .with_default(LINE_READER),
         value(
             "socket-buffer-size",
             "size",
             "Ignored: the operating system chooses the size of the socket's buffer (send.buffer.bytes).",
         )
-        .or("102400"),
+        .with_default("102400"),
         value("schema-registry", "URL", SCHEMA_HELP),
         switch(
             "logical-types",
@@ -147,10 +147,10 @@ pub fn check(options: &Options) -> Result<(), Stop> {
             )));
         }
     }
-    for (old, when, new) in DEPRECATED {
+    for (old, removed_in, new) in DEPRECATED {
         if options.has(old) {
             out(format_args!(
-                "Warning: --{old} is deprecated and will be removed in {when}. Use --{new} instead.\n"
+                "Warning: --{old} is deprecated and will be removed in {removed_in}. Use --{new} instead.\n"
             ));
         }
     }
@@ -231,7 +231,7 @@ pub fn reader_properties(options: &Options) -> Result<Properties, String> {
         Some(path) => connect::load(path)?,
         None => Properties::new(),
     };
-    properties.extend(connect::pairs(&options.values("property")));
-    properties.extend(connect::pairs(&options.values("reader-property")));
+    properties.extend(connect::parse_pairs(&options.values("property")));
+    properties.extend(connect::parse_pairs(&options.values("reader-property")));
     Ok(properties)
 }

@@ -52,20 +52,20 @@ impl LineReader {
 
     /// The separators and the null marker have to differ.
     fn check(&self) -> Result<(), String> {
-        let named = [
+        let separators = [
             ("headers.delimiter", &self.headers_delimiter),
             ("headers.separator", &self.headers_separator),
             ("headers.key.separator", &self.headers_key_separator),
         ];
-        for (i, (name, text)) in named.iter().enumerate() {
-            for (other, other_text) in &named[i + 1..] {
+        for (i, (name, text)) in separators.iter().enumerate() {
+            for (other, other_text) in &separators[i + 1..] {
                 if self.parse_headers && text == other_text {
                     return Err(format!("{name} and {other} may not be equal"));
                 }
             }
         }
         let key = ("key.separator", &self.key_separator);
-        for (name, text) in [key].into_iter().chain(named) {
+        for (name, text) in [key].into_iter().chain(separators) {
             if self.null_marker.as_ref() == Some(text) {
                 return Err(format!("null.marker and {name} may not be equal"));
             }
@@ -90,7 +90,7 @@ impl LineReader {
         self.line += 1;
         let mut rest = line;
         let headers = if self.parse_headers {
-            self.cut(
+            self.take_until(
                 &mut rest,
                 line,
                 &self.headers_delimiter,
@@ -100,7 +100,7 @@ impl LineReader {
             None
         };
         let key = if self.parse_key {
-            self.cut(&mut rest, line, &self.key_separator, "key separator")?
+            self.take_until(&mut rest, line, &self.key_separator, "key separator")?
         } else {
             None
         };
@@ -120,12 +120,12 @@ impl LineReader {
     }
 
     /// The text before the separator. `rest` becomes the text after it.
-    fn cut<'a>(
+    fn take_until<'a>(
         &self,
         rest: &mut &'a [u8],
         line: &[u8],
         separator: &str,
-        what: &str,
+        separator_name: &str,
     ) -> Result<Option<&'a [u8]>, String> {
         match split_once(rest, separator) {
             Some((before, after)) => {
@@ -134,7 +134,7 @@ impl LineReader {
             }
             None if self.ignore_error => Ok(None),
             None => Err(format!(
-                "No {what} found on line number {}: '{}'",
+                "No {separator_name} found on line number {}: '{}'",
                 self.line,
                 String::from_utf8_lossy(line)
             )),
@@ -150,7 +150,7 @@ impl LineReader {
     }
 
     fn headers(&self, text: &[u8]) -> Result<Vec<(Str, Option<Bytes>)>, String> {
-        let mut pairs = pieces(text, &self.headers_separator);
+        let mut pairs = split(text, &self.headers_separator);
         // As in Java's `split`, empty parts at the end are dropped.
         while pairs.len() > 1 && pairs.last().is_some_and(|pair| pair.is_empty()) {
             pairs.pop();
@@ -184,7 +184,7 @@ impl LineReader {
 }
 
 /// Splits a text at a separator. An empty separator does not split it.
-pub fn pieces<'a>(mut text: &'a [u8], separator: &str) -> Vec<&'a [u8]> {
+pub fn split<'a>(mut text: &'a [u8], separator: &str) -> Vec<&'a [u8]> {
     let mut pieces = Vec::new();
     while let Some((piece, rest)) = split_once(text, separator).filter(|_| !separator.is_empty()) {
         pieces.push(piece);
@@ -197,8 +197,8 @@ pub fn pieces<'a>(mut text: &'a [u8], separator: &str) -> Vec<&'a [u8]> {
 /// The text before and after a separator. As in Java, an empty separator is found at the beginning.
 fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8])> {
     let separator = separator.as_bytes();
-    let is_there = |at: &usize| text[*at..].starts_with(separator);
-    let at = (0..=text.len()).find(is_there)?;
+    let matches_at = |at: &usize| text[*at..].starts_with(separator);
+    let at = (0..=text.len()).find(matches_at)?;
     Some((&text[..at], &text[at + separator.len()..]))
 }
 
@@ -241,9 +241,9 @@ mod tests {
     fn a_record_preserves_the_bytes_of_its_line() {
         let properties = [("parse.key".to_owned(), "true".to_owned())].into();
         let mut reader = LineReader::new("t", &properties).expect("good");
-        let mut cutter = LineSplitter::default();
+        let mut splitter = LineSplitter::default();
         let mut records = Vec::new();
-        cutter.feed(b"\xff\xfek\t\xef\xbb\xbfv\xe9\n", |line| {
+        splitter.feed(b"\xff\xfek\t\xef\xbb\xbfv\xe9\n", |line| {
             records.push(reader.read(&line).expect("it has a key"));
         });
         let record = &records[0];

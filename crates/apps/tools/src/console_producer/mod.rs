@@ -33,30 +33,30 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let config_error = |error: Error| Stop::Message(output::with_exception(&error));
     let properties = flags::producer_properties(&options)?;
     let topic = options.value("topic")?.unwrap_or_default().to_string();
-    known_reader(&options)?;
+    check_line_reader(&options)?;
     let reader_properties = flags::reader_properties(&options)?;
     let resolver = schemas::resolver(&options, &properties)?;
     let reader = LineReader::new(&topic, &reader_properties).map_err(kafka_exception)?;
     let producer = ProducerConfig::new(&properties).map_err(config_error)?;
     let client = ClientConfig::new(&properties).map_err(config_error)?;
-    let client = Client::new(client, connect::seed()).with_notice(connect::warn);
+    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     let sync = options.has("sync");
     milena_client::run(async move {
         let encoder = match &resolver {
             Some(resolver) => Some(Encoder::load(resolver, &topic, &reader_properties).await?),
             None => None,
         };
-        let sending = RecordSender {
+        let record_sender = RecordSender {
             producer: Producer::new(client, producer),
             sync,
             failed: FailedRecords::default(),
             is_interactive: std::io::stdin().is_terminal(),
         };
-        produce(sending, reader, encoder).await
+        produce(record_sender, reader, encoder).await
     })
 }
 
-fn known_reader(options: &Options) -> Result<(), String> {
+fn check_line_reader(options: &Options) -> Result<(), String> {
     match options.value("line-reader")?.unwrap_or_default() {
         flags::LINE_READER => Ok(()),
         other => Err(format!(
@@ -71,16 +71,16 @@ fn kafka_exception(message: String) -> String {
 }
 
 /// Reads lines of standard input on a thread, since a read from a terminal blocks.
-fn lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
+fn spawn_line_reader() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(LINES_WAITING_MAX);
     std::thread::spawn(move || {
-        let mut cutter = LineSplitter::default();
+        let mut splitter = LineSplitter::default();
         let mut buffer = vec![0; 64 * 1024];
         let mut stdin = std::io::stdin().lock();
         loop {
             match stdin.read(&mut buffer) {
                 Ok(0) => break,
-                Ok(count) => cutter.feed(&buffer[..count], |line| {
+                Ok(count) => splitter.feed(&buffer[..count], |line| {
                     sender.blocking_send(Ok(line)).ok();
                 }),
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
@@ -90,7 +90,7 @@ fn lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
                 }
             }
         }
-        if let Some(line) = cutter.finish() {
+        if let Some(line) = splitter.finish() {
             sender.blocking_send(Ok(line)).ok();
         }
     });
@@ -109,55 +109,55 @@ struct RecordSender {
 
 /// Reads lines and sends them as records. At the end, or after an invalid line, it waits for all responses.
 async fn produce(
-    mut sending: RecordSender,
+    mut record_sender: RecordSender,
     mut reader: LineReader,
     encoder: Option<Encoder>,
 ) -> Result<i32, Stop> {
-    let mut lines = lines();
+    let mut lines = spawn_line_reader();
     let prompting = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let prompt = || {
         if prompting {
             out(">")
         }
     };
-    let mut ended = Ok(0);
+    let mut result = Ok(0);
     prompt();
     for count in 1u64.. {
-        if count % 64 == 0 && sending.producer.has_full_batch() {
+        if count % 64 == 0 && record_sender.producer.has_full_batch() {
             let now = Instant::now();
-            sending.producer.step(false, now).await.map_err(stop)?;
+            record_sender.producer.step(false, now).await.map_err(to_stop)?;
         }
-        let line = match sending.next_line(&mut lines).await? {
+        let line = match record_sender.next_line(&mut lines).await? {
             Some(Ok(line)) => line,
             Some(Err(error)) => {
-                ended = Err(Stop::Message(format!("standard input: {error}")));
+                result = Err(Stop::Message(format!("standard input: {error}")));
                 break;
             }
             None => break,
         };
         let record = match &encoder {
-            Some(encoder) => encoded(&mut reader, encoder, &line, count),
+            Some(encoder) => encode_line(&mut reader, encoder, &line, count),
             None => reader.read(&line).map(Some),
         };
         let record = match record {
             Ok(record) => record,
             Err(message) => {
-                ended = Err(Stop::Message(kafka_exception(message)));
+                result = Err(Stop::Message(kafka_exception(message)));
                 break;
             }
         };
         if let Some(record) = record {
-            sending.send(record).await?;
+            record_sender.send(record).await?;
         }
         prompt();
     }
-    sending.producer.flush().await.map_err(stop)?;
-    sending.report_failed();
-    ended.and(sending.failed.result()).map(|()| 0)
+    record_sender.producer.flush().await.map_err(to_stop)?;
+    record_sender.report_failed();
+    result.and(record_sender.failed.result()).map(|()| 0)
 }
 
 /// Converts a line of JSON. A blank line has no record, and editors on Windows start a file with a byte order mark.
-fn encoded(
+fn encode_line(
     reader: &mut LineReader,
     encoder: &Encoder,
     line: &[u8],
@@ -176,7 +176,7 @@ fn encoded(
         .map_err(|reason| format!("Line {number}: {reason}"))
 }
 
-fn stop(error: Error) -> Stop {
+fn to_stop(error: Error) -> Stop {
     Stop::Message(output::with_exception(&error))
 }
 
@@ -193,12 +193,12 @@ impl RecordSender {
             if self.producer.is_idle() {
                 return Ok(lines.recv().await);
             }
-            let soon = Instant::now() + Duration::from_millis(5);
-            match timeout_at(soon, lines.recv()).await {
+            let deadline = Instant::now() + Duration::from_millis(5);
+            match timeout_at(deadline, lines.recv()).await {
                 Ok(line) => return Ok(line),
                 Err(_) => {
                     let until = Instant::now() + Duration::from_millis(20);
-                    self.producer.step(false, until).await.map_err(stop)?;
+                    self.producer.step(false, until).await.map_err(to_stop)?;
                     self.report_failed();
                 }
             }
@@ -212,7 +212,7 @@ impl RecordSender {
         let sizes = Sizes { key, value };
         if let Err(error) = self.producer.append(record).await {
             if self.sync || matches!(error, Error::Config(_)) {
-                return Err(stop(error));
+                return Err(to_stop(error));
             } else {
                 self.report(FailedRecord {
                     topic,
@@ -223,9 +223,9 @@ impl RecordSender {
             }
         }
         if self.sync {
-            self.producer.flush().await.map_err(stop)?;
+            self.producer.flush().await.map_err(to_stop)?;
             if let Some(failed) = self.producer.take_failed().pop() {
-                return Err(stop(failed.error));
+                return Err(to_stop(failed.error));
             }
         }
         self.report_failed();

@@ -33,7 +33,7 @@ pub async fn reset(
         _ => None,
     };
     let mut plans = BTreeMap::new();
-    let mut refused = false;
+    let mut has_active_group = false;
     for group in groups {
         let state = match collect::describe(client, group).await {
             Ok(described) => described.state,
@@ -45,7 +45,7 @@ pub async fn reset(
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.\n"
             ));
             plans.insert(group.clone(), Plan::new());
-            refused = true;
+            has_active_group = true;
             continue;
         }
         let plan = plan(client, options, group, single).await?;
@@ -59,7 +59,7 @@ pub async fn reset(
     } else {
         out(reset_offsets::table(&plans));
     }
-    Ok(!refused && plans.values().any(|plan| !plan.is_empty()))
+    Ok(!has_active_group && plans.values().any(|plan| !plan.is_empty()))
 }
 
 /// A group's new offsets.
@@ -72,7 +72,7 @@ async fn plan(
     let scope = scope(client, options).await?;
     let mut committed = Plan::new();
     if matches!(scope, Scope::All) || options.count_of(&["shift-by", "to-current"]) > 0 {
-        let found = collect::committed_by(client, group).await?.into_iter();
+        let found = collect::committed_offsets(client, group).await?.into_iter();
         committed.extend(found.map(|(tp, (offset, _))| (tp, offset)));
     }
     let partitions = match scope {
@@ -80,7 +80,7 @@ async fn plan(
         Scope::Partitions(partitions) => partitions,
         Scope::File => BTreeSet::new(),
     };
-    let Some(strategy) = Strategy::of(options, single)? else {
+    let Some(strategy) = Strategy::from_options(options, single)? else {
         let flags = STRATEGIES.map(|flag| format!("[{flag}]")).join(", ");
         return Err(Failure::Usage(format!(
             "Option '[reset-offsets]' requires one of the following scenarios: [{flags}]"
@@ -94,7 +94,7 @@ async fn scope(client: &mut Client, options: &Options) -> Result<Scope, Failure>
         return Ok(Scope::All);
     }
     if options.has("topic") {
-        let partitions = named(client, &options.values("topic")).await?;
+        let partitions = resolve_partitions(client, &options.values("topic")).await?;
         return Ok(Scope::Partitions(partitions));
     }
     if options.has("from-file") {
@@ -107,27 +107,27 @@ async fn scope(client: &mut Client, options: &Options) -> Result<Scope, Failure>
 }
 
 /// The partitions that arguments like `topic` and `topic:0,1,2` name.
-pub async fn named(
+pub async fn resolve_partitions(
     client: &mut Client,
     arguments: &[&str],
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let (listed, whole) = listed(arguments).map_err(Failure::Usage)?;
-    let mut partitions = reset_offsets::of_topics(client, &whole).await?;
-    partitions.extend(listed);
+    let (explicit, whole_topics) = split_arguments(arguments).map_err(Failure::Usage)?;
+    let mut partitions = reset_offsets::partitions_of_topics(client, &whole_topics).await?;
+    partitions.extend(explicit);
     Ok(partitions)
 }
 
 /// Splits the arguments into explicit partitions and whole topics.
-fn listed(arguments: &[&str]) -> Result<(Vec<TopicPartition>, Vec<Str>), String> {
-    let (mut topic_partitions, mut whole) = (Vec::new(), Vec::new());
+fn split_arguments(arguments: &[&str]) -> Result<(Vec<TopicPartition>, Vec<Str>), String> {
+    let (mut topic_partitions, mut whole_topics) = (Vec::new(), Vec::new());
     for argument in arguments {
         if argument.contains(':') {
-            topic_partitions.extend(reset_offsets::partitions(argument)?)
+            topic_partitions.extend(reset_offsets::parse_partitions(argument)?)
         } else {
-            whole.push(Str::copy(argument))
+            whole_topics.push(Str::copy(argument))
         }
     }
-    Ok((topic_partitions, whole))
+    Ok((topic_partitions, whole_topics))
 }
 
 /// Deletes the offsets of topics or partitions and prints each result. Returns true if none of the offsets remain.
@@ -136,11 +136,11 @@ pub async fn delete_offsets(
     group: &str,
     topics: &[&str],
 ) -> Result<bool, Failure> {
-    let (listed, whole) = listed(topics).map_err(Failure::Usage)?;
-    let mut partitions: BTreeSet<TopicPartition> = listed.into_iter().collect();
+    let (explicit, whole_topics) = split_arguments(topics).map_err(Failure::Usage)?;
+    let mut partitions: BTreeSet<TopicPartition> = explicit.into_iter().collect();
     let mut missing = BTreeMap::new();
-    for topic in whole {
-        match reset_offsets::of_topics(client, std::slice::from_ref(&topic)).await {
+    for topic in whole_topics {
+        match reset_offsets::partitions_of_topics(client, std::slice::from_ref(&topic)).await {
             Ok(found) => partitions.extend(found),
             Err(error) => drop(missing.insert((topic, -1), Err(error))),
         }
@@ -155,11 +155,11 @@ pub async fn delete_partitions(
     partitions: BTreeSet<TopicPartition>,
     mut results: BTreeMap<TopicPartition, Result<(), Error>>,
 ) -> bool {
-    let first = match collect::delete_offsets(client, group, &partitions).await {
+    let first_error = match collect::delete_offsets(client, group, &partitions).await {
         Ok(found) => {
-            let first = found.values().find_map(|result| result.clone().err());
+            let first_error = found.values().find_map(|result| result.clone().err());
             results.extend(found);
-            first
+            first_error
         }
         Err(error) => {
             let failed = |tp| (tp, Err(error.clone()));
@@ -167,7 +167,7 @@ pub async fn delete_partitions(
             Some(error)
         }
     };
-    out(headline(group, first.as_ref()) + &deleted(&results));
+    out(headline(group, first_error.as_ref()) + &deletion_table(&results));
     let mut errors = results.values().filter_map(|result| result.as_ref().err());
     errors.all(is_not_found)
 }
@@ -196,7 +196,7 @@ fn headline(group: &str, error: Option<&Error>) -> String {
 }
 
 /// The results by partition. Partition −1 stands for a topic that does not exist.
-pub fn deleted(results: &BTreeMap<TopicPartition, Result<(), Error>>) -> String {
+pub fn deletion_table(results: &BTreeMap<TopicPartition, Result<(), Error>>) -> String {
     let topics = results.keys().map(|tp| tp.0.len()).fold(15, usize::max);
     let mut text = String::new();
     let mut row = |topic: &str, partition: &str, status: &str| {

@@ -30,8 +30,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         return Ok(0);
     }
     let filters = (
-        names(&options, "state", &STATES)?,
-        names(&options, "type", &TYPES)?,
+        parse_names(&options, "state", &STATES)?,
+        parse_names(&options, "type", &TYPES)?,
     );
     let mut properties = match options.value("command-config")? {
         Some(path) => connect::load(path)?,
@@ -41,28 +41,28 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     properties.insert("bootstrap.servers".into(), servers.into());
     let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
     properties.insert("default.api.timeout.ms".into(), timeout.to_string());
-    let done = connect::admin(&properties)
+    let result = connect::admin(&properties)
         .map_err(CommandError::from)
         .and_then(|client| crate::progress::run(execute(client, &options, filters)));
     // As in Kafka, the message is on standard output and the exit status is 0. The exceptions are a change that failed
     // and a refused offsets file, even in a dry run: a script must not continue as if it had succeeded.
-    let changes = options.has("reset-offsets") && options.has("execute")
+    let is_mutation = options.has("reset-offsets") && options.has("execute")
         || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
-    let failed = |message: String, thrown: String| {
+    let failed = |message: String, exception: String| {
         out(format_args!(
             "\nError: Executing consumer group command failed due to {message}\n"
         ));
-        output::err(format_args!("{thrown}\n"));
-        Ok(i32::from(changes))
+        output::err(format_args!("{exception}\n"));
+        Ok(i32::from(is_mutation))
     };
-    match done {
-        Ok(done) => Ok(i32::from(changes && !done)),
+    match result {
+        Ok(result) => Ok(i32::from(is_mutation && !result)),
         Err(CommandError::Call(error)) => {
-            let shown = output::with_exception(&error);
-            failed(shown.clone(), shown)
+            let message = output::with_exception(&error);
+            failed(message.clone(), message)
         }
         Err(CommandError::Reset(Failure::Usage(message))) => Err(Stop::Usage(message)),
-        Err(CommandError::Reset(Failure::Exception { message, thrown })) => failed(message, thrown),
+        Err(CommandError::Reset(Failure::Exception { message, exception })) => failed(message, exception),
     }
 }
 
@@ -97,7 +97,7 @@ const STATES: [&str; 7] = [
 const TYPES: [&str; 2] = ["Consumer", "Classic"];
 
 /// Converts the value of `--state` or `--type` to Kafka's names.
-fn names(options: &Options, flag: &str, known: &[&str]) -> Result<Vec<String>, Stop> {
+fn parse_names(options: &Options, flag: &str, known: &[&str]) -> Result<Vec<String>, Stop> {
     let Some(text) = options.value(flag)?.filter(|text| !text.is_empty()) else {
         return Ok(Vec::new());
     };
@@ -108,7 +108,7 @@ fn names(options: &Options, flag: &str, known: &[&str]) -> Result<Vec<String>, S
         found.map(|name| name.to_string())
     };
     let found: Option<Vec<String>> = text.split(',').map(name).collect();
-    let what = if flag == "state" {
+    let nouns = if flag == "state" {
         ("state", "states")
     } else {
         ("types", "types")
@@ -117,7 +117,7 @@ fn names(options: &Options, flag: &str, known: &[&str]) -> Result<Vec<String>, S
         let known = known.join(", ");
         Stop::Usage(format!(
             "Invalid {} list '{text}'. Valid {} are: {known}",
-            what.0, what.1
+            nouns.0, nouns.1
         ))
     })
 }

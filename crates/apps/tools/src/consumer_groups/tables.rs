@@ -48,7 +48,7 @@ pub fn listing(groups: &[GroupListing], with_type: bool, with_state: bool) -> St
 }
 
 /// The notice of a group's state, and whether a table with `rows` rows is shown.
-fn begin(group: &Group, rows: usize) -> (Table, bool) {
+fn start_table(group: &Group, rows: usize) -> (Table, bool) {
     let id = &group.id;
     let mut table = Table::default();
     match &group.state[..] {
@@ -62,8 +62,8 @@ fn begin(group: &Group, rows: usize) -> (Table, bool) {
         }
         _ => {}
     }
-    let shown = !table.is_error && rows > 0;
-    (table, shown)
+    let has_rows = !table.is_error && rows > 0;
+    (table, has_rows)
 }
 
 /// A row of `--offsets`.
@@ -83,10 +83,10 @@ fn rows(group: &Group) -> Vec<Row<'_>> {
         .collect();
     members.sort_by_key(|member| std::cmp::Reverse(member.assigned.len()));
     let mut rows = Vec::new();
-    let mut taken = BTreeSet::new();
+    let mut assigned = BTreeSet::new();
     for member in members {
         for tp in &member.assigned {
-            taken.insert(tp);
+            assigned.insert(tp);
             rows.push(Row {
                 tp: Some(tp),
                 consumer: &member.id,
@@ -95,8 +95,8 @@ fn rows(group: &Group) -> Vec<Row<'_>> {
             });
         }
     }
-    let free = group.committed.keys().filter(|tp| !taken.contains(tp));
-    rows.extend(free.map(|tp| Row {
+    let unassigned = group.committed.keys().filter(|tp| !assigned.contains(tp));
+    rows.extend(unassigned.map(|tp| Row {
         tp: Some(tp),
         consumer: "-",
         host: "-",
@@ -131,11 +131,11 @@ fn offset_cells(group: &Group, row: &Row) -> [String; 10] {
 /// `--describe --offsets`.
 pub fn offsets(group: &Group, verbose: bool) -> Table {
     let rows = rows(group);
-    let (mut table, shown) = begin(group, rows.len());
-    if !shown {
+    let (mut table, has_rows) = start_table(group, rows.len());
+    if !has_rows {
         return table;
     }
-    let widest = |of: &dyn Fn(&Row) -> usize| rows.iter().map(of).fold(15, usize::max);
+    let widest = |width_of: &dyn Fn(&Row) -> usize| rows.iter().map(width_of).fold(15, usize::max);
     let group_width = group.id.len().max(15);
     let topic_width = widest(&|row| row.tp.map_or(1, |tp| tp.0.len()));
     let consumer_width = widest(&|row| row.consumer.len());
@@ -226,12 +226,12 @@ fn member_cells(group: &Group, member: &Member) -> [String; 10] {
 
 /// `--describe --members`. The header is printed even if there are no members.
 pub fn members(group: &Group, verbose: bool) -> Table {
-    let (mut table, _) = begin(group, group.members.len());
+    let (mut table, _) = start_table(group, group.members.len());
     if table.is_error {
         return table;
     }
-    let widest = |least: usize, of: &dyn Fn(&Member) -> usize| {
-        group.members.iter().map(of).fold(least, usize::max)
+    let widest = |min: usize, width_of: &dyn Fn(&Member) -> usize| {
+        group.members.iter().map(width_of).fold(min, usize::max)
     };
     let group_width = group
         .members
@@ -295,8 +295,8 @@ pub fn members(group: &Group, verbose: bool) -> Table {
 
 /// `--describe --state`.
 pub fn state(group: &Group, verbose: bool) -> Table {
-    let (mut table, shown) = begin(group, 1);
-    if !shown {
+    let (mut table, has_rows) = start_table(group, 1);
+    if !has_rows {
         return table;
     }
     let (host, port, id) = &group.coordinator;

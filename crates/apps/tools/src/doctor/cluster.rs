@@ -92,16 +92,16 @@ pub async fn snapshot(settings: &Settings) -> Result<(Address, Snapshot), Error>
 pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
     let (bootstrap, snapshot) = snapshot(&settings).await?;
     let (settings, deadline) = (Arc::new(settings), Instant::now() + PROBE_TIMEOUT);
-    let mut probing = JoinSet::new();
+    let mut tasks = JoinSet::new();
     for broker in snapshot
         .live_brokers()
-        .filter(|broker| broker.reached.is_ok())
+        .filter(|broker| broker.connectivity.is_ok())
     {
-        let leader_partitions = probe::LeaderPartitions::of(&snapshot, broker.id);
-        probing.spawn(probe::run(settings.clone(), broker.clone(), leader_partitions, deadline));
+        let leader_partitions = probe::LeaderPartitions::for_broker(&snapshot, broker.id);
+        tasks.spawn(probe::run(settings.clone(), broker.clone(), leader_partitions, deadline));
     }
     let (probes, bootstrap_ips, other_quorums) = tokio::join!(
-        probing.join_all(),
+        tasks.join_all(),
         resolve(&bootstrap, deadline),
         quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
     );
@@ -168,7 +168,7 @@ pub async fn open(
     opened.unwrap_or_else(|_| {
         Err(Error::Connect {
             address: address.to_string(),
-            named: name.to_owned(),
+            label: name.to_owned(),
             advertised,
             reason: "timed out".into(),
         })
@@ -191,7 +191,7 @@ impl Cluster {
             address: Address::new(format!("10.0.0.{id}"), 9092),
             rack: None,
             is_fenced: false,
-            reached: Ok(()),
+            connectivity: Ok(()),
             configs: Ok(Default::default()),
             log_dirs: Ok(Vec::new()),
             remote_failure: None,

@@ -27,15 +27,15 @@ pub enum Server {
 
 impl Server {
     /// A server locks the file `.lock` in its log directories. Fails if a lock cannot be examined.
-    pub fn of(config: &NodeConfig) -> Result<Server, String> {
+    pub fn detect(config: &NodeConfig) -> Result<Server, String> {
         // Linux lists the locks, so that the file need not be readable.
         let locks = fs::read_to_string("/proc/locks").ok();
         let dirs = config.log_dirs().iter().map(|dir| dir.as_path());
         for dir in dirs.chain([config.metadata_log_dir()]) {
             let path = dir.join(".lock");
             let found = match &locks {
-                Some(locks) => fs::metadata(&path).map(|file| holder(locks, file.ino())),
-                None => query_holder(&path),
+                Some(locks) => fs::metadata(&path).map(|file| lock_holder(locks, file.ino())),
+                None => query_lock_holder(&path),
             };
             match found {
                 Ok(Some(pid)) => return Ok(Server::Running(pid)),
@@ -50,13 +50,13 @@ impl Server {
 }
 
 /// The process that has locked a file, according to `F_GETLK`. The id is 0 if that process is not visible.
-fn query_holder(path: &Path) -> io::Result<Option<u32>> {
+fn query_lock_holder(path: &Path) -> io::Result<Option<u32>> {
     let lock = fcntl_getlk(fs::File::open(path)?, &FlockType::WriteLock.into())?;
     Ok(lock.map(|lock| Pid::as_raw(lock.pid) as u32))
 }
 
 /// The process that has locked a file, from a line of `/proc/locks`: `1: POSIX  ADVISORY  WRITE 4711 fe:01:1234 0 EOF`.
-fn holder(locks: &str, inode: u64) -> Option<u32> {
+fn lock_holder(locks: &str, inode: u64) -> Option<u32> {
     let inode = format!(":{inode}");
     locks.lines().find_map(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -67,17 +67,17 @@ fn holder(locks: &str, inode: u64) -> Option<u32> {
 }
 
 pub fn check(path: &str, config: &NodeConfig, server: Server, report: &mut Report) {
-    open_files(server, report);
+    check_open_files(server, report);
     if server == Server::Stopped {
         // A running server is checked through its cluster instead.
-        directories(path, config, report);
-        names(config, report);
+        check_directories(path, config, report);
+        check_host_names(config, report);
     }
-    in_a_container(config, report);
+    check_container_address(config, report);
 }
 
 /// Checks the limit of the running server, or of one that would be started from this shell.
-fn open_files(server: Server, report: &mut Report) {
+fn check_open_files(server: Server, report: &mut Report) {
     let (subject, limit) = match server {
         Server::Stopped => (
             "A server started from this shell",
@@ -112,7 +112,7 @@ fn hard_limit(limits: &str) -> Option<u64> {
     line.split_whitespace().nth(1)?.parse().ok()
 }
 
-fn directories(path: &str, config: &NodeConfig, report: &mut Report) {
+fn check_directories(path: &str, config: &NodeConfig, report: &mut Report) {
     let request = FormatRequest::new(config, "");
     let mut usage = DiskUsage::default();
     for dir in request.directories() {
@@ -178,15 +178,15 @@ fn quorum_flag(config: &NodeConfig) -> &'static str {
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Reports advertised host names that do not resolve.
-fn names(config: &NodeConfig, report: &mut Report) {
+fn check_host_names(config: &NodeConfig, report: &mut Report) {
     let deadline = Instant::now() + LOOKUP_TIMEOUT;
     for endpoint in config.advertised_broker_listeners() {
         let host = endpoint.host.as_str();
         if matches!(host, "" | "0.0.0.0") {
             continue;
         }
-        let look_up = async { timeout_at(deadline, lookup_host((host, endpoint.port))).await };
-        match milena_client::run(look_up) {
+        let lookup = async { timeout_at(deadline, lookup_host((host, endpoint.port))).await };
+        match milena_client::run(lookup) {
             Ok(Ok(_)) => {}
             Err(_) => report.not_checked("addresses", format!("the DNS lookup of {host} timed out")),
             Ok(Err(_)) => report.problem(
@@ -198,7 +198,7 @@ fn names(config: &NodeConfig, report: &mut Report) {
 }
 
 /// Without `advertised.listeners`, a broker advertises an address that is valid only inside its container.
-fn in_a_container(config: &NodeConfig, report: &mut Report) {
+fn check_container_address(config: &NodeConfig, report: &mut Report) {
     let is_container = ["/.dockerenv", "/run/.containerenv"]
         .iter()
         .any(|path| Path::new(path).exists());
@@ -219,8 +219,8 @@ mod tests {
     #[test]
     fn locks_and_limits_are_parsed() {
         let locks = "1: FLOCK  ADVISORY  WRITE 17 fe:01:5 0 EOF\n2: POSIX  ADVISORY  WRITE 4711 fe:01:1234 0 EOF\n";
-        assert_eq!(holder(locks, 1234), Some(4711));
-        assert_eq!(holder(locks, 234), None);
+        assert_eq!(lock_holder(locks, 1234), Some(4711));
+        assert_eq!(lock_holder(locks, 234), None);
         let limits = "Max processes 5 6 processes\nMax open files            1024                 4096                 files\n";
         assert_eq!(hard_limit(limits), Some(4096));
         assert_eq!(hard_limit("Max open files unlimited unlimited files"), None);

@@ -37,28 +37,28 @@ pub struct Metrics {
 struct Series {
     name: String,
     /// The value of its only label; empty if it has none.
-    of: String,
+    label: String,
     value: f64,
 }
 
 impl Metrics {
     /// Fetches the metrics of the broker that advertises `address`.
-    pub async fn of(
+    pub async fn fetch(
         configs: &Configs,
         address: &Address,
         client: &Properties,
-        within: Duration,
+        timeout: Duration,
     ) -> Probed<Metrics> {
         let listener = configs.value("metrics.listener").unwrap_or_default().trim();
         if listener.is_empty() {
             return Err("metrics.listener is not set".into());
         }
-        let (has_tls, at) = match listener.strip_prefix("https://") {
-            Some(at) => (true, at),
+        let (has_tls, target) = match listener.strip_prefix("https://") {
+            Some(target) => (true, target),
             None => (false, listener.trim_start_matches("http://")),
         };
-        let at = endpoint(at, address).ok_or("metrics.listener is invalid")?;
-        if is_loopback(&at.host) && !is_loopback(&address.host) {
+        let target = endpoint(target, address).ok_or("metrics.listener is invalid")?;
+        if is_loopback(&target.host) && !is_loopback(&address.host) {
             return Err("metrics.listener is bound to a loopback address".into());
         }
         let tls = if has_tls {
@@ -72,11 +72,11 @@ impl Metrics {
             tls: tls.as_ref(),
             password: client.get(PASSWORD).map(String::as_str),
         };
-        let end = Instant::now() + within;
+        let deadline = Instant::now() + timeout;
         let fetch = async || {
-            let left = end.saturating_duration_since(Instant::now());
-            let page = read_page(&at, &path, access, left).await;
-            page.map_err(|reason| format!("the metrics at {at}: {reason}"))
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let page = read_page(&target, &path, access, remaining).await;
+            page.map_err(|reason| format!("the metrics at {target}: {reason}"))
         };
         let mut page = fetch().await?;
         if page.status == 200 && !page.text.contains(REBALANCES) {
@@ -87,23 +87,23 @@ impl Metrics {
         match page.status {
             200 => Ok(Metrics {
                 ahead_ms: page.date.as_deref().and_then(ahead_ms),
-                series: page.text.lines().filter_map(number).collect(),
+                series: page.text.lines().filter_map(parse_series).collect(),
             }),
             401 => Err(format!(
-                "the metrics at {at} require a password: set {PASSWORD} in the --command-config file"
+                "the metrics at {target} require a password: set {PASSWORD} in the --command-config file"
             )),
-            status => Err(format!("the metrics at {at}: status {status}")),
+            status => Err(format!("the metrics at {target}: status {status}")),
         }
     }
 
     pub fn value(&self, name: &str) -> Option<f64> {
-        self.each(name).next().map(|(_, value)| value)
+        self.series_of(name).next().map(|(_, value)| value)
     }
 
     /// The label and value of each series of a metric.
-    pub fn each(&self, name: &str) -> impl Iterator<Item = (&str, f64)> {
-        let series = self.series.iter().filter(move |number| number.name == name);
-        series.map(|number| (number.of.trim_matches('"'), number.value))
+    pub fn series_of(&self, name: &str) -> impl Iterator<Item = (&str, f64)> {
+        let series = self.series.iter().filter(move |series| series.name == name);
+        series.map(|series| (series.label.trim_matches('"'), series.value))
     }
 }
 
@@ -125,29 +125,29 @@ fn ahead_ms(date: &str) -> Option<i64> {
 }
 
 /// Parses a line such as `name{label="value"} 1.5`.
-fn number(line: &str) -> Option<Series> {
+fn parse_series(line: &str) -> Option<Series> {
     let (head, value) = line.rsplit_once(' ')?;
     let (name, labels) = head.split_once('{').unwrap_or((head, ""));
-    let of = labels.split_once("=\"").map_or("", |(_, of)| of);
+    let label = labels.split_once("=\"").map_or("", |(_, label)| label);
     Some(Series {
         name: name.to_owned(),
-        of: unescaped(of),
+        label: unescape(label),
         value: value.parse().ok()?,
     })
 }
 
 /// Unescapes a label value up to its closing quote.
-fn unescaped(text: &str) -> String {
-    let (mut plain, mut letters) = (String::new(), text.chars());
-    while let Some(letter) = letters.next() {
-        match letter {
+fn unescape(text: &str) -> String {
+    let (mut plain, mut chars) = (String::new(), text.chars());
+    while let Some(c) = chars.next() {
+        match c {
             '"' => break,
             '\\' => plain.extend(
-                letters
+                chars
                     .next()
                     .map(|next| if next == 'n' { '\n' } else { next }),
             ),
-            _ => plain.push(letter),
+            _ => plain.push(c),
         }
     }
     plain
@@ -158,7 +158,7 @@ impl Metrics {
     pub fn healthy(lines: &str) -> Metrics {
         Metrics {
             ahead_ms: Some(0),
-            series: lines.lines().filter_map(number).collect(),
+            series: lines.lines().filter_map(parse_series).collect(),
         }
     }
 }
@@ -172,16 +172,16 @@ mod tests {
         let page = "# HELP a b\nprocess_open_fds 12\nkafka_x{group=\"a \\\"b\\\" {c}\"} +Inf\nkafka_x{group=\"d\"} 1e3\n";
         let metrics = Metrics::healthy(page);
         assert_eq!(metrics.value(OPEN_FILES), Some(12.0));
-        let all: Vec<_> = metrics.each("kafka_x").collect();
+        let all: Vec<_> = metrics.series_of("kafka_x").collect();
         assert_eq!(all, [("a \"b\" {c}", f64::INFINITY), ("d", 1000.0)]);
     }
 
     #[test]
     fn a_wildcard_listener_is_reached_at_the_brokers_host() {
         let address = Address::new("kafka1", 9092);
-        let at = |listener| endpoint(listener, &address).map(|at| at.to_string());
-        assert_eq!(at("0.0.0.0:9404").as_deref(), Some("kafka1:9404"));
-        assert_eq!(at("[::1]:9404").as_deref(), Some("[::1]:9404"));
-        assert_eq!(at("9404"), None);
+        let target = |listener| endpoint(listener, &address).map(|target| target.to_string());
+        assert_eq!(target("0.0.0.0:9404").as_deref(), Some("kafka1:9404"));
+        assert_eq!(target("[::1]:9404").as_deref(), Some("[::1]:9404"));
+        assert_eq!(target("9404"), None);
     }
 }

@@ -12,7 +12,7 @@ mod report;
 
 use std::path::Path;
 
-use milena_admin::health::{self, Level, Report, counted};
+use milena_admin::health::{self, Level, Report, pluralize};
 use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
 
@@ -55,8 +55,8 @@ pub const SPEC: Spec = Spec {
 pub fn main(args: &[String]) -> i32 {
     match run(args) {
         Ok(status) | Err(Stop::Status(status)) => status,
-        Err(Stop::Usage(about)) => {
-            out(format_args!("{about}\n{}", SPEC.usage()));
+        Err(Stop::Usage(description)) => {
+            out(format_args!("{description}\n{}", SPEC.usage()));
             0
         }
         Err(Stop::Message(reason)) => {
@@ -167,7 +167,7 @@ fn check_file(
             .then(|| DEFAULT_SERVER.to_owned()));
     }
     let (config, warnings) = match NodeConfig::from_properties(&properties) {
-        Ok(read) => read,
+        Ok(parsed) => parsed,
         Err(error) => {
             for problem in error.problems {
                 report.problem(
@@ -180,22 +180,22 @@ fn check_file(
         }
     };
     checks::properties::check(&config, &warnings, report);
-    checks::services::of_file(&config, report);
+    checks::services::check_file(&config, report);
     checks::remote_storage::check(&config, &milena_object_store::environment(), report);
-    let server = match Server::of(&config) {
+    let server = match Server::detect(&config) {
         Ok(server) => server,
         Err(reason) => {
             report.not_checked(
                 "server",
                 format!("{reason}; run the doctor as the server's user"),
             );
-            checks::certificates::of_file(&config, report);
+            checks::certificates::check_file(&config, report);
             return Ok(None);
         }
     };
     checks::ports::check(&config, server, report);
     machine::check(path, &config, server, report);
-    checks::certificates::of_file(&config, report);
+    checks::certificates::check_file(&config, report);
     if server == Server::Stopped {
         report.not_checked("cluster", format!("the server of {path} is not running"));
         return Ok(None);
@@ -235,7 +235,7 @@ fn check_cluster(
     let cluster = match crate::progress::run(cluster::inspect(settings)) {
         Ok(cluster) => cluster,
         Err(error) => {
-            unreachable(&error, report);
+            report_unreachable(&error, report);
             return format!("tried {servers}");
         }
     };
@@ -246,14 +246,14 @@ fn check_cluster(
         let options = format!("--bootstrap-server {}{login}", cluster.bootstrap);
         health::command_line(&output::command(tool), &options, arguments)
     };
-    checks::of_cluster(&cluster, &command, report);
+    checks::check_cluster(&cluster, &command, report);
     if let Some(path) = node_file {
         checks::overridden::check_file(path, &cluster, &command, report);
     }
     format!(
         "checked {} and {} in {:.1} s",
-        counted(cluster.snapshot.brokers.len(), "broker", "brokers"),
-        counted(cluster.snapshot.topics.len(), "topic", "topics"),
+        pluralize(cluster.snapshot.brokers.len(), "broker", "brokers"),
+        pluralize(cluster.snapshot.topics.len(), "topic", "topics"),
         started.elapsed().as_secs_f32()
     )
 }
@@ -262,12 +262,12 @@ fn check_stop(settings: &Settings, node: i32) -> Report {
     let mut report = Report::default();
     match crate::progress::run(cluster::snapshot(settings)) {
         Ok((_, snapshot)) => health::safe_to_stop(&snapshot, node, &mut report),
-        Err(error) => unreachable(&error, &mut report),
+        Err(error) => report_unreachable(&error, &mut report),
     }
     report
 }
 
-fn unreachable(error: &Error, report: &mut Report) {
+fn report_unreachable(error: &Error, report: &mut Report) {
     let remedy = match error {
         Error::Connect { .. } => {
             "Start the server, or correct the address. In a container, `localhost` is the container itself."

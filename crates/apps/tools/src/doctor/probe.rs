@@ -8,7 +8,7 @@ use milena_admin::Snapshot;
 use milena_admin::configs::Configs;
 use milena_admin::snapshot::Broker;
 use milena_base::TopicPartition;
-use milena_client::{Address, Connection, Error, certificates, now_millis, reach};
+use milena_client::{Address, Connection, Error, certificates, now_millis, connect};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{ApiKey, DescribeProducersRequest, ListOffsetsRequest, Str};
@@ -57,7 +57,7 @@ pub struct ProbedListener {
 pub struct LeaderPartitions(Vec<(Str, bool, Vec<i32>)>);
 
 impl LeaderPartitions {
-    pub fn of(snapshot: &Snapshot, broker: i32) -> LeaderPartitions {
+    pub fn for_broker(snapshot: &Snapshot, broker: i32) -> LeaderPartitions {
         let indexes = snapshot.topics.iter().filter_map(|(name, topic)| {
             let indexes = topic
                 .partitions
@@ -92,7 +92,7 @@ pub async fn run(
     let endpoints = async {
         match &broker.configs {
             Ok(configs) => {
-                let metrics = Metrics::of(
+                let metrics = Metrics::fetch(
                     configs,
                     address,
                     &settings.properties,
@@ -134,13 +134,13 @@ async fn probe_listeners(
         value("listener.security.protocol.map"),
     );
     let is_controller = |name: &str| controllers.split(',').any(|known| known.trim() == name);
-    let of_broker = all
+    let broker_listeners = all
         .into_iter()
         .filter(|listener| !is_controller(&listener.name));
-    let probing: JoinSet<_> = of_broker
+    let tasks: JoinSet<_> = broker_listeners
         .map(|listener| probe_listener(listener, deadline))
         .collect();
-    let mut probed = probing.join_all().await;
+    let mut probed = tasks.join_all().await;
     probed.sort_by(|a, b| a.listener.cmp(&b.listener));
     probed
 }
@@ -148,7 +148,7 @@ async fn probe_listeners(
 async fn probe_listener(listener: Listener, deadline: Instant) -> ProbedListener {
     let (Address { host, port }, timeout) = (&listener.address, deadline - Instant::now());
     let is_reachable = matches!(
-        timeout_at(deadline, reach(host, *port, timeout)).await,
+        timeout_at(deadline, connect(host, *port, timeout)).await,
         Ok(Ok(_))
     );
     let certificates = if listener.has_tls && is_reachable {
@@ -197,14 +197,14 @@ async fn open_transactions(
     for topic in response.topics {
         for partition in topic.partitions {
             open.extend(partition_error(partition.error_code).err().map(Err));
-            let at = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+            let topic_partition = TopicPartition::new(topic.name.as_str(), partition.partition_index);
             let old = partition.active_producers.into_iter().filter(|producer| {
                 producer.current_txn_start_offset >= 0
                     && now_ms - producer.last_timestamp > TRANSACTION_MS_MAX
             });
             open.extend(old.map(|producer| {
                 Ok(OpenTransaction {
-                    at: at.clone(),
+                    topic_partition: topic_partition.clone(),
                     producer,
                 })
             }));

@@ -28,13 +28,13 @@ pub fn json(report: &Report) -> Value {
     let findings = report.findings.iter().map(|finding| {
         json!({
             "level": level_name(finding.level),
-            "about": finding.about,
+            "about": finding.check,
             "says": finding.message,
             "remedy": finding.remedy,
         })
     });
     let unchecked = report.unchecked.iter();
-    let unchecked = unchecked.map(|check| json!({"about": check.about, "why": check.reason}));
+    let unchecked = unchecked.map(|check| json!({"about": check.check, "why": check.reason}));
     json!({
         "findings": findings.collect::<Vec<Value>>(),
         "unseen": unchecked.collect::<Vec<Value>>(),

@@ -46,13 +46,13 @@ impl Batches {
     }
 
     /// The number of trailing bytes that are not valid batches.
-    pub fn rest(&self) -> u64 {
+    pub fn remaining(&self) -> u64 {
         self.end.saturating_sub(self.position)
     }
 
     /// The next complete batch; `None` if there is no further valid batch.
     pub fn next(&mut self) -> Result<Option<Batch>, String> {
-        if self.rest() < PREFIX_BYTES as u64 {
+        if self.remaining() < PREFIX_BYTES as u64 {
             return Ok(None);
         }
         let mut prefix = [0; PREFIX_BYTES];
@@ -60,7 +60,7 @@ impl Batches {
         read.map_err(|error| error.to_string())?;
         let length = i32::from_be_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);
         let size = i64::from(length) + LOG_OVERHEAD_BYTES as i64;
-        if length <= 0 || size as u64 > self.rest() {
+        if length <= 0 || size as u64 > self.remaining() {
             return Ok(None);
         }
         let mut bytes = vec![0; size as usize];
@@ -83,16 +83,16 @@ pub struct Dump {
 
 impl Dump {
     pub fn file(&self, path: &Path, findings: &mut Findings) -> Result<(), String> {
-        out(format_args!("{}\n", head(path)?));
+        out(format_args!("{}\n", file_heading(path)?));
         let mut batches = Batches::open(path, 0, self.bytes_max as u64)?;
         let mut last_offset = None;
-        let (progress, all) = (
-            Progress::of(&format!("Reading {}", path.display())),
-            batches.rest(),
+        let (progress, total) = (
+            Progress::start(&format!("Reading {}", path.display())),
+            batches.remaining(),
         );
         loop {
             let position = batches.position;
-            progress.at(position, all);
+            progress.set(position, total);
             let batch = match batches.next() {
                 Ok(Some(batch)) => batch,
                 Ok(None) => break,
@@ -110,9 +110,9 @@ impl Dump {
             }
             out(text);
         }
-        if batches.rest() > 0 && self.bytes_max == i32::MAX {
+        if batches.remaining() > 0 && self.bytes_max == i32::MAX {
             let name = path.file_name().unwrap_or_default().display();
-            let rest = batches.rest();
+            let rest = batches.remaining();
             out(format_args!(
                 "Found {rest} invalid bytes at the end of {name}\n"
             ));
@@ -216,7 +216,7 @@ fn sequence(header: &BatchHeader, offset: i64) -> i32 {
 }
 
 /// The lines that Kafka prints before the batches.
-fn head(path: &Path) -> Result<String, String> {
+fn file_heading(path: &Path) -> Result<String, String> {
     let name = path
         .file_name()
         .and_then(|name| name.to_str())
@@ -242,7 +242,7 @@ fn batch_line(batch: &Batch, position: u64) -> String {
     let head = if header.is_old() {
         format!("offset: {}", header.last_offset().0)
     } else {
-        head_of_current(header)
+        batch_head(header)
     };
     format!(
         "{head} position: {position} {}: {} size: {} magic: {} compresscodec: {codec} crc: {} isvalid: {}\n",
@@ -255,7 +255,7 @@ fn batch_line(batch: &Batch, position: u64) -> String {
     )
 }
 
-fn head_of_current(header: &BatchHeader) -> String {
+fn batch_head(header: &BatchHeader) -> String {
     let horizon = match header.delete_horizon() {
         Some(time) => format!("OptionalLong[{}]", time.0),
         None => "OptionalLong.empty".to_string(),

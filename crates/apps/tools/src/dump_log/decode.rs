@@ -74,7 +74,7 @@ impl Decoder {
     }
 
     /// Whether it decodes an internal topic.
-    pub fn is_special(self) -> bool {
+    pub fn is_internal(self) -> bool {
         !matches!(self, Decoder::Plain { .. })
     }
 
@@ -88,13 +88,13 @@ impl Decoder {
             Decoder::RemoteLogMetadata => (None, Some(super::remote::show(record))),
             _ => self.internal(record).unwrap_or_else(|error| {
                 let offset = record.offset.0;
-                let what = match error {
+                let message = match error {
                     FormatError::UnknownType(kind) => {
                         format!("Unknown record type {kind} at offset {offset}, skipping.")
                     }
                     FormatError::Corrupt(reason) => format!("Error at offset {offset}, skipping. {reason}"),
                 };
-                (Some(what), None)
+                (Some(message), None)
             }),
         }
     }
@@ -173,14 +173,14 @@ impl From<EncodeError> for FormatError {
 
 fn metadata(record: &Record) -> String {
     let value = record.value.clone().unwrap_or_default();
-    let shown = MetadataRecord::decode_with_version(&value).map_err(|error| error.to_string());
-    let shown = shown.and_then(|(record, version)| {
+    let result = MetadataRecord::decode_with_version(&value).map_err(|error| error.to_string());
+    let result = result.and_then(|(record, version)| {
         let data = record.json(version).map_err(|error| error.to_string())?;
         let name = Json::Text(record.type_name().into());
         let version = Json::Int(version.into());
         Ok(Json::object([("type", name), ("version", version), ("data", data)]).to_string())
     });
-    shown.unwrap_or_else(|reason| format!("Error at {}, skipping. {reason}", record.offset.0))
+    result.unwrap_or_else(|reason| format!("Error at {}, skipping. {reason}", record.offset.0))
 }
 
 /// Decodes the subscriptions and assignments of a consumer group's members.
@@ -194,7 +194,7 @@ fn show_members(json: &mut Json, value: &GroupCoordinatorValue) {
     let Some(Json::Array(members)) = json.get_mut("members") else {
         return;
     };
-    for (shown, member) in members.iter_mut().zip(&group.members) {
+    for (member_json, member) in members.iter_mut().zip(&group.members) {
         let parts = [
             (
                 "subscription",
@@ -208,7 +208,7 @@ fn show_members(json: &mut Json, value: &GroupCoordinatorValue) {
             ),
         ];
         for (name, bytes, schema) in parts {
-            if let (Some(field), Some(json)) = (shown.get_mut(name), versioned(bytes, schema)) {
+            if let (Some(field), Some(json)) = (member_json.get_mut(name), decode_versioned(bytes, schema)) {
                 *field = json;
             }
         }
@@ -216,7 +216,7 @@ fn show_members(json: &mut Json, value: &GroupCoordinatorValue) {
 }
 
 /// Decodes a body that is prefixed with an int16 version.
-fn versioned(bytes: &Bytes, schema: &Schema) -> Option<Json> {
+fn decode_versioned(bytes: &Bytes, schema: &Schema) -> Option<Json> {
     let version = i16::from_be_bytes(*bytes.first_chunk()?);
     Json::of_bytes(schema, bytes.slice(2..), version).ok()
 }

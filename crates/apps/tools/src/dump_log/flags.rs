@@ -28,22 +28,22 @@ pub const SPEC: Spec = Spec {
             "size",
             "Ignored: batches are always read in full.",
         )
-        .or("5242880"),
-        value("max-bytes", "size", "Read at most this many bytes of each segment.").or("2147483647"),
+        .with_default("5242880"),
+        value("max-bytes", "size", "Read at most this many bytes of each segment.").with_default("2147483647"),
         switch("deep-iteration", "Show each record, not only the batches."),
         value(
             "value-decoder-class",
             "class",
             "With --print-data-log, decode values with this class: String-, Integer-, Long- or DefaultDecoder.",
         )
-        .or(STRING_DECODER)
+        .with_default(STRING_DECODER)
         .optional(),
         value(
             "key-decoder-class",
             "class",
             "With --print-data-log, decode keys with this class: String-, Integer-, Long- or DefaultDecoder.",
         )
-        .or(STRING_DECODER)
+        .with_default(STRING_DECODER)
         .optional(),
         switch(
             "offsets-decoder",

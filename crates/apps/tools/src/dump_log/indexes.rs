@@ -18,7 +18,7 @@ use crate::output::{self, out};
 pub struct Findings {
     mismatches: BTreeMap<String, Vec<(i64, i64)>>,
     timestamps: BTreeMap<String, Vec<(i64, i64)>>,
-    disorder: BTreeMap<String, Vec<(i64, i64)>>,
+    out_of_order: BTreeMap<String, Vec<(i64, i64)>>,
     missing: BTreeMap<String, Vec<(i64, i64)>>,
     gaps: BTreeMap<String, Vec<(i64, i64)>>,
 }
@@ -51,12 +51,12 @@ impl Findings {
             index,
             log,
         );
-        let before = ", Previously indexed timestamp: ";
+        let previous = ", Previously indexed timestamp: ";
         list(
             "Found out of order timestamp in :",
-            &self.disorder,
+            &self.out_of_order,
             "  Index timestamp: ",
-            before,
+            previous,
         );
         let head = "The following indexed offsets are not found in :";
         list(
@@ -90,8 +90,8 @@ fn offset_entries(file: &Path) -> Result<Vec<OffsetEntry>, String> {
 
 pub fn offsets(
     file: &Path,
-    sanity: bool,
-    quiet: bool,
+    sanity_only: bool,
+    verify_only: bool,
     findings: &mut Findings,
 ) -> Result<(), String> {
     let base = Offset(base_offset(file)?);
@@ -102,7 +102,7 @@ pub fn offsets(
         out(format_args!("{} is empty.\n", file.display()));
         return Ok(());
     }
-    if sanity {
+    if sanity_only {
         out(format_args!("{} passed sanity check.\n", file.display()));
         return Ok(());
     }
@@ -115,7 +115,7 @@ pub fn offsets(
             let pairs = findings.mismatches.entry(absolute(file)).or_default();
             pairs.push((offset, last));
         }
-        if !quiet {
+        if !verify_only {
             out(format_args!(
                 "offset: {offset} position: {}\n",
                 entry.position
@@ -127,15 +127,15 @@ pub fn offsets(
 
 pub fn times(
     file: &Path,
-    sanity: bool,
-    quiet: bool,
+    sanity_only: bool,
+    verify_only: bool,
     findings: &mut Findings,
 ) -> Result<(), String> {
     let base = Offset(base_offset(file)?);
     let log = sibling(file, "log");
     let bytes = read(file)?;
     let mut entries = parse_time_index(&bytes).map_err(|error| with_path(file, error))?;
-    if sanity {
+    if sanity_only {
         out(format_args!("{} passed sanity check.\n", file.display()));
         return Ok(());
     }
@@ -146,14 +146,14 @@ pub fn times(
         });
     }
     let offsets = offset_entries(&sibling(file, "index"))?;
-    let mut before = -1;
+    let mut previous = -1;
     for entry in entries {
-        check_time(file, &log, base, &entry, &offsets, before, findings)?;
-        if !quiet {
+        check_time(file, &log, base, &entry, &offsets, previous, findings)?;
+        if !verify_only {
             let (time, offset) = (entry.timestamp.0, entry.offset(base).0);
             out(format_args!("timestamp: {time} offset: {offset}\n"));
         }
-        before = entry.timestamp.0;
+        previous = entry.timestamp.0;
     }
     Ok(())
 }
@@ -164,7 +164,7 @@ fn check_time(
     base: Offset,
     entry: &TimeEntry,
     offsets: &[OffsetEntry],
-    before: i64,
+    previous: i64,
     findings: &mut Findings,
 ) -> Result<(), String> {
     let (offset, time) = (entry.offset(base).0, entry.timestamp.0);
@@ -195,12 +195,12 @@ fn check_time(
             .or_default()
             .push((time, max));
     }
-    if before >= time {
+    if previous >= time {
         findings
-            .disorder
+            .out_of_order
             .entry(absolute(file))
             .or_default()
-            .push((time, before));
+            .push((time, previous));
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     output::help_when_empty(&options)?;
     options.require(&["files"]).map_err(Stop::Usage)?;
     let decoder = decoder(&options)?;
-    let print_data = options.has("print-data-log") || decoder.is_special();
+    let print_data = options.has("print-data-log") || decoder.is_internal();
     let dump = Dump {
         deep: print_data || options.has("deep-iteration"),
         print_data,
@@ -33,13 +33,13 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     };
     let mut findings = Findings::default();
     for file in options.value("files")?.unwrap_or_default().split(',') {
-        one(Path::new(file.trim()), &dump, &options, &mut findings)?;
+        dump_file(Path::new(file.trim()), &dump, &options, &mut findings)?;
     }
     output::err(format_args!("{}", findings.text()));
     Ok(0)
 }
 
-fn one(file: &Path, dump: &Dump, options: &Options, findings: &mut Findings) -> Result<(), String> {
+fn dump_file(file: &Path, dump: &Dump, options: &Options, findings: &mut Findings) -> Result<(), String> {
     out(format_args!("Dumping {}\n", file.display()));
     let sanity_only = options.has("index-sanity-check");
     let verify_only = options.has("verify-index-only");
@@ -85,8 +85,8 @@ fn base_offset(file: &Path) -> Result<i64, String> {
         .and_then(|name| name.to_str())
         .unwrap_or_default();
     let number = name.split('.').next().unwrap_or_default();
-    let wrong = || format!("{}: the name does not begin with an offset", file.display());
-    number.parse().map_err(|_| wrong())
+    let invalid = || format!("{}: the name does not begin with an offset", file.display());
+    number.parse().map_err(|_| invalid())
 }
 
 /// The file of the same segment with another suffix.

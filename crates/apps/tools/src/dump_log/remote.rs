@@ -25,8 +25,8 @@ const PARTITION_STATES: [&str; 3] = [
 
 pub(super) fn show(record: &Record) -> String {
     let value = record.value.as_ref().ok_or("the record has no value");
-    let shown = value.map_err(str::to_owned).and_then(text);
-    shown.unwrap_or_else(|reason| format!("Error at offset {}, skipping. {reason}", record.offset))
+    let result = value.map_err(str::to_owned).and_then(text);
+    result.unwrap_or_else(|reason| format!("Error at offset {}, skipping. {reason}", record.offset))
 }
 
 fn text(value: &Bytes) -> Result<String, String> {
@@ -40,12 +40,12 @@ fn text(value: &Bytes) -> Result<String, String> {
 
 fn segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
     let (id, entries) = (&record.remote_log_segment_id, &record.segment_leader_epochs);
-    let of = &id.topic_id_partition;
+    let partition = &id.topic_id_partition;
     Ok(format!(
         "RemoteLogSegmentMetadata{{remoteLogSegmentId={}, startOffset={}, endOffset={}, brokerId={}, \
          maxTimestampMs={}, eventTimestampMs={}, segmentLeaderEpochs={}, segmentSizeInBytes={}, customMetadata={}, \
          state={}, txnIdxEmpty={}}}",
-        segment_id(of.id, &of.name, of.partition, id.id),
+        segment_id(partition.id, &partition.name, partition.partition, id.id),
         record.start_offset,
         record.end_offset,
         record.broker_id,
@@ -61,11 +61,11 @@ fn segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, String> {
 
 fn update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, String> {
     let id = &record.remote_log_segment_id;
-    let of = &id.topic_id_partition;
+    let partition = &id.topic_id_partition;
     Ok(format!(
         "RemoteLogSegmentMetadataUpdate{{remoteLogSegmentId={}, customMetadata={}, state={}, eventTimestampMs={}, \
          brokerId={}}}",
-        segment_id(of.id, &of.name, of.partition, id.id),
+        segment_id(partition.id, &partition.name, partition.partition, id.id),
         custom(record.custom_metadata.as_ref()),
         state(&SEGMENT_STATES, record.remote_log_segment_state)?,
         record.event_timestamp_ms,
@@ -74,12 +74,12 @@ fn update(record: &RemoteLogSegmentMetadataUpdateRecord) -> Result<String, Strin
 }
 
 fn deletion(record: &RemotePartitionDeleteMetadataRecord) -> Result<String, String> {
-    let of = &record.topic_id_partition;
+    let partition = &record.topic_id_partition;
     Ok(format!(
         "RemotePartitionDeleteMetadata{{topicPartition={}:{}-{}, state={}, eventTimestampMs={}, brokerId={}}}",
-        of.id,
-        of.name,
-        of.partition,
+        partition.id,
+        partition.name,
+        partition.partition,
         state(&PARTITION_STATES, record.remote_partition_delete_state)?,
         record.event_timestamp_ms,
         record.broker_id,

@@ -118,9 +118,9 @@ pub fn main(args: Vec<String>) -> i32 {
         }
         Err(ParseError::Invalid(text)) => {
             // As in Kafka, without the usage and without a line break.
-            let what = TOOL.sentence(&text);
+            let message = TOOL.error_message(&text);
             output::err(format_args!(
-                "Command line error: {what}. Type --help for help."
+                "Command line error: {message}. Type --help for help."
             ));
             return 1;
         }
@@ -129,14 +129,14 @@ pub fn main(args: Vec<String>) -> i32 {
 }
 
 fn run(parsed: &Parsed) -> Result<(), String> {
-    let properties = connect::of_subcommand(parsed)?;
+    let properties = connect::properties_from_subcommand(parsed)?;
     let client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
     match parsed.command {
         "describe" => {
             let node = parsed.value("node-id").map(node_id).transpose()?;
-            let done = crate::progress::run(describe(client, node));
-            done.map_err(|error| output::with_exception(&error))
+            let result = crate::progress::run(describe(client, node));
+            result.map_err(|error| output::with_exception(&error))
         }
         "version-mapping" => {
             out(storage::version_mapping(parsed.value("release-version"))?);
@@ -150,7 +150,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
             Ok(())
         }
         command => {
-            let update = Update::of(command, parsed)?;
+            let update = Update::from_args(command, parsed)?;
             crate::progress::run(update::run(client, &update))
         }
     }
@@ -202,14 +202,14 @@ pub fn table(response: &ApiVersionsResponse) -> String {
     let mut text = String::new();
     for feature in features {
         let name = feature.name.as_str();
-        let mut finalised = response.finalized_features.iter();
-        let finalised = finalised.find(|other| other.name == feature.name);
-        let finalised = finalised.map_or(0, |finalised| finalised.max_version_level);
-        let [min, max, finalised] =
-            [feature.min_version, feature.max_version, finalised].map(|n| level(name, n));
+        let mut finalized = response.finalized_features.iter();
+        let finalized = finalized.find(|other| other.name == feature.name);
+        let finalized = finalized.map_or(0, |finalized| finalized.max_version_level);
+        let [min, max, finalized] =
+            [feature.min_version, feature.max_version, finalized].map(|n| level(name, n));
         let _ = writeln!(
             text,
-            "Feature: {name:<40}  SupportedMinVersion: {min:<15}  SupportedMaxVersion: {max:<15}  FinalizedVersionLevel: {finalised:<15}  Epoch: {epoch}"
+            "Feature: {name:<40}  SupportedMinVersion: {min:<15}  SupportedMaxVersion: {max:<15}  FinalizedVersionLevel: {finalized:<15}  Epoch: {epoch}"
         );
     }
     text

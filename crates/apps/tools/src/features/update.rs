@@ -26,34 +26,34 @@ pub struct Update {
 
 /// `name=level`.
 pub fn parse_level(text: &str) -> Result<(String, i16), String> {
-    let wrong = |reason: &str| format!("Can't parse feature=level string {text}: {reason}");
+    let invalid = |reason: &str| format!("Can't parse feature=level string {text}: {reason}");
     let (name, level) = text
         .split_once('=')
-        .ok_or_else(|| wrong("equals sign not found."))?;
+        .ok_or_else(|| invalid("equals sign not found."))?;
     let (name, level) = (name.trim(), level.trim());
     let number = level
         .parse()
-        .map_err(|_| wrong(&format!("unable to parse {level} as a short.")))?;
+        .map_err(|_| invalid(&format!("unable to parse {level} as a short.")))?;
     Ok((name.to_owned(), number))
 }
 
 impl Update {
-    pub fn of(command: &str, parsed: &Parsed) -> Result<Update, String> {
+    pub fn from_args(command: &str, parsed: &Parsed) -> Result<Update, String> {
         let upgrade_type = match command {
             "upgrade" => UPGRADE,
             _ if parsed.has("unsafe") => UNSAFE_DOWNGRADE,
             _ => SAFE_DOWNGRADE,
         };
         let levels = match (command, parsed.value("release-version")) {
-            ("disable", _) => disabled(parsed)?,
+            ("disable", _) => levels_to_disable(parsed)?,
             (_, Some(release)) => {
                 if parsed.has("metadata") || parsed.has("feature") {
                     let text = "Can not specify `release-version` with other feature flags.";
                     return Err(text.into());
                 }
-                of_release(release, upgrade_type)?
+                release_levels(release, upgrade_type)?
             }
-            (_, None) => named(parsed)?,
+            (_, None) => explicit_levels(parsed)?,
         };
         if levels.is_empty() {
             return Err(format!(
@@ -83,33 +83,33 @@ impl Update {
     }
 
     /// The result for one feature.
-    pub fn line(&self, feature: &str, failed: Option<&str>) -> String {
+    pub fn line(&self, feature: &str, failure: Option<&str>) -> String {
         let (command, level) = (&self.command, self.levels[feature]);
         let disable = command == "disable";
-        match failed {
+        match failure {
             Some(reason) => {
-                let helper = if self.dry_run { "Can not" } else { "Could not" };
-                let what = if disable {
+                let prefix = if self.dry_run { "Can not" } else { "Could not" };
+                let action = if disable {
                     format!("disable {feature}")
                 } else {
                     format!("{command} {feature} to {level}")
                 };
-                format!("{helper} {what}. {reason}\n")
+                format!("{prefix} {action}. {reason}\n")
             }
             None => {
                 let verb = if self.dry_run { "can be" } else { "was" };
-                let what = if disable {
+                let action = if disable {
                     "disabled.".to_owned()
                 } else {
                     format!("{command}d to {level}.")
                 };
-                format!("{feature} {verb} {what}\n")
+                format!("{feature} {verb} {action}\n")
             }
         }
     }
 }
 
-fn disabled(parsed: &Parsed) -> Result<BTreeMap<String, i16>, String> {
+fn levels_to_disable(parsed: &Parsed) -> Result<BTreeMap<String, i16>, String> {
     let mut levels = BTreeMap::new();
     for feature in parsed.values("feature") {
         if levels.insert(feature.to_owned(), 0).is_some() {
@@ -120,7 +120,7 @@ fn disabled(parsed: &Parsed) -> Result<BTreeMap<String, i16>, String> {
 }
 
 /// The feature levels of a release. An upgrade omits levels of 0.
-fn of_release(release: &str, upgrade_type: i8) -> Result<BTreeMap<String, i16>, String> {
+fn release_levels(release: &str, upgrade_type: i8) -> Result<BTreeMap<String, i16>, String> {
     let version = metadata_version(release)?;
     let mut levels = BTreeMap::from([(METADATA_VERSION.to_owned(), version.level())]);
     for feature in &FEATURES {
@@ -132,7 +132,7 @@ fn of_release(release: &str, upgrade_type: i8) -> Result<BTreeMap<String, i16>, 
     Ok(levels)
 }
 
-fn named(parsed: &Parsed) -> Result<BTreeMap<String, i16>, String> {
+fn explicit_levels(parsed: &Parsed) -> Result<BTreeMap<String, i16>, String> {
     let mut levels = BTreeMap::new();
     if let Some(text) = parsed.value("metadata") {
         out(" `metadata` flag is deprecated and may be removed in a future release.\n");
@@ -155,24 +155,24 @@ pub async fn run(mut client: Client, update: &Update) -> Result<(), String> {
         let connection = client.connection(Target::Controller).await?;
         let response = connection.call(&request).await?;
         Error::check(response.error_code, response.error_message.as_deref())?;
-        let of_one = response.results.iter().map(|result| {
-            let failed = Error::check(result.error_code, result.error_message.as_deref()).err();
+        let per_feature = response.results.iter().map(|result| {
+            let failure = Error::check(result.error_code, result.error_message.as_deref()).err();
             (
                 result.feature.to_string(),
-                failed.map(|error| error.to_string()),
+                failure.map(|error| error.to_string()),
             )
         });
-        Ok(of_one.collect::<BTreeMap<_, _>>())
+        Ok(per_feature.collect::<BTreeMap<_, _>>())
     });
-    let done = call.await;
+    let result = call.await;
     let mut failures = 0;
     for feature in update.levels.keys() {
-        let failed = match &done {
+        let failure = match &result {
             Ok(results) => results.get(feature).cloned().flatten(),
             Err(error) => Some(error.to_string()),
         };
-        failures += usize::from(failed.is_some());
-        out(update.line(feature, failed.as_deref()));
+        failures += usize::from(failure.is_some());
+        out(update.line(feature, failure.as_deref()));
     }
     match failures {
         0 => Ok(()),

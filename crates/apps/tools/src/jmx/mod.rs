@@ -41,8 +41,8 @@ pub const SPEC: Spec = Spec {
             "ms",
             "The reporting interval in milliseconds; -1 prints once.",
         )
-        .or("2000"),
-        value("one-time", "one-time", "Print once.").optional().or("false"),
+        .with_default("2000"),
+        value("one-time", "one-time", "Print once.").optional().with_default("false"),
         value(
             "date-format",
             "format",
@@ -54,19 +54,19 @@ pub const SPEC: Spec = Spec {
             "The node's metrics.listener: host:port, http://host:port, or a JMX URL (only its host and port are \
              used).",
         )
-        .or(source::DEFAULT),
+        .with_default(source::DEFAULT),
         value(
             "report-format",
             "report-format",
             "original, properties, csv or tsv.",
         )
-        .or("original"),
+        .with_default("original"),
         value(
             "jmx-auth-prop",
             "jmx-auth-prop",
             "The credentials as username=password, if metrics.password is set.",
         ),
-        SSL.or("false"),
+        SSL.with_default("false"),
         COMMAND_CONFIG,
         switch("wait", "Wait until all MBeans given by --object-name exist."),
     ],
@@ -91,57 +91,57 @@ struct JmxQuery {
 async fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     output::help_or_version(&options)?;
-    let jmx_query = JmxQuery::of(&options)?;
-    let source = Source::of(&options, &jmx_query.names)?;
+    let jmx_query = JmxQuery::from_options(&options)?;
+    let source = Source::from_options(&options, &jmx_query.names)?;
     let interval: i64 = options.number("reporting-interval")?.unwrap_or(2000);
     let is_once = interval < 0 || options.has("one-time");
     err(format_args!(
         "Trying to connect to JMX url: {}\n",
         source.name
     ));
-    let mut look = first_look(&source, &jmx_query, options.has("wait")).await?;
-    let keys: Vec<String> = look.keys().cloned().collect();
+    let mut sample = first_sample(&source, &jmx_query, options.has("wait")).await?;
+    let keys: Vec<String> = sample.keys().cloned().collect();
     if jmx_query.format == "original" {
         let titles = ["time"].into_iter().chain(keys.iter().map(String::as_str));
         let titles: Vec<String> = titles.map(|key| format!("\"{key}\"")).collect();
         out(format_args!("{}\n", titles.join(",")));
     }
     loop {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         // As in Kafka, nothing is printed while an attribute from the first sample is missing.
-        if look.len() == keys.len() {
-            jmx_query.print(&look)?;
+        if sample.len() == keys.len() {
+            jmx_query.print(&sample)?;
         }
         if is_once {
             return Ok(0);
         }
         let interval = Duration::from_millis(interval.unsigned_abs());
-        sleep(interval.saturating_sub(begun.elapsed())).await;
-        look = jmx_query.choose(source.fetch().await.map_err(|failure| failure.reason)?);
-        look.retain(|key, _| keys.binary_search(key).is_ok());
+        sleep(interval.saturating_sub(started_at.elapsed())).await;
+        sample = jmx_query.select_attributes(source.fetch().await.map_err(|failure| failure.reason)?);
+        sample.retain(|key, _| keys.binary_search(key).is_ok());
     }
 }
 
-async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Result<Sample, Stop> {
-    let begun = Instant::now();
+async fn first_sample(source: &Source, jmx_query: &JmxQuery, should_wait: bool) -> Result<Sample, Stop> {
+    let started_at = Instant::now();
     loop {
-        let is_late = begun.elapsed() >= TIMEOUT;
+        let timed_out = started_at.elapsed() >= TIMEOUT;
         match source.fetch().await {
-            Ok(look) => {
-                let missing = jmx_query.missing(&look);
-                if !waits || missing.is_empty() {
-                    let look = jmx_query.choose(look);
-                    let none = format!(
+            Ok(sample) => {
+                let missing = jmx_query.missing(&sample);
+                if !should_wait || missing.is_empty() {
+                    let sample = jmx_query.select_attributes(sample);
+                    let no_match = format!(
                         "No matched attributes for the queried objects [{}].",
                         jmx_query.names.join(", ")
                     );
-                    return if look.is_empty() {
-                        Err(none.into())
+                    return if sample.is_empty() {
+                        Err(no_match.into())
                     } else {
-                        Ok(look)
+                        Ok(sample)
                     };
                 }
-                if is_late {
+                if timed_out {
                     return Err(Stop::Message(format!(
                         "Could not find all requested object names after {} ms. Missing {}",
                         TIMEOUT.as_millis(),
@@ -150,7 +150,7 @@ async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Resul
                 }
             }
             Err(failure) if failure.is_final => return Err(failure.reason.into()),
-            Err(failure) if is_late => {
+            Err(failure) if timed_out => {
                 return Err(Stop::Message(format!(
                     "Could not connect to JMX url {} after {} ms. {}",
                     source.name,
@@ -165,7 +165,7 @@ async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Resul
 }
 
 impl JmxQuery {
-    fn of(options: &Options) -> Result<JmxQuery, Stop> {
+    fn from_options(options: &Options) -> Result<JmxQuery, Stop> {
         let names = options.values("object-name");
         let names: Vec<String> = if names.is_empty() {
             vec!["*:*".into()]
@@ -173,9 +173,9 @@ impl JmxQuery {
             names.into_iter().map(str::to_owned).collect()
         };
         let parse = |name: &String| {
-            let wrong =
+            let invalid =
                 || format!("{name} is not a valid MBean name: expected domain:key=value,key=value");
-            BeanQuery::parse(name).ok_or_else(wrong)
+            BeanQuery::parse(name).ok_or_else(invalid)
         };
         let queries = names.iter().map(parse).collect::<Result<_, String>>()?;
         let attributes = options.value("attributes")?.map(|list| {
@@ -197,27 +197,27 @@ impl JmxQuery {
     }
 
     /// The MBeans that were requested by exact name but do not exist.
-    fn missing(&self, look: &Sample) -> Vec<String> {
-        let is_there = |query: &BeanQuery| {
-            let mut beans = look.keys().filter_map(|key| key.rsplit_once(':'));
+    fn missing(&self, sample: &Sample) -> Vec<String> {
+        let exists = |query: &BeanQuery| {
+            let mut beans = sample.keys().filter_map(|key| key.rsplit_once(':'));
             query.is_pattern() || beans.any(|(bean, _)| query.matches(bean))
         };
-        let named = self.names.iter().zip(&self.queries);
-        let missing = named.filter(|(_, query)| !is_there(query));
+        let requested = self.names.iter().zip(&self.queries);
+        let missing = requested.filter(|(_, query)| !exists(query));
         missing.map(|(name, _)| name.clone()).collect()
     }
 
-    fn choose(&self, mut look: Sample) -> Sample {
+    fn select_attributes(&self, mut sample: Sample) -> Sample {
         if let Some(attributes) = &self.attributes {
-            look.retain(|key, _| {
+            sample.retain(|key, _| {
                 let attribute = key.rsplit(':').next().unwrap_or_default();
                 attributes.contains(attribute)
             });
         }
-        look
+        sample
     }
 
-    fn print(&self, look: &Sample) -> Result<(), Stop> {
+    fn print(&self, sample: &Sample) -> Result<(), Stop> {
         let now = now_millis();
         let time = match &self.date_format {
             Some(format) => date(format, now)?,
@@ -225,7 +225,7 @@ impl JmxQuery {
         };
         let rows = [("time", time.as_str())].into_iter();
         let rows = rows.chain(
-            look.iter()
+            sample.iter()
                 .map(|(key, value)| (key.as_str(), value.as_str())),
         );
         let lines = |line: fn((&str, &str)) -> String| rows.clone().map(line).collect::<String>();

@@ -25,7 +25,7 @@ pub struct Source {
     url: Url,
     client: Client,
     /// The value of the `Authorization` header.
-    login: Option<Secret>,
+    authorization: Option<Secret>,
 }
 
 /// Why the metrics could not be read.
@@ -36,20 +36,20 @@ pub struct Failure {
 }
 
 impl Source {
-    pub fn of(options: &Options, queries: &[String]) -> Result<Source, String> {
+    pub fn from_options(options: &Options, queries: &[String]) -> Result<Source, String> {
         let name = options.value("jmx-url")?.unwrap_or(DEFAULT);
-        let by_tls = options.value("jmx-ssl-enable")? == Some("true");
+        let use_tls = options.value("jmx-ssl-enable")? == Some("true");
         let address =
             address(name).ok_or_else(|| format!("{name} does not contain a host and port"))?;
-        let scheme = if by_tls || name.starts_with("https://") {
+        let scheme = if use_tls || name.starts_with("https://") {
             "https"
         } else {
             "http"
         };
         let mut path = String::new();
         for query in queries {
-            let joint = if path.is_empty() { '?' } else { '&' };
-            path += &format!("{joint}mbean[]={}", percent::encode(query));
+            let separator = if path.is_empty() { '?' } else { '&' };
+            path += &format!("{separator}mbean[]={}", percent::encode(query));
         }
         let url = Url::parse(&format!("{scheme}://{address}/metrics{path}"))
             .map_err(|reason| format!("{name} {reason}"))?;
@@ -65,7 +65,7 @@ impl Source {
                 tls: tls(options.value("command-config")?)?,
                 ..http::Options::default()
             }),
-            login,
+            authorization: login,
         })
     }
 
@@ -74,7 +74,7 @@ impl Source {
             .header("Accept", "application/json")
             .timeout(TIMEOUT)
             .response_bytes_max(PAGE_BYTES_MAX);
-        if let Some(login) = &self.login {
+        if let Some(login) = &self.authorization {
             request = request.secret_header("Authorization", login.reveal());
         }
         let retriable = |error: http::Error| Failure {
@@ -104,14 +104,14 @@ impl Source {
         }
         let body = response.bytes().await.map_err(retriable)?;
         let page = String::from_utf8_lossy(&body);
-        let look: Option<Sample> = page.lines().map(read).collect();
-        look.ok_or_else(|| {
+        let sample: Option<Sample> = page.lines().map(parse_line).collect();
+        sample.ok_or_else(|| {
             failed("is not the metrics.listener of a Milena node. To read Apache Kafka's JMX port, use Kafka's own tool")
         })
     }
 }
 
-fn read(line: &str) -> Option<(String, String)> {
+fn parse_line(line: &str) -> Option<(String, String)> {
     let series: Value = serde_json::from_str(line).ok()?;
     let (bean, attribute) = (series["bean"].as_str()?, series["attribute"].as_str()?);
     let value = match &series["value"] {

@@ -22,7 +22,7 @@ pub struct NewController {
 
 impl NewController {
     /// From the controller's properties and the `meta.properties` of its metadata directory.
-    pub fn of(properties: &Properties) -> Result<NewController, String> {
+    pub fn from_properties(properties: &Properties) -> Result<NewController, String> {
         Ok(NewController {
             id: node_id(properties)?,
             directory_id: directory_id(properties)?,
@@ -54,8 +54,8 @@ fn node_id(properties: &Properties) -> Result<i32, String> {
     let Some(text) = properties.get("node.id") else {
         return Err(format!("node.id not found in configuration file. {CONFIG_HINT}"));
     };
-    let wrong = |_| format!("For input string: \"{text}\" (node.id is a number)");
-    let id: i32 = text.trim().parse().map_err(wrong)?;
+    let invalid = |_| format!("For input string: \"{text}\" (node.id is a number)");
+    let id: i32 = text.trim().parse().map_err(invalid)?;
     if id < 0 {
         return Err(format!(
             "node.id was negative in configuration file. {CONFIG_HINT}"
@@ -91,7 +91,7 @@ fn directory_id(properties: &Properties) -> Result<Uuid, String> {
 
 /// The controller listeners, at their advertised addresses.
 fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
-    let mut known = BTreeMap::new();
+    let mut addresses = BTreeMap::new();
     for key in ["listeners", "advertised.listeners"] {
         let list = properties.get(key).map(String::as_str).unwrap_or_default();
         for part in list
@@ -99,13 +99,13 @@ fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
             .map(str::trim)
             .filter(|part| !part.is_empty())
         {
-            let wrong = || format!("Unable to parse {part} to a broker endpoint");
-            let (name, address) = part.split_once("://").ok_or_else(wrong)?;
-            let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-            let port: u16 = port.parse().map_err(|_| wrong())?;
+            let invalid = || format!("Unable to parse {part} to a broker endpoint");
+            let (name, address) = part.split_once("://").ok_or_else(invalid)?;
+            let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
+            let port: u16 = port.parse().map_err(|_| invalid())?;
             let host = host.trim_start_matches('[').trim_end_matches(']');
             let host = if host.is_empty() { "localhost" } else { host };
-            known.insert(name.to_uppercase(), (host.to_owned(), port));
+            addresses.insert(name.to_uppercase(), (host.to_owned(), port));
         }
     }
     let Some(names) = properties.get("controller.listener.names") else {
@@ -113,7 +113,7 @@ fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
     };
     let listener = |name: &str| {
         let name = name.trim().to_uppercase();
-        let found = known.get(&name);
+        let found = addresses.get(&name);
         let (host, port) = found.ok_or_else(|| {
             format!("Cannot find information about controller listener name: {name}")
         })?;
@@ -134,9 +134,9 @@ mod tests {
     fn a_controller_is_read_from_its_properties_file() {
         let mut properties = Properties::new();
         let mut set = |key: &str, value: &str| {
-            let before = NewController::of(&properties).unwrap_err();
+            let error = NewController::from_properties(&properties).unwrap_err();
             properties.insert(key.into(), value.into());
-            before
+            error
         };
         assert!(set("node.id", "-1").starts_with("node.id not found in"));
         assert!(set("node.id", "7").starts_with("node.id was negative"));
@@ -159,7 +159,7 @@ mod tests {
         );
         properties.insert("advertised.listeners".into(), "CONTROLLER://[::1]:3".into());
         assert_eq!(
-            NewController::of(&properties).unwrap().to_string(),
+            NewController::from_properties(&properties).unwrap().to_string(),
             "controller 7 with directory id AAAAAAAAAAAAAAAAAAAACQ and endpoints: CONTROLLER://[::1]:3"
         );
     }

@@ -78,10 +78,10 @@ fn run(parsed: &Parsed) -> Result<(), String> {
     {
         return Err(format!("Properties file {path} does not exist."));
     }
-    let properties = connect::of_subcommand(parsed)?;
+    let properties = connect::properties_from_subcommand(parsed)?;
     let client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
-    let done = match parsed.command {
+    let result = match parsed.command {
         "describe" => {
             check_describe(parsed)?;
             crate::progress::run(describe(client, parsed))
@@ -90,15 +90,15 @@ fn run(parsed: &Parsed) -> Result<(), String> {
             if !parsed.has("command-config") {
                 return Err("You must supply the configuration file of the controller you are adding when using add-controller.".into());
             }
-            let new = NewController::of(&properties)?;
-            crate::progress::run(add(client, &new, parsed.has("dry-run")))
+            let controller = NewController::from_properties(&properties)?;
+            crate::progress::run(add(client, &controller, parsed.has("dry-run")))
         }
         _ => {
-            let leaving = ControllerRemoval::of(parsed)?;
-            return crate::progress::run(leaving.remove(client));
+            let removal = ControllerRemoval::from_args(parsed)?;
+            return crate::progress::run(removal.remove(client));
         }
     };
-    done.map_err(|error| output::with_exception(&error))
+    result.map_err(|error| output::with_exception(&error))
 }
 
 fn check_describe(parsed: &Parsed) -> Result<(), String> {
@@ -141,14 +141,14 @@ async fn describe_quorum(client: &mut Client) -> Result<DescribeQuorumResponse, 
     quorum::describe(client, "describeMetadataQuorum", timeout).await
 }
 
-async fn add(mut client: Client, new: &NewController, dry_run: bool) -> Result<(), Error> {
+async fn add(mut client: Client, controller: &NewController, dry_run: bool) -> Result<(), Error> {
     if !dry_run {
         let request = AddRaftVoterRequest {
             cluster_id: None,
             timeout_ms: client.config().api_timeout.as_millis() as i32,
-            voter_id: new.id,
-            voter_directory_id: new.directory_id,
-            listeners: new.listeners.clone(),
+            voter_id: controller.id,
+            voter_directory_id: controller.directory_id,
+            listeners: controller.listeners.clone(),
             ..Default::default()
         };
         let call = async |client: &mut Client| {
@@ -156,15 +156,15 @@ async fn add(mut client: Client, new: &NewController, dry_run: bool) -> Result<(
             let response = connection.call(&request).await?;
             Error::check(response.error_code, response.error_message.as_deref())
         };
-        let made = ErrorCode::DuplicateVoter;
-        client.change("addRaftVoter", made, call).await?;
+        let already_applied = ErrorCode::DuplicateVoter;
+        client.change("addRaftVoter", already_applied, call).await?;
     }
-    let done = if dry_run {
+    let verb = if dry_run {
         "DRY RUN of adding"
     } else {
         "Added"
     };
-    out(format_args!("{done} {new}\n"));
+    out(format_args!("{verb} {controller}\n"));
     Ok(())
 }
 
@@ -177,7 +177,7 @@ struct ControllerRemoval {
 }
 
 impl ControllerRemoval {
-    fn of(parsed: &Parsed) -> Result<ControllerRemoval, String> {
+    fn from_args(parsed: &Parsed) -> Result<ControllerRemoval, String> {
         let id = TOOL.number(parsed, "controller-id", "Integer")?;
         let id: i32 = id.unwrap_or_default();
         if id < 0 {
@@ -207,9 +207,9 @@ impl ControllerRemoval {
                 }
             })?;
         }
-        let done = self.done("removing", "Removed");
+        let verb = self.verb("removing", "Removed");
         out(format_args!(
-            "{done} KRaft controller {id} with directory id {directory}\n"
+            "{verb} KRaft controller {id} with directory id {directory}\n"
         ));
         if !self.unregister {
             return Ok(());
@@ -218,23 +218,23 @@ impl ControllerRemoval {
             let unregistered = cluster::unregister_controller(&mut client, id).await;
             unregistered.map_err(|error| self.still_registered("unregister controller", &error))?;
         }
-        let done = self.done("unregistering", "Unregistered");
-        out(format_args!("{done} KRaft controller {id}\n"));
+        let verb = self.verb("unregistering", "Unregistered");
+        out(format_args!("{verb} KRaft controller {id}\n"));
         Ok(())
     }
 
-    fn done(&self, doing: &str, done: &str) -> String {
+    fn verb(&self, gerund: &str, past_tense: &str) -> String {
         if self.dry_run {
-            format!("DRY RUN of {doing}")
+            format!("DRY RUN of {gerund}")
         } else {
-            done.to_owned()
+            past_tense.to_owned()
         }
     }
 
-    fn still_registered(&self, what: &str, error: &Error) -> String {
+    fn still_registered(&self, action: &str, error: &Error) -> String {
         let (id, command) = (self.id, output::command("kafka-cluster"));
         format!(
-            "Failed to {what} {id}: {error}. To unregister the controller from the cluster, run `{command} unregister-controller --id {id}`."
+            "Failed to {action} {id}: {error}. To unregister the controller from the cluster, run `{command} unregister-controller --id {id}`."
         )
     }
 }

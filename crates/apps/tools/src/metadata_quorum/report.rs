@@ -24,15 +24,15 @@ pub fn status(cluster_id: &str, quorum: &DescribeQuorumResponse) -> Result<Strin
     let partition = partition(quorum)?;
     let leader = leader(partition)?;
     let voters = partition.current_voters.iter();
-    let last = voters
+    let slowest = voters
         .min_by_key(|voter| voter.log_end_offset)
         .unwrap_or(leader);
     let lag_ms = match (
         leader.last_caught_up_timestamp,
-        last.last_caught_up_timestamp,
+        slowest.last_caught_up_timestamp,
     ) {
-        _ if last.replica_id == leader.replica_id => 0,
-        (leader, last) if leader >= 0 && last >= 0 => leader - last,
+        _ if slowest.replica_id == leader.replica_id => 0,
+        (leader, slowest) if leader >= 0 && slowest >= 0 => leader - slowest,
         _ => -1,
     };
     Ok(format!(
@@ -48,7 +48,7 @@ CurrentObservers:       {}
         partition.leader_id,
         partition.leader_epoch,
         partition.high_watermark,
-        leader.log_end_offset - last.log_end_offset,
+        leader.log_end_offset - slowest.log_end_offset,
         replicas(quorum, &partition.current_voters),
         replicas(quorum, &partition.observers),
     ))
@@ -62,8 +62,8 @@ fn replicas(quorum: &DescribeQuorumResponse, replicas: &[ReplicaState]) -> Strin
             id => format!("\"{id}\""),
         };
         let nodes = quorum.nodes.iter();
-        let mine = nodes.filter(|node| node.node_id == replica.replica_id);
-        let endpoints: Vec<String> = mine
+        let matching = nodes.filter(|node| node.node_id == replica.replica_id);
+        let endpoints: Vec<String> = matching
             .flat_map(|node| &node.listeners)
             .map(|l| format!("\"{}://{}\"", l.name, Address::new(l.host.as_str(), l.port)))
             .collect();
@@ -110,9 +110,9 @@ fn row(
     status: &str,
     now: Option<i64>,
 ) -> Result<Vec<String>, String> {
-    let time = |at: i64, what: &str| match now {
-        Some(now) if at >= 0 => ago(now, at, what),
-        _ => Ok(at.max(-1).to_string()),
+    let time = |timestamp: i64, label: &str| match now {
+        Some(now) if timestamp >= 0 => ago(now, timestamp, label),
+        _ => Ok(timestamp.max(-1).to_string()),
     };
     Ok(vec![
         replica.replica_id.to_string(),
@@ -125,12 +125,12 @@ fn row(
     ])
 }
 
-fn ago(now: i64, at: i64, what: &str) -> Result<String, String> {
-    if at > 0 && at <= now {
-        Ok(format!("{} ms ago", now - at))
+fn ago(now: i64, timestamp: i64, label: &str) -> Result<String, String> {
+    if timestamp > 0 && timestamp <= now {
+        Ok(format!("{} ms ago", now - timestamp))
     } else {
         Err(format!(
-            "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {what} timestamp is {at}"
+            "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {label} timestamp is {timestamp}"
         ))
     }
 }

@@ -9,27 +9,27 @@ use super::nodes::Node;
 /// A command: its name, arguments and description, and whether only the interactive shell has it.
 struct Command {
     name: &'static str,
-    follows: &'static str,
-    does: &'static str,
+    arguments: &'static str,
+    description: &'static str,
     shell_only: bool,
 }
 
 /// The number of spaces between two columns of names.
 const GAP: usize = 2;
 
-const fn command(name: &'static str, follows: &'static str, does: &'static str) -> Command {
+const fn command(name: &'static str, arguments: &'static str, description: &'static str) -> Command {
     Command {
         name,
-        follows,
-        does,
+        arguments,
+        description,
         shell_only: false,
     }
 }
 
-const fn shell_only(name: &'static str, follows: &'static str, does: &'static str) -> Command {
+const fn shell_only(name: &'static str, arguments: &'static str, description: &'static str) -> Command {
     Command {
         shell_only: true,
-        ..command(name, follows, does)
+        ..command(name, arguments, description)
     }
 }
 
@@ -80,7 +80,7 @@ impl Outcome {
 pub struct Shell {
     root: Node,
     directory: Vec<String>,
-    typed: Vec<String>,
+    history: Vec<String>,
     /// The width of the terminal. Without a terminal, each name has its own line.
     pub columns: Option<usize>,
 }
@@ -96,14 +96,14 @@ impl Shell {
         Shell {
             root,
             directory: Vec::new(),
-            typed: Vec::new(),
+            history: Vec::new(),
             columns: None,
         }
     }
 
     /// The lines that were typed so far.
-    pub fn typed(&self) -> &[String] {
-        &self.typed
+    pub fn history_lines(&self) -> &[String] {
+        &self.history
     }
 
     /// The completions for the last word of a text: commands or paths.
@@ -114,14 +114,14 @@ impl Shell {
             return matching.map(|name| format!("{name} ")).collect();
         };
         let (parent, start) = word.split_at(word.rfind('/').map_or(0, |slash| slash + 1));
-        let found = self.found(parent);
+        let found = self.resolve(parent);
         let children = found.iter().filter_map(|at| at.node.children()).flatten();
         let matching = children.filter(|(name, _)| name.starts_with(start));
-        let shown = matching.map(|(name, node)| {
+        let completions = matching.map(|(name, node)| {
             let end = if node.children().is_some() { '/' } else { ' ' };
             format!("{parent}{name}{end}")
         });
-        shown.collect()
+        completions.collect()
     }
 
     /// Arranges names in as many columns as fit.
@@ -131,9 +131,9 @@ impl Shell {
             let width_max = self.columns.unwrap_or_default();
             widths.sum::<usize>() <= width_max
         };
-        let all = names.len();
-        let mut by_columns = (1..=all).rev().map(|columns| all.div_ceil(columns));
-        let lines = by_columns.find(fits).unwrap_or(all);
+        let count = names.len();
+        let mut by_columns = (1..=count).rev().map(|columns| count.div_ceil(columns));
+        let lines = by_columns.find(fits).unwrap_or(count);
         let columns: Vec<&[String]> = names.chunks(lines.max(1)).collect();
         let mut text = String::new();
         for line in 0..lines {
@@ -149,36 +149,36 @@ impl Shell {
     }
 
     /// Runs a typed line.
-    pub fn type_line(&mut self, line: &str) -> Outcome {
+    pub fn run_line(&mut self, line: &str) -> Outcome {
         let words = words(line);
         if words.is_empty() {
             return Outcome::Output(String::new());
         }
-        self.typed.push(line.to_owned());
+        self.history.push(line.to_owned());
         self.run(&words, true)
     }
 
     /// Runs a command.
     pub fn run(&mut self, words: &[String], interactive: bool) -> Outcome {
-        let known = |command: &&Command| interactive || !command.shell_only;
+        let is_available = |command: &&Command| interactive || !command.shell_only;
         let Some((name, rest)) = words.split_first() else {
             return Outcome::Output(String::new());
         };
         if !COMMANDS
             .iter()
-            .filter(known)
+            .filter(is_available)
             .any(|command| command.name == name)
         {
-            let all = COMMANDS.iter().filter(known);
-            let all: Vec<String> = all.map(|command| format!("'{}'", command.name)).collect();
+            let available = COMMANDS.iter().filter(is_available);
+            let available: Vec<String> = available.map(|command| format!("'{}'", command.name)).collect();
             let text = format!(
                 "invalid choice: '{name}' (choose from {})\n",
-                all.join(", ")
+                available.join(", ")
             );
             return Outcome::Output(text);
         }
-        let here = [".".to_owned()];
-        let paths: &[String] = if rest.is_empty() { &here } else { rest };
+        let current_dir = [".".to_owned()];
+        let paths: &[String] = if rest.is_empty() { &current_dir } else { rest };
         Outcome::Output(match (&name[..], rest) {
             ("exit", _) => return Outcome::Exit,
             ("cat" | "tree" | "man", []) => "too few arguments\n".into(),
@@ -195,7 +195,7 @@ impl Shell {
     }
 
     /// The nodes that match a path with wildcards.
-    fn found(&self, path: &str) -> Vec<NodeAtPath<'_>> {
+    fn resolve(&self, path: &str) -> Vec<NodeAtPath<'_>> {
         let mut parts = if path.starts_with('/') {
             Vec::new()
         } else {
@@ -213,13 +213,13 @@ impl Shell {
             node: &self.root,
         }];
         for part in &parts {
-            found = found.iter().flat_map(|at| step(at, part)).collect();
+            found = found.iter().flat_map(|at| matching_children(at, part)).collect();
         }
         found
     }
 
     /// Appends the output of `show` for each node that the paths match.
-    fn each(
+    fn for_each_match(
         &self,
         command: &str,
         paths: &[String],
@@ -228,7 +228,7 @@ impl Shell {
     ) -> String {
         let mut text = String::new();
         for path in paths {
-            let found = self.found(path);
+            let found = self.resolve(path);
             if found.is_empty() {
                 let _ = writeln!(text, "{command}: {path}: {missing}");
             }
@@ -239,7 +239,7 @@ impl Shell {
 
     fn cat(&self, paths: &[String]) -> String {
         let missing = "No such file or directory.";
-        self.each("cat", paths, missing, |path, found, text| {
+        self.for_each_match("cat", paths, missing, |path, found, text| {
             match found.node {
                 Node::Directory(_) => drop(writeln!(text, "cat: {path}: Is a directory")),
                 Node::File(_) => found.node.print(0, text),
@@ -249,22 +249,22 @@ impl Shell {
 
     fn tree(&self, paths: &[String]) -> String {
         let missing = "No such file or directory.";
-        self.each("tree", paths, missing, |_, found, text| {
+        self.for_each_match("tree", paths, missing, |_, found, text| {
             found.node.print(0, text)
         })
     }
 
     fn find(&self, paths: &[String]) -> String {
-        fn below(path: &str, node: &Node, text: &mut String) {
+        fn list_recursively(path: &str, node: &Node, text: &mut String) {
             let _ = writeln!(text, "{path}");
             for (name, child) in node.children().into_iter().flatten() {
                 let parent = if path == "/" { "" } else { path };
-                below(&format!("{parent}/{name}"), child, text);
+                list_recursively(&format!("{parent}/{name}"), child, text);
             }
         }
         let missing = "no such file or directory.";
-        self.each("find", paths, missing, |path, found, text| {
-            below(path, found.node, text)
+        self.for_each_match("find", paths, missing, |path, found, text| {
+            list_recursively(path, found.node, text)
         })
     }
 
@@ -272,7 +272,7 @@ impl Shell {
         let mut files = Vec::new();
         let mut directories: Vec<(String, Vec<String>)> = Vec::new();
         let missing = "no such file or directory.";
-        let mut text = self.each("ls", paths, missing, |_, found, _| {
+        let mut text = self.for_each_match("ls", paths, missing, |_, found, _| {
             let name = found.path.last().map_or("/", String::as_str).to_owned();
             match found.node.children() {
                 Some(children) => directories.push((name, children.keys().cloned().collect())),
@@ -296,19 +296,19 @@ impl Shell {
     }
 
     fn cd(&mut self, path: &str) -> String {
-        let found = self.found(path);
-        let (mut text, mut to) = (String::new(), None);
+        let found = self.resolve(path);
+        let (mut text, mut target) = (String::new(), None);
         if found.is_empty() {
             let _ = writeln!(text, "cd: {path}: no such directory.");
         }
         for found in found {
             match found.node {
-                Node::Directory(_) => to = Some(found.path),
+                Node::Directory(_) => target = Some(found.path),
                 Node::File(_) => drop(writeln!(text, "cd: {path}: not a directory.")),
             }
         }
-        if let Some(to) = to {
-            self.directory = to;
+        if let Some(target) = target {
+            self.directory = target;
         }
         text
     }
@@ -319,31 +319,31 @@ impl Shell {
             Some(Ok(count)) => count,
             Some(Err(_)) => return "history takes a number\n".into(),
         };
-        let skipped = self.typed.len().saturating_sub(count);
-        let typed = self.typed.iter().enumerate().skip(skipped);
-        typed
+        let skipped = self.history.len().saturating_sub(count);
+        let entries = self.history.iter().enumerate().skip(skipped);
+        entries
             .map(|(at, line)| format!("{at:5}  {line}\n"))
             .collect()
     }
 }
 
 /// The children that match one part of a path.
-fn step<'a>(at: &NodeAtPath<'a>, part: &str) -> Vec<NodeAtPath<'a>> {
-    let found = |name: &str, node: &'a Node| NodeAtPath {
-        path: at.path.iter().cloned().chain([name.to_owned()]).collect(),
+fn matching_children<'a>(parent: &NodeAtPath<'a>, part: &str) -> Vec<NodeAtPath<'a>> {
+    let child_at = |name: &str, node: &'a Node| NodeAtPath {
+        path: parent.path.iter().cloned().chain([name.to_owned()]).collect(),
         node,
     };
     match wildcard(part) {
-        None => at
+        None => parent
             .node
             .child(part)
-            .map(|node| found(part, node))
+            .map(|node| child_at(part, node))
             .into_iter()
             .collect(),
         Some(pattern) => {
-            let children = at.node.children().into_iter().flatten();
+            let children = parent.node.children().into_iter().flatten();
             let matching = children.filter(|(name, _)| pattern.is_match(name));
-            matching.map(|(name, node)| found(name, node)).collect()
+            matching.map(|(name, node)| child_at(name, node)).collect()
         }
     }
 }
@@ -351,24 +351,24 @@ fn step<'a>(at: &NodeAtPath<'a>, part: &str) -> Vec<NodeAtPath<'a>> {
 /// The pattern of a part with `*`, `?` or `{a,b}`; `None` for a plain name.
 fn wildcard(part: &str) -> Option<Regex> {
     let (mut pattern, mut plain, mut group) = (String::from("^"), true, false);
-    let mut letters = part.chars();
-    while let Some(letter) = letters.next() {
-        let word = match letter {
+    let mut chars = part.chars();
+    while let Some(c) = chars.next() {
+        let word = match c {
             '*' => ".*",
             '?' => ".",
             '{' if !group => "(?:",
             '}' if group => ")",
             ',' if group => "|",
             _ => {
-                let plain = match letter {
-                    '\\' => letters.next().unwrap_or('\\'),
-                    letter => letter,
+                let plain = match c {
+                    '\\' => chars.next().unwrap_or('\\'),
+                    c => c,
                 };
                 pattern += &regex_lite::escape(&plain.to_string());
                 continue;
             }
         };
-        group = (group || letter == '{') && letter != '}';
+        group = (group || c == '{') && c != '}';
         plain = false;
         pattern += word;
     }
@@ -388,17 +388,17 @@ fn width(names: &[String]) -> usize {
 /// Splits a line into words at spaces. Quotes and backslashes work as in a shell.
 fn words(line: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    let mut letters = line.chars();
-    while let Some(letter) = letters.next() {
-        match (letter, quote) {
-            ('\\', _) => word.get_or_insert_default().extend(letters.next()),
+    let mut chars = line.chars();
+    while let Some(c) = chars.next() {
+        match (c, quote) {
+            ('\\', _) => word.get_or_insert_default().extend(chars.next()),
             ('\'' | '"', None) => {
-                quote = Some(letter);
+                quote = Some(c);
                 word.get_or_insert_default();
             }
-            (letter, Some(open)) if letter == open => quote = None,
-            (letter, None) if letter.is_whitespace() => words.extend(word.take()),
-            (letter, _) => word.get_or_insert_default().push(letter),
+            (c, Some(open)) if c == open => quote = None,
+            (c, None) if c.is_whitespace() => words.extend(word.take()),
+            (c, _) => word.get_or_insert_default().push(c),
         }
     }
     words.extend(word);
@@ -408,7 +408,7 @@ fn words(line: &str) -> Vec<String> {
 fn help() -> String {
     let mut text = String::from("Commands of the metadata shell:\n\n");
     for command in &COMMANDS {
-        let _ = writeln!(text, "  {:<10} {}", command.name, command.does);
+        let _ = writeln!(text, "  {:<10} {}", command.name, command.description);
     }
     text
 }
@@ -416,8 +416,8 @@ fn help() -> String {
 fn man(name: &str) -> String {
     match COMMANDS.iter().find(|command| command.name == name) {
         Some(command) => {
-            let usage = format!("{name} {}", command.follows);
-            format!("{name}: {}\n\nusage: {}\n", command.does, usage.trim_end())
+            let usage = format!("{name} {}", command.arguments);
+            format!("{name}: {}\n\nusage: {}\n", command.description, usage.trim_end())
         }
         None => format!("man: unknown command {name}. Type help to get a list of commands.\n"),
     }
@@ -461,7 +461,7 @@ mod tests {
     #[test]
     fn commands_walk_the_tree() {
         let mut shell = shell();
-        check("metadata_shell.txt", |line| shell.type_line(line).text());
+        check("metadata_shell.txt", |line| shell.run_line(line).text());
     }
 
     #[test]
@@ -469,7 +469,7 @@ mod tests {
         let mut shell = shell();
         let mut ls = |columns| {
             shell.columns = Some(columns);
-            shell.type_line("ls image").text()
+            shell.run_line("ls image").text()
         };
         let wide = "acls          configs          producerIds  topics\n\
                     clientQuotas  delegationToken  provenance   \n\

@@ -42,16 +42,16 @@ pub enum KeyResult {
 pub struct Editor<'a> {
     line: Vec<char>,
     /// The position of the cursor.
-    at: usize,
-    before: &'a [String],
+    cursor: usize,
+    history: &'a [String],
     /// The index of the line in the history that is shown; its length for the new line.
-    shown: usize,
+    history_index: usize,
     /// The new line, saved while a history entry is shown.
-    new: Vec<char>,
+    draft: Vec<char>,
 }
 
 /// Reads a key from the terminal's bytes; `None` at the end of input.
-pub fn key(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
+pub fn read_key(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
     Some(match next()? {
         b'\r' | b'\n' => Key::Enter,
         b'\t' => Key::Tab,
@@ -67,15 +67,15 @@ pub fn key(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
         0x10 => Key::Up,
         0x15 => Key::CutBefore,
         0x17 => Key::CutWord,
-        0x1b => escaped(next)?,
+        0x1b => read_escape_sequence(next)?,
         first @ 0x20..0x7f => Key::Char(first.into()),
-        first @ 0xc0.. => letter(first, next)?,
+        first @ 0xc0.. => read_char(first, next)?,
         _ => Key::Other,
     })
 }
 
 /// `ESC [ A`, `ESC O A`, `ESC [ 3 ~` and the like.
-fn escaped(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
+fn read_escape_sequence(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
     if !matches!(next()?, b'[' | b'O') {
         return Some(Key::Other);
     }
@@ -101,7 +101,7 @@ fn escaped(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
 }
 
 /// Reads a multi-byte character.
-fn letter(first: u8, mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
+fn read_char(first: u8, mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
     let mut bytes = vec![first];
     for _ in 1..first.leading_ones().min(4) {
         bytes.push(next()?);
@@ -111,40 +111,40 @@ fn letter(first: u8, mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
 }
 
 impl<'a> Editor<'a> {
-    pub fn new(before: &'a [String]) -> Editor<'a> {
+    pub fn new(history: &'a [String]) -> Editor<'a> {
         Editor {
             line: Vec::new(),
-            at: 0,
-            before,
-            shown: before.len(),
-            new: Vec::new(),
+            cursor: 0,
+            history,
+            history_index: history.len(),
+            draft: Vec::new(),
         }
     }
 
     /// Handles a key. `complete` returns the completions for the last word of a text.
     pub fn press(&mut self, key: Key, complete: impl Fn(&str) -> Vec<String>) -> KeyResult {
         match key {
-            Key::Char(letter) => {
-                self.line.insert(self.at, letter);
-                self.at += 1;
+            Key::Char(c) => {
+                self.line.insert(self.cursor, c);
+                self.cursor += 1;
             }
             Key::Enter => return KeyResult::Entered(self.line.iter().collect()),
             Key::Interrupt => return KeyResult::Interrupted,
             Key::EndOfInput if self.line.is_empty() => return KeyResult::Ended,
             Key::Tab => return self.complete(complete),
-            Key::Backspace if self.at > 0 => self.cut(self.at - 1, self.at),
-            Key::Delete | Key::EndOfInput if self.at < self.line.len() => {
-                self.cut(self.at, self.at + 1)
+            Key::Backspace if self.cursor > 0 => self.cut(self.cursor - 1, self.cursor),
+            Key::Delete | Key::EndOfInput if self.cursor < self.line.len() => {
+                self.cut(self.cursor, self.cursor + 1)
             }
-            Key::Left => self.at = self.at.saturating_sub(1),
-            Key::Right => self.at = self.line.len().min(self.at + 1),
-            Key::LineStart => self.at = 0,
-            Key::LineEnd => self.at = self.line.len(),
-            Key::CutBefore => self.cut(0, self.at),
-            Key::CutAfter => self.cut(self.at, self.line.len()),
-            Key::CutWord => self.cut(self.word_start(), self.at),
-            Key::Up if self.shown > 0 => self.show(self.shown - 1),
-            Key::Down if self.shown < self.before.len() => self.show(self.shown + 1),
+            Key::Left => self.cursor = self.cursor.saturating_sub(1),
+            Key::Right => self.cursor = self.line.len().min(self.cursor + 1),
+            Key::LineStart => self.cursor = 0,
+            Key::LineEnd => self.cursor = self.line.len(),
+            Key::CutBefore => self.cut(0, self.cursor),
+            Key::CutAfter => self.cut(self.cursor, self.line.len()),
+            Key::CutWord => self.cut(self.word_start(), self.cursor),
+            Key::Up if self.history_index > 0 => self.show(self.history_index - 1),
+            Key::Down if self.history_index < self.history.len() => self.show(self.history_index + 1),
             _ => {}
         }
         KeyResult::Edited
@@ -152,58 +152,58 @@ impl<'a> Editor<'a> {
 
     /// The part of the line that fits into the terminal, and the column of the cursor.
     pub fn view(&self, columns: usize) -> (String, usize) {
-        let first = (self.at + 1).saturating_sub(columns);
-        let seen = self.line.iter().skip(first).take(columns).collect();
-        (seen, self.at - first)
+        let first = (self.cursor + 1).saturating_sub(columns);
+        let visible = self.line.iter().skip(first).take(columns).collect();
+        (visible, self.cursor - first)
     }
 
     fn cut(&mut self, from: usize, to: usize) {
         self.line.drain(from..to);
-        self.at = from;
+        self.cursor = from;
     }
 
     fn word_start(&self) -> usize {
-        let before = &self.line[..self.at];
-        let end = before.iter().rposition(|letter| *letter != ' ');
+        let before = &self.line[..self.cursor];
+        let end = before.iter().rposition(|c| *c != ' ');
         let blank = before[..end.unwrap_or(0)]
             .iter()
-            .rposition(|letter| *letter == ' ');
+            .rposition(|c| *c == ' ');
         blank.map_or(0, |blank| blank + 1)
     }
 
-    fn show(&mut self, which: usize) {
-        if self.shown == self.before.len() {
-            self.new = std::mem::take(&mut self.line);
+    fn show(&mut self, index: usize) {
+        if self.history_index == self.history.len() {
+            self.draft = std::mem::take(&mut self.line);
         }
-        self.shown = which;
-        self.line = match self.before.get(which) {
+        self.history_index = index;
+        self.line = match self.history.get(index) {
             Some(line) => line.chars().collect(),
-            None => std::mem::take(&mut self.new),
+            None => std::mem::take(&mut self.draft),
         };
-        self.at = self.line.len();
+        self.cursor = self.line.len();
     }
 
     /// Completes the last word to the common prefix of all completions.
     fn complete(&mut self, complete: impl Fn(&str) -> Vec<String>) -> KeyResult {
-        let text: String = self.line[..self.at].iter().collect();
+        let text: String = self.line[..self.cursor].iter().collect();
         let start = text.rfind(' ').map_or(0, |blank| blank + 1);
-        let typed = text[start..].chars().count();
+        let typed_length = text[start..].chars().count();
         let choices = complete(&text);
         let Some(first) = choices.first() else {
             return KeyResult::Edited;
         };
-        let agree = |count: &usize| {
+        let is_common_prefix = |count: &usize| {
             let head: String = first.chars().take(*count).collect();
             choices.iter().all(|choice| choice.starts_with(&head))
         };
-        let all = (0..=first.chars().count()).rev().find(agree).unwrap_or(0);
-        if all <= typed && choices.len() > 1 {
+        let common_length = (0..=first.chars().count()).rev().find(is_common_prefix).unwrap_or(0);
+        if common_length <= typed_length && choices.len() > 1 {
             return KeyResult::Choices(choices);
         }
-        let more: Vec<char> = first.chars().take(all).skip(typed).collect();
-        let at = self.at;
-        self.at += more.len();
-        self.line.splice(at..at, more);
+        let suffix: Vec<char> = first.chars().take(common_length).skip(typed_length).collect();
+        let at = self.cursor;
+        self.cursor += suffix.len();
+        self.line.splice(at..at, suffix);
         KeyResult::Edited
     }
 }
@@ -221,18 +221,18 @@ mod tests {
     }
 
     /// Types the bytes. Returns the result of the last key, and the line with `|` at the cursor.
-    fn typed(before: &[&str], bytes: &str) -> (KeyResult, String) {
-        let before: Vec<String> = before.iter().map(ToString::to_string).collect();
-        let mut editor = Editor::new(&before);
+    fn type_keys(history: &[&str], bytes: &str) -> (KeyResult, String) {
+        let history: Vec<String> = history.iter().map(ToString::to_string).collect();
+        let mut editor = Editor::new(&history);
         let mut bytes = bytes.bytes();
         let mut last = KeyResult::Edited;
-        while let Some(key) = key(|| bytes.next()) {
+        while let Some(key) = read_key(|| bytes.next()) {
             last = editor.press(key, complete);
         }
-        let (mut seen, column) = editor.view(80);
-        let at = seen.char_indices().nth(column).map(|(at, _)| at);
-        seen.insert(at.unwrap_or(seen.len()), '|');
-        (last, seen)
+        let (mut visible, column) = editor.view(80);
+        let at = visible.char_indices().nth(column).map(|(at, _)| at);
+        visible.insert(at.unwrap_or(visible.len()), '|');
+        (last, visible)
     }
 
     #[test]
@@ -249,37 +249,37 @@ mod tests {
         ];
         for (bytes, line) in cases {
             assert_eq!(
-                typed(&[], bytes),
+                type_keys(&[], bytes),
                 (KeyResult::Edited, line.into()),
                 "{bytes:?}"
             );
         }
-        assert_eq!(typed(&[], "ls\r").0, KeyResult::Entered("ls".into()));
-        assert_eq!(typed(&[], "ls\x03").0, KeyResult::Interrupted);
-        assert_eq!(typed(&[], "\x04").0, KeyResult::Ended);
+        assert_eq!(type_keys(&[], "ls\r").0, KeyResult::Entered("ls".into()));
+        assert_eq!(type_keys(&[], "ls\x03").0, KeyResult::Interrupted);
+        assert_eq!(type_keys(&[], "\x04").0, KeyResult::Ended);
     }
 
     #[test]
     fn browsing_history_preserves_the_new_line() {
-        let before = ["ls", "pwd"];
-        assert_eq!(typed(&before, "ca\x1b[A").1, "pwd|");
-        assert_eq!(typed(&before, "ca\x1b[A\x1b[A\x1b[A").1, "ls|");
-        assert_eq!(typed(&before, "ca\x1b[A\x1b[A\x1b[B\x1b[B").1, "ca|");
+        let history = ["ls", "pwd"];
+        assert_eq!(type_keys(&history, "ca\x1b[A").1, "pwd|");
+        assert_eq!(type_keys(&history, "ca\x1b[A\x1b[A\x1b[A").1, "ls|");
+        assert_eq!(type_keys(&history, "ca\x1b[A\x1b[A\x1b[B\x1b[B").1, "ca|");
     }
 
     #[test]
     fn a_word_is_completed_to_the_common_prefix() {
-        assert_eq!(typed(&[], "ls t\t").1, "ls topics/|");
+        assert_eq!(type_keys(&[], "ls t\t").1, "ls topics/|");
         let choices = vec!["configs/".into(), "cluster/".into()];
-        assert_eq!(typed(&[], "ls c\t").0, KeyResult::Choices(choices));
-        assert_eq!(typed(&[], "ls x\t").1, "ls x|");
+        assert_eq!(type_keys(&[], "ls c\t").0, KeyResult::Choices(choices));
+        assert_eq!(type_keys(&[], "ls x\t").1, "ls x|");
     }
 
     #[test]
     fn a_long_line_scrolls_to_the_cursor() {
         let mut editor = Editor::new(&[]);
-        for letter in "abcdefgh".chars() {
-            editor.press(Key::Char(letter), complete);
+        for c in "abcdefgh".chars() {
+            editor.press(Key::Char(c), complete);
         }
         assert_eq!(editor.view(4), ("fgh".into(), 3));
         editor.press(Key::LineStart, complete);

@@ -55,19 +55,19 @@ pub fn main(args: Vec<String>) -> i32 {
 
 /// Parses flags and the command after them. Flags after the command belong to the command.
 fn parse(args: &[String]) -> Result<(String, Vec<String>), Stop> {
-    let taken = |flag: &String| matches!(&flag[..], "--snapshot" | "-s");
+    let is_snapshot_flag = |flag: &String| matches!(&flag[..], "--snapshot" | "-s");
     let flags = match args.first() {
-        Some(first) if taken(first) => 2.min(args.len()),
+        Some(first) if is_snapshot_flag(first) => 2.min(args.len()),
         Some(first) if first.starts_with('-') => 1,
         _ => 0,
     };
     let (mut flags, mut words) = (args[..flags].to_vec(), args[flags..].to_vec());
     // The snapshot may also be named after the command.
-    if let Some(at) = words.iter().position(taken) {
+    if let Some(at) = words.iter().position(is_snapshot_flag) {
         flags.extend(words.drain(at..(at + 2).min(words.len())));
     }
     if flags.is_empty() {
-        return Err(flat::wrong(&TOOL, "argument --snapshot/-s is required"));
+        return Err(flat::usage_error(&TOOL, "argument --snapshot/-s is required"));
     }
     let parsed = flat::parse(&TOOL, &flags, &[])?;
     let snapshot = parsed.value("snapshot").unwrap_or_default();
@@ -81,8 +81,8 @@ fn run(args: &[String]) -> Result<(), Stop> {
     let image = load(path)?;
     let mut shell = Shell::new(Node::root(&image));
     if !words.is_empty() {
-        let done = shell.run(&words, false);
-        out(done.text());
+        let outcome = shell.run(&words, false);
+        out(outcome.text());
         return Ok(());
     }
     interactive(&mut shell)
@@ -114,23 +114,23 @@ fn load(path: &Path) -> Result<Image, Stop> {
 
 /// Replays the records of a file from an offset on.
 pub(crate) fn replay(loader: &mut Loader, path: &Path, from: Offset) -> Result<(), String> {
-    let shown = path.display();
+    let path_text = path.display();
     let bytes = std::fs::read(path).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => format!("java.nio.file.NoSuchFileException: {shown}"),
-        _ => format!("{shown}: {error}"),
+        std::io::ErrorKind::NotFound => format!("java.nio.file.NoSuchFileException: {path_text}"),
+        _ => format!("{path_text}: {error}"),
     })?;
-    let broken = |reason: &dyn std::fmt::Display| format!("{shown} can't be read: {reason}");
+    let unreadable = |reason: &dyn std::fmt::Display| format!("{path_text} can't be read: {reason}");
     for batch in batches(bytes.into()) {
-        let batch = batch.map_err(|error| broken(&error))?;
+        let batch = batch.map_err(|error| unreadable(&error))?;
         let header = batch.header();
         if header.is_control() || header.last_offset() < from {
             continue;
         }
         let mut records = Vec::new();
         for record in batch.records(Limits::default()) {
-            let value = record.map_err(|error| broken(&error))?.value;
+            let value = record.map_err(|error| unreadable(&error))?.value;
             let record = MetadataRecord::decode(&value.unwrap_or_default());
-            records.push(record.map_err(|error| broken(&error))?);
+            records.push(record.map_err(|error| unreadable(&error))?);
         }
         let last = Provenance {
             offset: header.last_offset(),
@@ -138,7 +138,7 @@ pub(crate) fn replay(loader: &mut Loader, path: &Path, from: Offset) -> Result<(
             timestamp: header.max_timestamp(),
         };
         let loaded = loader.load_batch(&records, last);
-        loaded.map_err(|error| broken(&error))?;
+        loaded.map_err(|error| unreadable(&error))?;
     }
     Ok(())
 }
@@ -158,7 +158,7 @@ fn interactive(shell: &mut Shell) -> Result<(), Stop> {
             return Ok(());
         };
         let line = line.map_err(|error| format!("standard input: {error}"))?;
-        match shell.type_line(&line) {
+        match shell.run_line(&line) {
             Outcome::Exit => return Ok(()),
             Outcome::Output(text) => out(text),
         }

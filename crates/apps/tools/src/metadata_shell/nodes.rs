@@ -23,7 +23,7 @@ fn directory(children: impl IntoIterator<Item = (String, Node)>) -> Node {
     Node::Directory(Rc::new(children.into_iter().collect()))
 }
 
-fn named<const N: usize>(children: [(&str, Node); N]) -> Node {
+fn directory_of<const N: usize>(children: [(&str, Node); N]) -> Node {
     directory(children.map(|(name, node)| (name.to_owned(), node)))
 }
 
@@ -33,11 +33,11 @@ fn file(text: impl std::fmt::Display) -> Node {
 
 impl Node {
     pub fn root(image: &Image) -> Node {
-        let local = named([
+        let local = directory_of([
             ("commitId", file("unknown")),
             ("version", file(output::version())),
         ]);
-        named([("image", of_image(image)), ("local", local)])
+        directory_of([("image", image_node(image)), ("local", local)])
     }
 
     pub fn child(&self, name: &str) -> Option<&Node> {
@@ -59,7 +59,7 @@ impl Node {
     pub fn print(&self, depth: usize, text: &mut String) {
         let indent = depth * 2;
         match self {
-            Node::File(what) => drop(writeln!(text, "{:indent$}{what}", "")),
+            Node::File(content) => drop(writeln!(text, "{:indent$}{content}", "")),
             Node::Directory(children) => {
                 for (name, child) in &**children {
                     let _ = writeln!(text, "{:indent$}{name}:", "");
@@ -70,21 +70,21 @@ impl Node {
     }
 }
 
-fn of_image(image: &Image) -> Node {
+fn image_node(image: &Image) -> Node {
     let acls = image.security.acls.iter();
-    let acls = directory(acls.map(|(id, acl)| (id.to_string(), file(of_acl(acl)))));
+    let acls = directory(acls.map(|(id, acl)| (id.to_string(), file(acl_text(acl)))));
     let tokens = image.security.tokens.values();
-    let tokens = tokens.map(|token| (token.token_id.to_string(), file(of_token(token))));
+    let tokens = tokens.map(|token| (token.token_id.to_string(), file(token_text(token))));
     let brokers = image.cluster.brokers.values();
-    let brokers = brokers.map(|broker| (broker.id.to_string(), file(of_broker(broker))));
+    let brokers = brokers.map(|broker| (broker.id.to_string(), file(broker_text(broker))));
     let controllers = image.cluster.controllers.values();
-    let controllers = controllers.map(|node| (node.id.to_string(), file(of_controller(node))));
-    named([
-        ("acls", named([("byId", acls)])),
+    let controllers = controllers.map(|node| (node.id.to_string(), file(controller_text(node))));
+    directory_of([
+        ("acls", directory_of([("byId", acls)])),
         ("clientQuotas", quotas(image)),
         (
             "cluster",
-            named([
+            directory_of([
                 ("brokers", directory(brokers)),
                 ("controllers", directory(controllers)),
             ]),
@@ -94,7 +94,7 @@ fn of_image(image: &Image) -> Node {
         ("features", features(image)),
         (
             "producerIds",
-            named([("nextProducerId", file(image.next_producer_id.unwrap_or(-1)))]),
+            directory_of([("nextProducerId", file(image.next_producer_id.unwrap_or(-1)))]),
         ),
         ("provenance", file(provenance(image))),
         ("scram", scram(image)),
@@ -183,32 +183,32 @@ fn features(image: &Image) -> Node {
 }
 
 fn scram(image: &Image) -> Node {
-    let of = |mechanism: i8| {
+    let mechanism_node = |mechanism: i8| {
         let all = image.security.scram.iter();
-        let own = all.filter(|((one, _), _)| *one == mechanism);
-        directory(own.map(|((_, user), credential)| (user.to_string(), file(of_scram(credential)))))
+        let credentials = all.filter(|((other, _), _)| *other == mechanism);
+        directory(credentials.map(|((_, user), credential)| (user.to_string(), file(scram_text(credential)))))
     };
-    named([("SCRAM-SHA-256", of(1)), ("SCRAM-SHA-512", of(2))])
+    directory_of([("SCRAM-SHA-256", mechanism_node(1)), ("SCRAM-SHA-512", mechanism_node(2))])
 }
 
 fn topics(image: &Image) -> Node {
     let (mut by_id, mut by_name) = (BTreeMap::new(), BTreeMap::new());
     for topic in image.topics.iter() {
-        let node = of_topic(topic);
+        let node = topic_node(topic);
         by_id.insert(topic.id.to_string(), node.clone());
         by_name.insert(topic.name.to_string(), node);
     }
-    named([("byId", directory(by_id)), ("byName", directory(by_name))])
+    directory_of([("byId", directory(by_id)), ("byName", directory(by_name))])
 }
 
-fn of_topic(topic: &Topic) -> Node {
+fn topic_node(topic: &Topic) -> Node {
     let partitions = topic.partitions.iter();
-    let partitions = partitions.map(|(index, one)| (index.to_string(), file(of_partition(one))));
-    let own = [
+    let partitions = partitions.map(|(index, partition)| (index.to_string(), file(partition_text(partition))));
+    let attributes = [
         ("id".to_owned(), file(topic.id)),
         ("name".to_owned(), file(&topic.name)),
     ];
-    directory(partitions.chain(own))
+    directory(partitions.chain(attributes))
 }
 
 /// `[a, b]`
@@ -217,23 +217,23 @@ fn list<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     format!("[{}]", items.join(", "))
 }
 
-fn of_partition(one: &Partition) -> String {
-    let recovery = match one.leader_recovery_state {
+fn partition_text(partition: &Partition) -> String {
+    let recovery = match partition.leader_recovery_state {
         LeaderRecoveryState::Recovered => "RECOVERED",
         LeaderRecoveryState::Recovering => "RECOVERING",
     };
     format!(
         "PartitionRegistration(replicas={}, directories={}, isr={}, removingReplicas={}, addingReplicas={}, elr={}, lastKnownElr={}, leader={}, leaderRecoveryState={recovery}, leaderEpoch={}, partitionEpoch={})",
-        list(&one.replicas),
-        list(&one.directories),
-        list(&one.isr),
-        list(&one.removing_replicas),
-        list(&one.adding_replicas),
-        list(&one.elr),
-        list(&one.last_known_elr),
-        one.leader,
-        one.leader_epoch,
-        one.partition_epoch,
+        list(&partition.replicas),
+        list(&partition.directories),
+        list(&partition.isr),
+        list(&partition.removing_replicas),
+        list(&partition.adding_replicas),
+        list(&partition.elr),
+        list(&partition.last_known_elr),
+        partition.leader,
+        partition.leader_epoch,
+        partition.partition_epoch,
     )
 }
 
@@ -258,7 +258,7 @@ fn supported(features: &BTreeMap<Str, VersionRange>) -> String {
     format!("{{{}}}", ranges.join(", "))
 }
 
-fn of_broker(broker: &Broker) -> String {
+fn broker_text(broker: &Broker) -> String {
     let rack = match &broker.rack {
         Some(rack) => format!("Optional[{rack}]"),
         None => "Optional.empty".into(),
@@ -278,7 +278,7 @@ fn of_broker(broker: &Broker) -> String {
     )
 }
 
-fn of_controller(node: &ControllerNode) -> String {
+fn controller_text(node: &ControllerNode) -> String {
     format!(
         "ControllerRegistration(id={}, incarnationId={}, zkMigrationReady={}, listeners={}, supportedFeatures={})",
         node.id,
@@ -289,7 +289,7 @@ fn of_controller(node: &ControllerNode) -> String {
     )
 }
 
-fn of_scram(credential: &UserScramCredentialRecord) -> String {
+fn scram_text(credential: &UserScramCredentialRecord) -> String {
     let hex = |bytes: &[u8]| {
         bytes.iter().fold(String::new(), |mut text, byte| {
             let _ = write!(text, "{byte:02x}");
@@ -315,7 +315,7 @@ fn code(names: &[&'static str], code: i8) -> &'static str {
         .unwrap_or("UNKNOWN")
 }
 
-fn of_acl(acl: &AccessControlEntryRecord) -> String {
+fn acl_text(acl: &AccessControlEntryRecord) -> String {
     let resources = [
         "TOPIC",
         "GROUP",
@@ -353,7 +353,7 @@ fn of_acl(acl: &AccessControlEntryRecord) -> String {
     )
 }
 
-fn of_token(token: &DelegationTokenRecord) -> String {
+fn token_text(token: &DelegationTokenRecord) -> String {
     let renewers: Vec<&str> = token.renewers.iter().map(Str::as_str).collect();
     format!(
         "DelegationTokenDatatokenId={}(owner={}(tokenRequester={}(renewers={}, issueTimestamp={}, maxTimestamp={}), expiryTimestamp={}",

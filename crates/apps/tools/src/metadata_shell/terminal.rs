@@ -7,7 +7,7 @@ use rustix::termios::{
 };
 
 use super::commands::{Outcome, Shell};
-use super::editor::{Editor, KeyResult, key};
+use super::editor::{Editor, KeyResult, read_key};
 use crate::output::out;
 
 const PROMPT: &str = ">> ";
@@ -17,25 +17,25 @@ const COLUMNS: usize = 80;
 /// While this value lives, the terminal is in raw mode.
 struct RawMode {
     stdin: Stdin,
-    before: Termios,
+    original: Termios,
 }
 
 impl RawMode {
     fn new() -> Option<RawMode> {
         let stdin = stdin();
-        let before = tcgetattr(&stdin).ok()?;
-        let mut raw = before.clone();
+        let original = tcgetattr(&stdin).ok()?;
+        let mut raw = original.clone();
         raw.local_modes
             .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG | LocalModes::IEXTEN);
         raw.input_modes.remove(InputModes::ICRNL | InputModes::IXON);
         tcsetattr(&stdin, OptionalActions::Drain, &raw).ok()?;
-        Some(RawMode { stdin, before })
+        Some(RawMode { stdin, original })
     }
 }
 
 impl Drop for RawMode {
     fn drop(&mut self) {
-        let _ = tcsetattr(&self.stdin, OptionalActions::Drain, &self.before);
+        let _ = tcsetattr(&self.stdin, OptionalActions::Drain, &self.original);
     }
 }
 
@@ -49,7 +49,7 @@ pub fn columns() -> usize {
 pub fn serve(shell: &mut Shell) {
     while let Some(line) = read_line(shell) {
         shell.columns = Some(columns());
-        match shell.type_line(&line) {
+        match shell.run_line(&line) {
             Outcome::Exit => return,
             Outcome::Output(text) => out(text),
         }
@@ -59,12 +59,12 @@ pub fn serve(shell: &mut Shell) {
 fn read_line(shell: &Shell) -> Option<String> {
     let raw = RawMode::new()?;
     let mut bytes = raw.stdin.lock().bytes();
-    let mut editor = Editor::new(shell.typed());
+    let mut editor = Editor::new(shell.history_lines());
     loop {
-        let (seen, at) = editor.view(columns().saturating_sub(PROMPT.len() + 1).max(1));
-        let column = PROMPT.len() + at;
-        out(format_args!("\r{PROMPT}{seen}\x1b[K\r\x1b[{column}C"));
-        let key = key(|| bytes.next()?.ok())?;
+        let (visible, cursor) = editor.view(columns().saturating_sub(PROMPT.len() + 1).max(1));
+        let column = PROMPT.len() + cursor;
+        out(format_args!("\r{PROMPT}{visible}\x1b[K\r\x1b[{column}C"));
+        let key = read_key(|| bytes.next()?.ok())?;
         match editor.press(key, |text| shell.completions(text)) {
             KeyResult::Edited => {}
             KeyResult::Choices(words) => out(format_args!("\n{}", shell.table(&words))),

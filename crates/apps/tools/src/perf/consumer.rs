@@ -6,7 +6,7 @@ use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription};
 use milena_client::{Client, ClientConfig, Consumer, Metric};
 use milena_protocol::Str;
 
-use super::stop;
+use super::to_stop;
 use crate::connect::{self, Properties};
 use crate::filter::NameFilter;
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
@@ -32,7 +32,7 @@ pub const SPEC: Spec = Spec {
             "size",
             "Fetch at most this many bytes of a partition in one response.",
         )
-        .or("1048576"),
+        .with_default("1048576"),
         value(
             "command-property",
             "prop1=val1",
@@ -47,7 +47,7 @@ pub const SPEC: Spec = Spec {
             "size",
             "Ignored: the operating system chooses the size of the socket's buffer.",
         )
-        .or("2097152"),
+        .with_default("2097152"),
         value(
             "consumer.config",
             "config file",
@@ -62,7 +62,7 @@ pub const SPEC: Spec = Spec {
         switch("show-detailed-stats", "Print a line for each reporting interval."),
         value("timeout", "milliseconds", "Exit if no record arrives for this many milliseconds.")
             .optional()
-            .or("10000"),
+            .with_default("10000"),
         value("messages", "count", "Deprecated: use --num-records."),
         value(
             "num-records",
@@ -74,13 +74,13 @@ pub const SPEC: Spec = Spec {
             "interval_ms",
             "Print a line after each interval of this many milliseconds.",
         )
-        .or("5000"),
+        .with_default("5000"),
         value(
             "date-format",
             "date format",
             "Print times in this format, with the letters y, M, d, H, m, s and S of Java's SimpleDateFormat.",
         )
-        .or(DATE_FORMAT),
+        .with_default(DATE_FORMAT),
         switch("hide-header", "Omit the header line."),
     ],
 };
@@ -95,10 +95,10 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
-    for (one, other) in [("topic", "include"), ("num-records", "messages")] {
-        if options.count_of(&[one, other]) != 1 {
+    for (first, other) in [("topic", "include"), ("num-records", "messages")] {
+        if options.count_of(&[first, other]) != 1 {
             let text =
-                format!("Exactly one of the following arguments is required: [{one}], [{other}]");
+                format!("Exactly one of the following arguments is required: [{first}], [{other}]");
             return Err(Stop::Usage(text));
         }
     }
@@ -156,17 +156,17 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     check(&options)?;
     let properties = properties(&options)?;
     let id = properties["client.id"].clone();
-    let config = ConsumerConfig::new(&properties).map_err(stop)?;
-    let client = ClientConfig::new(&properties).map_err(stop)?;
-    let client = Client::new(client, connect::seed()).with_notice(connect::warn);
+    let config = ConsumerConfig::new(&properties).map_err(to_stop)?;
+    let client = ClientConfig::new(&properties).map_err(to_stop)?;
+    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     let subscription = match options.value("topic")? {
         Some(topic) => Subscription::Topics(vec![Str::copy(topic)]),
         None => {
             let filter = NameFilter::new(options.value("include")?.unwrap_or_default())?;
-            Subscription::Pattern(Box::new(move |name| filter.takes(name)))
+            Subscription::Pattern(Box::new(move |name| filter.matches(name)))
         }
     };
-    let plan = Plan::of(&options)?;
+    let plan = Plan::from_options(&options)?;
     if options.has("messages") {
         out("Warning: --messages is deprecated. Use --num-records instead.\n");
     }
@@ -177,10 +177,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         out(header(plan.detailed));
     }
     milena_client::run(async move {
-        let consumer = Consumer::new(client, config, subscription).map_err(stop)?;
+        let consumer = Consumer::new(client, config, subscription).map_err(to_stop)?;
         let metrics = measure(consumer, &plan).await?;
         if options.has("print-metrics") {
-            output::metrics(&metrics, &id);
+            output::print_metrics(&metrics, &id);
         }
         Ok::<(), Stop>(())
     })?;
@@ -207,7 +207,7 @@ struct Plan {
 }
 
 impl Plan {
-    fn of(options: &Options) -> Result<Plan, Stop> {
+    fn from_options(options: &Options) -> Result<Plan, Stop> {
         let records = options
             .number::<u64>("num-records")?
             .or(options.number("messages")?);
@@ -244,10 +244,10 @@ impl Totals {
 
 async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Stop> {
     let (start, started_ms) = (Instant::now(), milena_client::now_millis());
-    let (mut all, mut window) = (Totals::default(), Totals::default());
-    let mut joined: Option<Duration> = None;
+    let (mut total, mut window) = (Totals::default(), Totals::default());
+    let mut join_time: Option<Duration> = None;
     let (mut last_record, mut window_start, mut join_reported) = (start, start, Duration::ZERO);
-    while all.records < plan.records {
+    while total.records < plan.records {
         if last_record.elapsed() > plan.timeout {
             out(format_args!(
                 "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can use the --timeout option to increase the timeout.\n",
@@ -256,26 +256,26 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
             break;
         }
         let polled = consumer.poll(Duration::from_millis(100), usize::MAX).await;
-        let records = polled.map_err(stop)?;
+        let records = polled.map_err(to_stop)?;
         let now = Instant::now();
-        if joined.is_none() && !consumer.assignment().is_empty() {
-            joined = Some(now - start);
+        if join_time.is_none() && !consumer.assignment().is_empty() {
+            join_time = Some(now - start);
         }
         if !records.is_empty() {
             last_record = now;
         }
         for record in records {
-            all.add(&record);
+            total.add(&record);
             window.add(&record);
             if now - window_start < plan.interval {
                 continue;
             }
-            let join = joined.unwrap_or_default() - join_reported;
+            let join = join_time.unwrap_or_default() - join_reported;
             join_reported += join;
             if plan.detailed {
-                let when = date(&plan.date_format, milena_client::now_millis())?;
-                let lead = format!("{when}, 0");
-                out(progress(&lead, all, window, now - window_start, join));
+                let time = date(&plan.date_format, milena_client::now_millis())?;
+                let prefix = format!("{time}, 0");
+                out(progress(&prefix, total, window, now - window_start, join));
             }
             (window, window_start) = (Totals::default(), now);
         }
@@ -284,17 +284,17 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
     if !plan.detailed {
         let times = [started_ms, milena_client::now_millis()].map(|ms| date(&plan.date_format, ms));
         let [from, to] = times;
-        let lead = format!("{}, {}", from?, to?);
-        let joined = joined.unwrap_or_default();
-        out(progress(&lead, all, all, elapsed, joined));
+        let prefix = format!("{}, {}", from?, to?);
+        let join_time = join_time.unwrap_or_default();
+        out(progress(&prefix, total, total, elapsed, join_time));
     }
     let metrics = consumer.metrics();
-    consumer.close().await.map_err(stop)?;
+    consumer.close().await.map_err(to_stop)?;
     Ok(metrics)
 }
 
 /// A line with totals and rates. `joining` is the part of `elapsed` that the consumer waited for its partitions.
-fn progress(lead: &str, all: Totals, window: Totals, elapsed: Duration, joining: Duration) -> String {
+fn progress(prefix: &str, total: Totals, window: Totals, elapsed: Duration, joining: Duration) -> String {
     let fetching = elapsed.saturating_sub(joining);
     let rate = |amount: f64, time: Duration| match time.as_millis() {
         0 => 0.0,
@@ -302,10 +302,10 @@ fn progress(lead: &str, all: Totals, window: Totals, elapsed: Duration, joining:
     };
     let count = window.records as f64;
     format!(
-        "{lead}, {:.4}, {:.4}, {}, {:.4}, {}, {}, {:.4}, {:.4}\n",
-        all.mb(),
+        "{prefix}, {:.4}, {:.4}, {}, {:.4}, {}, {}, {:.4}, {:.4}\n",
+        total.mb(),
         rate(window.mb(), elapsed),
-        all.records,
+        total.records,
         rate(count, elapsed),
         joining.as_millis(),
         fetching.as_millis(),

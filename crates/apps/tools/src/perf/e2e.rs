@@ -9,8 +9,8 @@ use milena_client::{Client, ClientConfig, Consumer, Error, Producer};
 use milena_protocol::Str;
 use milena_protocol::create_topics_request::CreatableTopic;
 
-use super::figures::percentile;
-use super::stop;
+use super::stats::percentile;
+use super::to_stop;
 use crate::connect::{self, Properties};
 use crate::options::{HELP, Options, Spec, VERSION, value};
 use crate::output::{self, Stop, out};
@@ -50,28 +50,28 @@ pub const SPEC: Spec = Spec {
         ),
         value("record-key-size", "bytes", "Send keys of this many bytes.")
             .optional()
-            .or("0"),
+            .with_default("0"),
         value(
             "record-header-key-size",
             "bytes",
             "Send headers with names of this many bytes.",
         )
         .optional()
-        .or("0"),
+        .with_default("0"),
         value(
             "record-header-size",
             "bytes",
             "Send headers with values of this many bytes.",
         )
         .optional()
-        .or("0"),
+        .with_default("0"),
         value(
             "num-headers",
             "count",
             "Send this number of headers with each record.",
         )
         .optional()
-        .or("0"),
+        .with_default("0"),
         value(
             "command-config",
             "config-file",
@@ -96,7 +96,7 @@ pub fn main(args: Vec<String>) -> i32 {
 }
 
 /// Converts positional arguments to flags.
-fn named(args: &[String]) -> Result<Vec<String>, Stop> {
+fn positional_to_flags(args: &[String]) -> Result<Vec<String>, Stop> {
     if args.is_empty() || args.iter().any(|arg| arg.starts_with("--")) {
         return Ok(args.to_vec());
     }
@@ -129,7 +129,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
-    let options = SPEC.parse(&named(args)?)?;
+    let options = SPEC.parse(&positional_to_flags(args)?)?;
     check(&options)?;
     let mut properties = match options.value("command-config")? {
         Some(path) => connect::load(path)?,
@@ -144,17 +144,17 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     set("linger.ms", "0");
     set("fetch.max.wait.ms", "0");
     set("enable.auto.commit", "false");
-    let producer = ProducerConfig::new(&properties).map_err(stop)?;
-    let consumer = ConsumerConfig::new(&properties).map_err(stop)?;
-    let client = ClientConfig::new(&properties).map_err(stop)?;
-    let make = || Client::new(client.clone(), connect::seed()).with_notice(connect::warn);
-    let (mut for_lookup, for_producer, for_consumer) = (make(), make(), make());
-    let shape = RecordSpec::of(&options)?;
+    let producer = ProducerConfig::new(&properties).map_err(to_stop)?;
+    let consumer = ConsumerConfig::new(&properties).map_err(to_stop)?;
+    let client = ClientConfig::new(&properties).map_err(to_stop)?;
+    let new_client = || Client::new(client.clone(), connect::seed()).with_error_listener(connect::warn);
+    let (mut lookup_client, producer_client, consumer_client) = (new_client(), new_client(), new_client());
+    let spec = RecordSpec::from_options(&options)?;
     milena_client::run(async move {
-        let starts = starts(&mut for_lookup, &shape.topic).await?;
-        let consumer = Consumer::new(for_consumer, consumer, Subscription::Partitions(starts));
-        let consumer = consumer.map_err(stop)?;
-        measure(Producer::new(for_producer, producer), consumer, &shape).await
+        let starts = start_positions(&mut lookup_client, &spec.topic).await?;
+        let consumer = Consumer::new(consumer_client, consumer, Subscription::Partitions(starts));
+        let consumer = consumer.map_err(to_stop)?;
+        measure(Producer::new(producer_client, producer), consumer, &spec).await
     })?;
     Ok(0)
 }
@@ -171,7 +171,7 @@ struct RecordSpec {
 }
 
 impl RecordSpec {
-    fn of(options: &Options) -> Result<RecordSpec, Stop> {
+    fn from_options(options: &Options) -> Result<RecordSpec, Stop> {
         let number = |name: &str| Ok::<usize, String>(options.number(name)?.unwrap_or_default());
         Ok(RecordSpec {
             topic: Str::copy(options.value("topic")?.unwrap_or_default()),
@@ -205,7 +205,7 @@ impl RecordSpec {
 }
 
 /// The log end offset of every partition, before the first record is written. Creates the topic if it does not exist.
-async fn starts(client: &mut Client, topic: &Str) -> Result<BTreeMap<(Str, i32), Start>, Stop> {
+async fn start_positions(client: &mut Client, topic: &Str) -> Result<BTreeMap<(Str, i32), Start>, Stop> {
     let mut partitions = partitions(client, topic).await?;
     if partitions.is_empty() {
         out(format_args!(
@@ -217,21 +217,21 @@ async fn starts(client: &mut Client, topic: &Str) -> Result<BTreeMap<(Str, i32),
             replication_factor: 1,
             ..CreatableTopic::default()
         };
-        topics::make(client, new).await.map_err(stop)?;
+        topics::create_topic(client, new).await.map_err(to_stop)?;
         partitions = vec![0];
     }
     let requested = partitions.into_iter();
     let requested = requested.map(|partition| ((topic.clone(), partition), offsets::LATEST));
     let end_offsets = offsets::look_up(client, &requested.collect()).await;
     let start = |(tp, end): (TopicPartition, Result<i64, Error>)| Ok((tp, Start::Offset(end?)));
-    let starts: Result<_, Error> = end_offsets.map_err(stop)?.into_iter().map(start).collect();
-    starts.map_err(stop)
+    let starts: Result<_, Error> = end_offsets.map_err(to_stop)?.into_iter().map(start).collect();
+    starts.map_err(to_stop)
 }
 
 async fn partitions(client: &mut Client, topic: &Str) -> Result<Vec<i32>, Stop> {
     let names = [topic.clone()];
     let response = client.metadata("listTopics", Some(&names));
-    response.await.map_err(stop)?;
+    response.await.map_err(to_stop)?;
     let known = client.topic(topic);
     Ok(known.map_or(Vec::new(), |t| t.partitions.keys().copied().collect()))
 }
@@ -239,40 +239,40 @@ async fn partitions(client: &mut Client, topic: &Str) -> Result<Vec<i32>, Stop> 
 async fn measure(
     mut producer: Producer,
     mut consumer: Consumer,
-    shape: &RecordSpec,
+    spec: &RecordSpec,
 ) -> Result<(), Stop> {
     let mut random = connect::seed();
-    let mut latencies_ms = Vec::with_capacity(shape.count.min(1 << 20));
+    let mut latencies_ms = Vec::with_capacity(spec.count.min(1 << 20));
     let mut total_ms = 0.0;
-    for at in 0..shape.count {
-        let record = shape.record(&mut random);
+    for index in 0..spec.count {
+        let record = spec.record(&mut random);
         let expected = record.value.clone();
-        let sent = Instant::now();
-        producer.append(record).await.map_err(stop)?;
-        producer.flush().await.map_err(stop)?;
+        let sent_at = Instant::now();
+        producer.append(record).await.map_err(to_stop)?;
+        producer.flush().await.map_err(to_stop)?;
         if let Some(failed) = producer.take_failed().pop() {
-            return Err(stop(failed.error));
+            return Err(to_stop(failed.error));
         }
         let until = tokio::time::Instant::now() + POLL_TIMEOUT;
-        let read = consumer.next(until).await.map_err(stop)?;
-        let elapsed_ms = sent.elapsed().as_nanos() as f64 / 1e6;
-        let Some(read) = read else {
+        let received = consumer.next(until).await.map_err(to_stop)?;
+        let elapsed_ms = sent_at.elapsed().as_nanos() as f64 / 1e6;
+        let Some(received) = received else {
             return Err(Stop::Message(
                 "poll() timed out before finding a result (timeout:[60000ms])".into(),
             ));
         };
-        if read.value != expected {
-            let shown = |bytes: &Option<bytes::Bytes>| {
+        if received.value != expected {
+            let text = |bytes: &Option<bytes::Bytes>| {
                 String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
             };
             return Err(Stop::Message(format!(
                 "The message value read [{}] did not match the message value sent [{}]",
-                shown(&read.value),
-                shown(&expected)
+                text(&received.value),
+                text(&expected)
             )));
         }
-        if at % 1000 == 0 {
-            out(format_args!("{at}\t{elapsed_ms}\n"));
+        if index % 1000 == 0 {
+            out(format_args!("{index}\t{elapsed_ms}\n"));
         }
         total_ms += elapsed_ms;
         latencies_ms.push(elapsed_ms as u32);
@@ -280,11 +280,11 @@ async fn measure(
     latencies_ms.sort_unstable();
     out(format_args!(
         "Avg latency: {:.4} ms\n",
-        total_ms / shape.count as f64
+        total_ms / spec.count as f64
     ));
-    let [half, p99, nearly_all] = [0.5, 0.99, 0.999].map(|p| percentile(&latencies_ms, p));
+    let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|p| percentile(&latencies_ms, p));
     out(format_args!(
-        "Percentiles: 50th = {half}, 99th = {p99}, 99.9th = {nearly_all}\n"
+        "Percentiles: 50th = {p50}, 99th = {p99}, 99.9th = {p999}\n"
     ));
     Ok(())
 }

@@ -4,15 +4,15 @@ use crate::connect::{self, Properties};
 use crate::output::{Stop, out};
 use crate::subcommands::{Parsed, ParseError, Tool};
 
-/// Parses a command line. The flags in `many` take all values up to the next flag.
-pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop> {
+/// Parses a command line. The flags in `multi_valued` take all values up to the next flag.
+pub fn parse(tool: &Tool, args: &[String], multi_valued: &[&str]) -> Result<Parsed, Stop> {
     let has_help = args.iter().any(|arg| arg == "-h" || arg == "--help");
     let mut line = vec![tool.commands[0].name.to_owned()];
     let mut collecting: Option<&str> = None;
     for arg in args {
         let name = arg.strip_prefix("--");
         if arg.starts_with('-') && arg.len() > 1 && arg.parse::<f64>().is_err() {
-            collecting = many.iter().copied().find(|flag| name == Some(flag));
+            collecting = multi_valued.iter().copied().find(|flag| name == Some(flag));
             if collecting.is_none() {
                 line.push(arg.clone());
             }
@@ -30,16 +30,16 @@ pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop
         }
         return Err(Stop::Status(if has_help { 1 } else { 0 }));
     }
-    tool.parse(&line).map_err(|refused| refusal(tool, refused))
+    tool.parse(&line).map_err(|error| to_stop(tool, error))
 }
 
 /// A command-line error, printed after the usage.
-pub fn wrong(tool: &Tool, what: &str) -> Stop {
-    refusal(tool, tool.wrong(tool.commands.first(), what))
+pub fn usage_error(tool: &Tool, message: &str) -> Stop {
+    to_stop(tool, tool.usage_error(tool.commands.first(), message))
 }
 
-fn refusal(tool: &Tool, refused: ParseError) -> Stop {
-    let (ParseError::Help(text) | ParseError::Invalid(text)) = refused;
+fn to_stop(tool: &Tool, error: ParseError) -> Stop {
+    let (ParseError::Help(text) | ParseError::Invalid(text)) = error;
     Stop::Usage(without_command(tool, text.trim_end()))
 }
 
@@ -57,8 +57,8 @@ pub fn number<T: std::str::FromStr>(
 ) -> Result<Option<T>, Stop> {
     let parse = |text: &str| {
         text.parse().map_err(|_| {
-            let what = format!("argument --{name}: could not convert '{text}' to a number");
-            wrong(tool, &what)
+            let message = format!("argument --{name}: could not convert '{text}' to a number");
+            usage_error(tool, &message)
         })
     };
     parsed.value(name).map(parse).transpose()
@@ -67,14 +67,14 @@ pub fn number<T: std::str::FromStr>(
 /// The client's properties: from the file, then from `key=value` arguments, then the bootstrap addresses.
 pub fn properties(parsed: &Parsed, files: &[&str], pairs: &[&str]) -> Result<Properties, Stop> {
     let mut properties = Properties::new();
-    let given: Vec<&&str> = files.iter().filter(|file| parsed.has(file)).collect();
-    if given.len() > 1 {
+    let present: Vec<&&str> = files.iter().filter(|file| parsed.has(file)).collect();
+    if present.len() > 1 {
         return Err(Stop::Message(format!(
             "--{} and --{} cannot be specified together.",
             files[0], files[1]
         )));
     }
-    if let Some(path) = given.first().and_then(|file| parsed.value(file)) {
+    if let Some(path) = present.first().and_then(|file| parsed.value(file)) {
         properties = connect::load(path)?;
     }
     for flag in pairs.iter().filter(|flag| parsed.has(flag)) {

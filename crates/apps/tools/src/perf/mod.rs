@@ -2,7 +2,7 @@
 
 pub(crate) mod consumer;
 pub(crate) mod e2e;
-pub(crate) mod figures;
+pub(crate) mod stats;
 pub(crate) mod flat;
 pub(crate) mod json;
 pub(crate) mod producer;
@@ -16,6 +16,6 @@ use milena_client::Error;
 
 use crate::output::{self, Stop};
 
-pub(crate) fn stop(error: Error) -> Stop {
+pub(crate) fn to_stop(error: Error) -> Stop {
     Stop::Message(output::with_exception(&error))
 }

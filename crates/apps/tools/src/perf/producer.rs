@@ -7,9 +7,9 @@ use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, ClientConfig, Error, Metric, Producer};
 use milena_protocol::Str;
 
-use super::figures::Stats;
+use super::stats::Stats;
 use super::records::Records;
-use super::{flat, stop};
+use super::{flat, to_stop};
 use crate::connect;
 use crate::failed_records::FailedRecords;
 use crate::output::{self, Stop, out};
@@ -127,22 +127,22 @@ struct Plan {
 }
 
 impl Plan {
-    fn of(parsed: &Parsed) -> Result<Plan, Stop> {
-        let wrong = |text: &str| Err(flat::wrong(&TOOL, text));
+    fn from_args(parsed: &Parsed) -> Result<Plan, Stop> {
+        let invalid = |text: &str| Err(flat::usage_error(&TOOL, text));
         let number = |name| flat::number::<i64>(&TOOL, parsed, name);
         let records = number("num-records")?.unwrap_or_default();
         let warmup = number("warmup-records")?.unwrap_or_default();
         let interval = number("reporting-interval")?.unwrap_or(5000);
         if records <= 0 {
-            return wrong("--num-records should be greater than zero.");
+            return invalid("--num-records should be greater than zero.");
         }
         if warmup >= records {
-            return wrong(
+            return invalid(
                 "The value for --warmup-records must be strictly fewer than the number of records in the test, --num-records.",
             );
         }
         if interval <= 0 {
-            return wrong("--reporting-interval should be greater than zero.");
+            return invalid("--reporting-interval should be greater than zero.");
         }
         let sources = [
             "bootstrap-server",
@@ -152,12 +152,12 @@ impl Plan {
             "command-config",
         ];
         if !sources.iter().any(|source| parsed.has(source)) {
-            return wrong(
+            return invalid(
                 "At least one of --bootstrap-server, --command-property, --producer-props, --producer.config or --command-config must be specified.",
             );
         }
         if parsed.has("command-property") && parsed.has("producer-props") {
-            return wrong("--command-property and --producer-props cannot be specified together.");
+            return invalid("--command-property and --producer-props cannot be specified together.");
         }
         let pairs = ["command-property", "producer-props"].map(|flag| parsed.values(flag));
         if let Some(key) = pairs.iter().flatten().find(|pair| !pair.contains('=')) {
@@ -165,7 +165,7 @@ impl Plan {
         }
         let duration_ms = number("transaction-duration-ms")?;
         if duration_ms.is_some_and(|ms| ms <= 0) {
-            return wrong("--transaction-duration-ms should be greater than zero.");
+            return invalid("--transaction-duration-ms should be greater than zero.");
         }
         let throughput = flat::number::<f64>(&TOOL, parsed, "throughput")?;
         Ok(Plan {
@@ -175,7 +175,7 @@ impl Plan {
             throughput: throughput.filter(|rate| *rate > 0.0),
             interval: Duration::from_millis(interval as u64),
             transaction: Duration::from_millis(duration_ms.unwrap_or(3000) as u64),
-            content: Records::of(parsed)?,
+            content: Records::from_args(parsed)?,
         })
     }
 }
@@ -192,7 +192,7 @@ fn run(args: &[String]) -> Result<(), Stop> {
             ));
         }
     }
-    let plan = Plan::of(&parsed)?;
+    let plan = Plan::from_args(&parsed)?;
     let mut properties = flat::properties(
         &parsed,
         &["command-config", "producer.config"],
@@ -201,43 +201,43 @@ fn run(args: &[String]) -> Result<(), Stop> {
     properties
         .entry("client.id".into())
         .or_insert("perf-producer-client".into());
-    transactional_id(&parsed, &mut properties);
+    set_transactional_id(&parsed, &mut properties);
     let id = properties["client.id"].clone();
-    let config = ProducerConfig::new(&properties).map_err(stop)?;
-    let client = ClientConfig::new(&properties).map_err(stop)?;
-    let client = Client::new(client, connect::seed()).with_notice(connect::warn);
+    let config = ProducerConfig::new(&properties).map_err(to_stop)?;
+    let client = ClientConfig::new(&properties).map_err(to_stop)?;
+    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     milena_client::run(async move {
         let producer = Producer::new(client, config).with_receipts();
         let (metrics, failed) = measure(producer, plan).await?;
         if parsed.has("print-metrics") {
-            output::metrics(&metrics, &id);
+            output::print_metrics(&metrics, &id);
         }
         failed.result()
     })
 }
 
 /// Any of three flags switches transactions on.
-fn transactional_id(parsed: &Parsed, properties: &mut connect::Properties) {
+fn set_transactional_id(parsed: &Parsed, properties: &mut connect::Properties) {
     let key = "transactional.id".to_owned();
     if let Some(id) = parsed.value("transactional-id") {
         properties.insert(key, id.into());
     } else if parsed.has("transaction-duration-ms") {
-        let drawn = || Uuid::random(&mut connect::seed());
+        let random_id = || Uuid::random(&mut connect::seed());
         let id = properties.entry(key);
-        id.or_insert_with(|| format!("performance-producer-{}", drawn()));
+        id.or_insert_with(|| format!("performance-producer-{}", random_id()));
     }
 }
 
 /// The statistics for both summaries.
 struct Measurements {
-    all: Stats,
+    total: Stats,
     steady: Option<Stats>,
     start: Instant,
     failed: FailedRecords,
 }
 
 impl Measurements {
-    fn lose(&mut self, error: &Error) {
+    fn record_failure(&mut self, error: &Error) {
         let reason = output::with_exception(error);
         if self.failed.add(&reason) {
             output::err(format_args!("{reason}\n"));
@@ -246,15 +246,15 @@ impl Measurements {
 
     /// Counts the records that were acknowledged since the last call. A record's tag is its send time, in microseconds
     /// since the start, and whether it comes after the warm-up.
-    fn take(&mut self, producer: &mut Producer) {
+    fn collect_results(&mut self, producer: &mut Producer) {
         let now = Instant::now();
         for written in producer.take_written() {
             for (tag, sizes) in written.records {
-                let sent = self.start + Duration::from_micros(tag >> 1);
-                let latency = now.duration_since(sent);
+                let sent_at = self.start + Duration::from_micros(tag >> 1);
+                let latency = now.duration_since(sent_at);
                 let bytes = sizes.value.unwrap_or(0) as u64;
                 let lines = [
-                    self.all.record(latency, bytes, now),
+                    self.total.record(latency, bytes, now),
                     match &mut self.steady {
                         Some(steady) if tag & 1 == 1 => steady.record(latency, bytes, now),
                         _ => None,
@@ -264,7 +264,7 @@ impl Measurements {
             }
         }
         for failed in producer.take_failed() {
-            self.lose(&failed.error);
+            self.record_failure(&failed.error);
         }
     }
 }
@@ -276,12 +276,12 @@ async fn measure(
 ) -> Result<(Vec<Metric>, FailedRecords), Stop> {
     let transactional = producer.is_transactional();
     if transactional {
-        producer.init_transactions().await.map_err(stop)?;
+        producer.init_transactions().await.map_err(to_stop)?;
     }
     let start = Instant::now();
-    let mut since = start;
-    let mut measured = Measurements {
-        all: Stats::new(plan.records, plan.interval, false, start),
+    let mut transaction_start = start;
+    let mut measurements = Measurements {
+        total: Stats::new(plan.records, plan.interval, false, start),
         steady: None,
         start,
         failed: FailedRecords::default(),
@@ -292,80 +292,80 @@ async fn measure(
             plan.warmup
         ));
     }
-    for at in 0..plan.records {
+    for index in 0..plan.records {
         if transactional && !producer.is_in_transaction() {
-            producer.begin_transaction().map_err(stop)?;
-            since = Instant::now();
+            producer.begin_transaction().map_err(to_stop)?;
+            transaction_start = Instant::now();
         }
-        if plan.warmup > 0 && at == plan.warmup {
-            let left = plan.records - plan.warmup;
-            measured.all.silence();
-            measured.steady = Some(Stats::new(left, plan.interval, true, Instant::now()));
+        if plan.warmup > 0 && index == plan.warmup {
+            let remaining = plan.records - plan.warmup;
+            measurements.total.silence();
+            measurements.steady = Some(Stats::new(remaining, plan.interval, true, Instant::now()));
         }
-        throttle(&mut producer, &mut measured, &plan, at).await?;
-        let (key, value) = plan.content.next(at);
-        let sent = start.elapsed().as_micros() as u64;
+        throttle(&mut producer, &mut measurements, &plan, index).await?;
+        let (key, value) = plan.content.next(index);
+        let sent_at = start.elapsed().as_micros() as u64;
         let record = Record {
             topic: plan.topic.clone(),
             key,
             value: Some(value),
-            tag: sent << 1 | u64::from(measured.steady.is_some()),
+            tag: sent_at << 1 | u64::from(measurements.steady.is_some()),
             ..Record::default()
         };
         match producer.append(record).await {
             Err(Error::Config(text)) => return Err(Stop::Message(text)),
-            Err(error) => measured.lose(&error),
+            Err(error) => measurements.record_failure(&error),
             Ok(()) => {}
         }
-        if at % 64 == 0 {
-            producer.poll().await.map_err(stop)?;
-            measured.take(&mut producer);
+        if index % 64 == 0 {
+            producer.poll().await.map_err(to_stop)?;
+            measurements.collect_results(&mut producer);
         }
-        if transactional && since.elapsed() >= plan.transaction {
-            producer.commit_transaction().await.map_err(stop)?;
+        if transactional && transaction_start.elapsed() >= plan.transaction {
+            producer.commit_transaction().await.map_err(to_stop)?;
         }
     }
     while !producer.is_idle() {
-        let soon = tokio::time::Instant::now() + Duration::from_millis(100);
-        producer.step(true, soon).await.map_err(stop)?;
-        measured.take(&mut producer);
+        let deadline = tokio::time::Instant::now() + Duration::from_millis(100);
+        producer.step(true, deadline).await.map_err(to_stop)?;
+        measurements.collect_results(&mut producer);
     }
     if producer.is_in_transaction() {
-        producer.commit_transaction().await.map_err(stop)?;
+        producer.commit_transaction().await.map_err(to_stop)?;
     }
     // A commit also waits for acknowledgements.
-    measured.take(&mut producer);
-    print_summary(&mut measured);
-    Ok((producer.metrics(), measured.failed))
+    measurements.collect_results(&mut producer);
+    print_summary(&mut measurements);
+    Ok((producer.metrics(), measurements.failed))
 }
 
-fn print_summary(measured: &mut Measurements) {
+fn print_summary(measurements: &mut Measurements) {
     let now = Instant::now();
-    out(measured.all.summary(now));
-    if let Some(steady) = &mut measured.steady {
+    out(measurements.total.summary(now));
+    if let Some(steady) = &mut measurements.steady {
         out(steady.summary(now));
     }
 }
 
-/// Waits until `--throughput` allows record number `at`. Batches are sent meanwhile.
+/// Waits until `--throughput` allows record number `index`. Batches are sent meanwhile.
 async fn throttle(
     producer: &mut Producer,
-    measured: &mut Measurements,
+    measurements: &mut Measurements,
     plan: &Plan,
-    at: u64,
+    index: u64,
 ) -> Result<(), Stop> {
     let Some(rate) = plan.throughput else {
         return Ok(());
     };
     let due =
-        tokio::time::Instant::from_std(measured.start + Duration::from_secs_f64(at as f64 / rate));
+        tokio::time::Instant::from_std(measurements.start + Duration::from_secs_f64(index as f64 / rate));
     while tokio::time::Instant::now() < due {
         if producer.is_idle() {
             tokio::time::sleep_until(due).await;
         } else {
-            producer.step(false, due).await.map_err(stop)?;
+            producer.step(false, due).await.map_err(to_stop)?;
         }
-        measured.take(producer);
+        measurements.collect_results(producer);
     }
     Ok(())
 }

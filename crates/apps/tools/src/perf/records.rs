@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::flat;
 use super::producer::TOOL;
-use crate::console_producer::lines::pieces;
+use crate::console_producer::lines::split;
 use crate::output::{Stop, out};
 use crate::subcommands::Parsed;
 
@@ -30,17 +30,17 @@ enum Key {
 }
 
 impl Records {
-    pub fn of(parsed: &Parsed) -> Result<Records, Stop> {
+    pub fn from_args(parsed: &Parsed) -> Result<Records, Stop> {
         let seed = flat::number::<i64>(&TOOL, parsed, "random-seed")?;
         Ok(Records {
-            key: Key::of(parsed)?,
-            payload: Payload::of(parsed)?,
+            key: Key::from_args(parsed)?,
+            payload: Payload::from_args(parsed)?,
             random: SplittableRandom(seed.unwrap_or(0) as u64),
         })
     }
 
-    /// Key and value of record number `at`. As in Kafka, the value is generated first.
-    pub fn next(&mut self, at: u64) -> (Option<Bytes>, Bytes) {
+    /// Key and value of record number `index`. As in Kafka, the value is generated first.
+    pub fn next(&mut self, index: u64) -> (Option<Bytes>, Bytes) {
         let random = &mut self.random;
         let payload = match &self.payload {
             Payload::Letters(size) => {
@@ -50,11 +50,11 @@ impl Records {
             Payload::OneOf(payloads) => {
                 payloads[random.below(payloads.len() as u32) as usize].clone()
             }
-            Payload::Monotonic => at.to_string().into(),
+            Payload::Monotonic => index.to_string().into(),
         };
         let key = match self.key {
             Key::None => None,
-            Key::Range(end) => Some(at % u64::from(end)),
+            Key::Range(end) => Some(index % u64::from(end)),
             Key::Random(end) => Some(u64::from(random.below(end))),
         };
         (key.map(|key| key.to_string().into()), payload)
@@ -62,24 +62,24 @@ impl Records {
 }
 
 impl Key {
-    fn of(parsed: &Parsed) -> Result<Key, Stop> {
-        let wrong = |text: &str| Err(flat::wrong(&TOOL, text));
+    fn from_args(parsed: &Parsed) -> Result<Key, Stop> {
+        let invalid = |text: &str| Err(flat::usage_error(&TOOL, text));
         let range = flat::number::<i32>(&TOOL, parsed, "record-key-range")?;
         let distribution = parsed.value("key-distribution").unwrap_or("none");
         if !["none", "range", "random"].contains(&distribution) {
-            return wrong(&format!(
+            return invalid(&format!(
                 "argument --key-distribution: invalid choice: '{distribution}' (choose from {{none,range,random}})"
             ));
         }
         match (range, distribution) {
             (None, "none") => Ok(Key::None),
-            (None, _) => wrong(
+            (None, _) => invalid(
                 "--record-key-range is required when --key-distribution is 'range' or 'random'.",
             ),
-            (Some(..=0), _) => wrong("--record-key-range should be greater than zero."),
+            (Some(..=0), _) => invalid("--record-key-range should be greater than zero."),
             (Some(end), "range") => Ok(Key::Range(end as u32)),
             (Some(end), "random") => Ok(Key::Random(end as u32)),
-            (Some(_), _) => wrong(
+            (Some(_), _) => invalid(
                 "--key-distribution must be 'range' or 'random' when --record-key-range is specified.",
             ),
         }
@@ -87,10 +87,10 @@ impl Key {
 }
 
 impl Payload {
-    fn of(parsed: &Parsed) -> Result<Payload, Stop> {
+    fn from_args(parsed: &Parsed) -> Result<Payload, Stop> {
         if let Some(size) = flat::number::<usize>(&TOOL, parsed, "record-size")? {
             return match size {
-                0 => Err(flat::wrong(
+                0 => Err(flat::usage_error(
                     &TOOL,
                     "--record-size should be greater than zero.",
                 )),
@@ -106,7 +106,7 @@ impl Payload {
             .value("payload-delimiter")
             .unwrap_or("\\n")
             .replace("\\n", "\n");
-        let mut payloads = pieces(&bytes, &delimiter);
+        let mut payloads = split(&bytes, &delimiter);
         // Empty payloads at the end are dropped.
         while payloads.pop_if(|last| last.is_empty()).is_some() {}
         out(format_args!("Number of records read: {}\n", payloads.len()));
@@ -130,17 +130,17 @@ impl SplittableRandom {
 
     /// Uniform in `0..bound`, which is at least 1 and fits into Java's int.
     fn below(&mut self, bound: u32) -> u32 {
-        let drawn = self.next_u32();
+        let value = self.next_u32();
         if bound.is_power_of_two() {
-            return drawn & (bound - 1);
+            return value & (bound - 1);
         }
         // Numbers above the last multiple of `bound` are skipped, since they would make small results more likely.
-        let whole = (1 << 31) / bound * bound;
-        let mut drawn = drawn >> 1;
-        while drawn >= whole {
-            drawn = self.next_u32() >> 1;
+        let limit = (1 << 31) / bound * bound;
+        let mut value = value >> 1;
+        while value >= limit {
+            value = self.next_u32() >> 1;
         }
-        drawn % bound
+        value % bound
     }
 }
 
@@ -156,8 +156,8 @@ mod tests {
             random,
         };
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        let record = |at| {
-            let (key, payload) = records.next(at);
+        let record = |index| {
+            let (key, payload) = records.next(index);
             let key = key.as_ref().map_or("null".to_owned(), text);
             format!("{key} {}", text(&payload))
         };

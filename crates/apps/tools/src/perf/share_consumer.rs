@@ -9,7 +9,7 @@ use milena_client::{Client, ClientConfig, Metric, ShareConsumer, now_millis};
 use milena_protocol::Str;
 
 use super::consumer::{DATE_FORMAT, date};
-use super::stop;
+use super::to_stop;
 use crate::connect::{self, Properties};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::output::{self, Stop, out};
@@ -25,21 +25,21 @@ pub const SPEC: Spec = Spec {
         BOOTSTRAP_SERVER,
         value("topic", "topic", "REQUIRED: read this topic."),
         value("group", "gid", "Read as members of this share group. A new group starts at the latest offset unless its \
-         share.auto.offset.reset is earliest.").or("perf-share-consumer"),
-        value("fetch-size", "size", "Fetch at most this many bytes in one response.").or("1048576"),
+         share.auto.offset.reset is earliest.").with_default("perf-share-consumer"),
+        value("fetch-size", "size", "Fetch at most this many bytes in one response.").with_default("1048576"),
         value("command-property", "prop1=val1", "Set a property of the consumers, key=value; may be repeated. It overrides the file."),
-        value("socket-buffer-size", "size", "Ignored: the operating system chooses the size of the socket's buffer.").or("2097152"),
+        value("socket-buffer-size", "size", "Ignored: the operating system chooses the size of the socket's buffer.").with_default("2097152"),
         value("consumer.config", "config file", "Deprecated: use --command-config."),
         value("command-config", "config file", "Read the consumers' properties from this file."),
         switch("print-metrics", "Print the consumers' metrics at the end."),
         switch("show-detailed-stats", "Print a line for each reporting interval."),
-        value("timeout", "milliseconds", "Exit if no record arrives for this many milliseconds.").optional().or("10000"),
+        value("timeout", "milliseconds", "Exit if no record arrives for this many milliseconds.").optional().with_default("10000"),
         value("messages", "count", "Deprecated: use --num-records."),
         value("num-records", "count", "REQUIRED: read this number of records."),
-        value("reporting-interval", "interval_ms", "Print a line after each interval of this many milliseconds.").or("5000"),
-        value("date-format", "date format", "Print times in this format, with the letters y, M, d, H, m, s and S of Java's SimpleDateFormat.").or(DATE_FORMAT),
+        value("reporting-interval", "interval_ms", "Print a line after each interval of this many milliseconds.").with_default("5000"),
+        value("date-format", "date format", "Print times in this format, with the letters y, M, d, H, m, s and S of Java's SimpleDateFormat.").with_default(DATE_FORMAT),
         switch("hide-header", "Omit the header line."),
-        value("threads", "count", "Read with this number of members.").or("1"),
+        value("threads", "count", "Read with this number of members.").with_default("1"),
         switch("show-consumer-stats", "Print a line for each member at the end."),
     ],
 };
@@ -106,7 +106,7 @@ struct Plan {
     date_format: String,
     topic: Str,
     /// The number of records read by all members.
-    read: AtomicU64,
+    consumed: AtomicU64,
 }
 
 /// The totals of one member.
@@ -131,7 +131,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         detailed: options.has("show-detailed-stats"),
         date_format: options.value("date-format")?.unwrap_or(DATE_FORMAT).into(),
         topic: Str::copy(options.value("topic")?.unwrap_or_default()),
-        read: AtomicU64::new(0),
+        consumed: AtomicU64::new(0),
     };
     date(&plan.date_format, 0)?;
     if !options.has("hide-header") {
@@ -143,89 +143,89 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let id = &properties["client.id"];
     let ids: Vec<String> = match threads {
         1 => vec![id.clone()],
-        _ => (1..=threads).map(|at| format!("{id}-{at}")).collect(),
+        _ => (1..=threads).map(|index| format!("{id}-{index}")).collect(),
     };
-    let started = now_millis();
+    let started_ms = now_millis();
     let results = std::thread::scope(|scope| {
-        let member = |(at, id): (usize, &String)| {
+        let member = |(index, id): (usize, &String)| {
             let mut properties = properties.clone();
             properties.insert("client.id".into(), id.clone());
             let plan = &plan;
-            scope.spawn(move || milena_client::run(measure(&properties, plan, at + 1)))
+            scope.spawn(move || milena_client::run(measure(&properties, plan, index + 1)))
         };
         let members: Vec<_> = ids.iter().enumerate().map(member).collect();
         let results = members.into_iter().map(|member| member.join());
-        let results = results.map(|end| end.expect("a member does not panic"));
+        let results = results.map(|result| result.expect("a member does not panic"));
         results.collect::<Result<Vec<Totals>, Stop>>()
     })?;
-    let ended = now_millis();
-    let line = |read: &Totals| line(&plan.date_format, (started, ended), read, read);
+    let ended_ms = now_millis();
+    let line = |totals: &Totals| line(&plan.date_format, (started_ms, ended_ms), totals, totals);
     if options.has("show-consumer-stats") {
-        for (at, (read, id)) in results.iter().zip(&ids).enumerate() {
-            let (at, line) = (at + 1, line(read)?);
+        for (index, (totals, id)) in results.iter().zip(&ids).enumerate() {
+            let (index, line) = (index + 1, line(totals)?);
             out(format_args!(
-                "Share consumer {at} having client id {id} consumption metrics- {line}\n"
+                "Share consumer {index} having client id {id} consumption metrics- {line}\n"
             ));
         }
     }
-    let all = Totals {
-        records: results.iter().map(|read| read.records).sum(),
-        bytes: results.iter().map(|read| read.bytes).sum(),
+    let total = Totals {
+        records: results.iter().map(|totals| totals.records).sum(),
+        bytes: results.iter().map(|totals| totals.bytes).sum(),
         metrics: Vec::new(),
     };
-    if all.records < plan.records {
+    if total.records < plan.records {
         out(format_args!(
             "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can use the --timeout option to increase the timeout.\n",
             plan.timeout.as_millis()
         ));
     }
-    out(line(&all)? + "\n");
+    out(line(&total)? + "\n");
     if options.has("print-metrics") {
-        for (read, id) in results.iter().zip(&ids) {
-            output::metrics(&read.metrics, id);
+        for (totals, id) in results.iter().zip(&ids) {
+            output::print_metrics(&totals.metrics, id);
         }
     }
     Ok(0)
 }
 
 /// Runs one member.
-async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Totals, Stop> {
-    let config = ShareConfig::new(properties).map_err(stop)?;
-    let client = ClientConfig::new(properties).map_err(stop)?;
-    let client = Client::new(client, connect::seed()).with_notice(connect::warn);
+async fn measure(properties: &Properties, plan: &Plan, index: usize) -> Result<Totals, Stop> {
+    let config = ShareConfig::new(properties).map_err(to_stop)?;
+    let client = ClientConfig::new(properties).map_err(to_stop)?;
+    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     let mut consumer = ShareConsumer::new(client, config, vec![plan.topic.clone()]);
-    let (mut all, mut reported) = (Totals::default(), Totals::default());
+    let (mut total, mut reported) = (Totals::default(), Totals::default());
     let (mut last_record, mut last_line) = (Instant::now(), (Instant::now(), now_millis()));
-    while plan.read.load(Ordering::Relaxed) < plan.records && last_record.elapsed() <= plan.timeout
+    while plan.consumed.load(Ordering::Relaxed) < plan.records && last_record.elapsed() <= plan.timeout
     {
         let polled = consumer.poll(Duration::from_millis(100)).await;
-        let records = polled.map_err(stop)?;
+        let records = polled.map_err(to_stop)?;
         if records.is_empty() {
             continue;
         }
         last_record = Instant::now();
-        plan.read.fetch_add(records.len() as u64, Ordering::Relaxed);
-        all.records += records.len() as u64;
-        all.bytes += records.iter().map(bytes).sum::<u64>();
+        plan.consumed.fetch_add(records.len() as u64, Ordering::Relaxed);
+        total.records += records.len() as u64;
+        total.bytes += records.iter().map(bytes).sum::<u64>();
         if last_line.0.elapsed() < plan.interval {
             continue;
         }
         let now = (Instant::now(), now_millis());
         if plan.detailed {
             let window = Totals {
-                records: all.records - reported.records,
-                bytes: all.bytes - reported.bytes,
+                records: total.records - reported.records,
+                bytes: total.bytes - reported.bytes,
                 metrics: Vec::new(),
             };
-            let line = line(&plan.date_format, (last_line.1, now.1), &all, &window)?;
-            out(format_args!("{line} for share consumer {at}\n"));
+            let line = line(&plan.date_format, (last_line.1, now.1), &total, &window)?;
+            out(format_args!("{line} for share consumer {index}\n"));
         }
-        (reported, last_line) = (all.clone(), now);
+        (reported, last_line) = (total.clone(), now);
     }
-    consumer.commit().await.map_err(stop)?;
-    all.metrics = consumer.metrics();
-    consumer.close(CLOSE_TIMEOUT).await.map_err(stop)?;
-    Ok(all)
+    consumer.commit().await.map_err(to_stop)?;
+    total.metrics = consumer.metrics();
+    consumer.close(CLOSE_TIMEOUT).await.map_err(to_stop)?;
+    Ok(total)
 }
 
 fn bytes(delivery: &Delivery) -> u64 {
@@ -235,7 +235,7 @@ fn bytes(delivery: &Delivery) -> u64 {
 }
 
 /// A line with the totals and the rates of one interval.
-fn line(format: &str, (from, to): (i64, i64), all: &Totals, window: &Totals) -> Result<String, String> {
+fn line(format: &str, (from, to): (i64, i64), total: &Totals, window: &Totals) -> Result<String, String> {
     let mb = |bytes: u64| bytes as f64 / (1024.0 * 1024.0);
     let ms = to - from;
     let seconds = ms.max(1) as f64 / 1000.0;
@@ -243,10 +243,10 @@ fn line(format: &str, (from, to): (i64, i64), all: &Totals, window: &Totals) -> 
         "{}, {}, {:.4}, {:.4}, {:.4}, {}, {ms}",
         date(format, from)?,
         date(format, to)?,
-        mb(all.bytes),
+        mb(total.bytes),
         mb(window.bytes) / seconds,
         window.records as f64 / seconds,
-        all.records,
+        total.records,
     ))
 }
 
@@ -256,14 +256,14 @@ mod tests {
 
     #[test]
     fn a_line_matches_kafkas_format() {
-        let read = Totals {
+        let totals = Totals {
             records: 273,
             bytes: 35_442,
             metrics: Vec::new(),
         };
         let times = (1_795_405_213_995, 1_795_405_219_570);
         assert_eq!(
-            line(DATE_FORMAT, times, &read, &read).unwrap(),
+            line(DATE_FORMAT, times, &totals, &totals).unwrap(),
             "2026-11-23 03:40:13:995, 2026-11-23 03:40:19:570, 0.0338, 0.0061, 48.9686, 273, 5575"
         );
     }

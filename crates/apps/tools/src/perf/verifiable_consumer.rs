@@ -10,7 +10,7 @@ use milena_protocol::Str;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
-use super::{flat, json, stop};
+use super::{flat, json, to_stop};
 use crate::connect;
 use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
@@ -101,7 +101,7 @@ struct Plan {
     count: u64,
     verbose: bool,
     commits: bool,
-    close_limit: Duration,
+    close_timeout: Duration,
 }
 
 fn run(args: &[String]) -> Result<(), Stop> {
@@ -112,16 +112,16 @@ fn run(args: &[String]) -> Result<(), Stop> {
         count: u64::try_from(count).unwrap_or(u64::MAX),
         verbose: parsed.has("verbose"),
         commits: !parsed.has("enable-autocommit"),
-        close_limit: Duration::from_millis(close_ms.unwrap_or(30_000)),
+        close_timeout: Duration::from_millis(close_ms.unwrap_or(30_000)),
     };
     let properties = properties(&parsed)?;
-    let config = ConsumerConfig::new(&properties).map_err(stop)?;
-    let client = ClientConfig::new(&properties).map_err(stop)?;
-    let client = Client::new(client, connect::seed()).with_notice(connect::warn);
+    let config = ConsumerConfig::new(&properties).map_err(to_stop)?;
+    let client = ClientConfig::new(&properties).map_err(to_stop)?;
+    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     let topic = Str::copy(parsed.value("topic").unwrap_or_default());
     milena_client::run(async move {
         let consumer = Consumer::new(client, config, Subscription::Topics(vec![topic]));
-        consume(consumer.map_err(stop)?, &plan).await
+        consume(consumer.map_err(to_stop)?, &plan).await
     })
 }
 
@@ -138,11 +138,11 @@ fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
         let class = parsed.value("assignment-strategy").unwrap_or(RANGE);
         Some(("partition.assignment.strategy", class))
     };
-    let given = |flag, default| parsed.value(flag).unwrap_or(default);
+    let value_or = |flag, default| parsed.value(flag).unwrap_or(default);
     let set = [
         ("group.protocol", protocol),
-        ("group.id", given("group-id", "")),
-        ("auto.offset.reset", given("reset-policy", "earliest")),
+        ("group.id", value_or("group-id", "")),
+        ("auto.offset.reset", value_or("reset-policy", "earliest")),
     ];
     for (key, value) in set.into_iter().chain(assignor) {
         properties.insert(key.into(), value.into());
@@ -163,34 +163,34 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [mut interrupt, mut terminate] =
         signals.map(|s| s.expect("signal handlers can be installed"));
-    let reader = output::StdoutWatcher::new();
+    let stdout = output::StdoutWatcher::new();
     print_event("startup_complete", &[]);
     let mut assigned = BTreeSet::new();
-    let mut left = plan.count;
+    let mut remaining = plan.count;
     let mut stopped = false;
-    while left > 0 && !stopped {
-        let records_max = usize::try_from(left).unwrap_or(usize::MAX);
+    while remaining > 0 && !stopped {
+        let records_max = usize::try_from(remaining).unwrap_or(usize::MAX);
         let batch = {
             let mut polling = pin!(consumer.poll(Duration::from_millis(100), records_max));
-            let ended = tokio::select! {
+            let polled = tokio::select! {
                 batch = &mut polling => Some(batch),
                 _ = interrupt.recv() => None,
                 _ = terminate.recv() => None,
-                () = reader.closed() => None,
+                () = stdout.closed() => None,
             };
-            stopped = ended.is_none();
-            match ended {
+            stopped = polled.is_none();
+            match polled {
                 Some(batch) => batch,
                 // Records that this poll has returned have to be printed, since they may be committed.
                 None => timeout(LAST_POLL_TIMEOUT, polling).await.unwrap_or(Ok(Vec::new())),
             }
         };
-        let batch = batch.map_err(stop)?;
+        let batch = batch.map_err(to_stop)?;
         print_assignment(&mut assigned, consumer.assignment());
         if batch.is_empty() {
             continue;
         }
-        left -= batch.len() as u64;
+        remaining -= batch.len() as u64;
         let next = print_batch(&batch, plan.verbose);
         if plan.commits {
             let result = consumer.commit().await;
@@ -200,8 +200,8 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
     if stopped {
         print_event("shutdown_requested", &[]);
     }
-    let closed = consumer.close_within(plan.close_limit).await;
-    closed.map_err(stop)?;
+    let closed = consumer.close_within(plan.close_timeout).await;
+    closed.map_err(to_stop)?;
     print_event(
         "partitions_revoked",
         &[("partitions", partitions(&assigned))],
@@ -218,25 +218,25 @@ fn print_event(name: &str, members: &[(&str, String)]) {
 }
 
 /// Prints a change of the assignment: first revoked partitions, then assigned ones.
-fn print_assignment(known: &mut BTreeSet<TopicPartition>, now: BTreeSet<TopicPartition>) {
-    let revoked: BTreeSet<TopicPartition> = known.difference(&now).cloned().collect();
-    let came: BTreeSet<TopicPartition> = now.difference(known).cloned().collect();
-    for (name, changed) in [("partitions_revoked", revoked), ("partitions_assigned", came)] {
+fn print_assignment(previous: &mut BTreeSet<TopicPartition>, current: BTreeSet<TopicPartition>) {
+    let revoked: BTreeSet<TopicPartition> = previous.difference(&current).cloned().collect();
+    let added: BTreeSet<TopicPartition> = current.difference(previous).cloned().collect();
+    for (name, changed) in [("partitions_revoked", revoked), ("partitions_assigned", added)] {
         if !changed.is_empty() {
             print_event(name, &[("partitions", partitions(&changed))]);
         }
     }
-    *known = now;
+    *previous = current;
 }
 
-fn tp((topic, partition): &TopicPartition) -> String {
+fn partition_members((topic, partition): &TopicPartition) -> String {
     format!("\"topic\":{},\"partition\":{partition}", json::text(topic))
 }
 
 fn partitions(partitions: &BTreeSet<TopicPartition>) -> String {
     let listed: Vec<String> = partitions
         .iter()
-        .map(|p| format!("{{{}}}", tp(p)))
+        .map(|p| format!("{{{}}}", partition_members(p)))
         .collect();
     format!("[{}]", listed.join(","))
 }
@@ -245,15 +245,15 @@ fn partitions(partitions: &BTreeSet<TopicPartition>) -> String {
 fn print_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartition, i64> {
     let mut ranges: BTreeMap<TopicPartition, (u64, i64, i64)> = BTreeMap::new();
     for record in batch {
-        let at = (record.topic.clone(), record.partition);
+        let partition = (record.topic.clone(), record.partition);
         let range = ranges
-            .entry(at)
+            .entry(partition)
             .or_insert((0, record.offset, record.offset));
         *range = (range.0 + 1, range.1, record.offset);
     }
-    let listed = ranges.iter().map(|(at, (count, min, max))| {
-        let at = tp(at);
-        format!("{{{at},\"count\":{count},\"minOffset\":{min},\"maxOffset\":{max}}}")
+    let listed = ranges.iter().map(|(partition, (count, min, max))| {
+        let partition = partition_members(partition);
+        format!("{{{partition},\"count\":{count},\"minOffset\":{min},\"maxOffset\":{max}}}")
     });
     let listed: Vec<String> = listed.collect();
     for record in batch.iter().filter(|_| verbose) {
@@ -279,13 +279,13 @@ fn print_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartiti
     print_event("records_consumed", &members);
     ranges
         .into_iter()
-        .map(|(at, (_, _, max))| (at, max + 1))
+        .map(|(partition, (_, _, max))| (partition, max + 1))
         .collect()
 }
 
 fn print_commit(next: &BTreeMap<TopicPartition, i64>, result: &Result<(), Error>) {
     let listed = next.iter();
-    let listed = listed.map(|(at, offset)| format!("{{{},\"offset\":{offset}}}", tp(at)));
+    let listed = listed.map(|(partition, offset)| format!("{{{},\"offset\":{offset}}}", partition_members(partition)));
     let listed: Vec<String> = listed.collect();
     let mut members = vec![("offsets", format!("[{}]", listed.join(",")))];
     if let Err(error) = result {

@@ -7,7 +7,7 @@ use milena_client::{Client, ClientConfig, Error, Producer};
 use milena_protocol::Str;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{flat, json, stop};
+use super::{flat, json, to_stop};
 use crate::connect;
 use crate::exceptions::exception;
 use crate::output::{self, Stop, out};
@@ -99,15 +99,15 @@ fn run(args: &[String]) -> Result<(), Stop> {
     let mut properties = properties(&parsed)?;
     let acks = parsed.value("acks").unwrap_or("-1");
     if !["0", "1", "-1"].contains(&acks) {
-        let what = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
-        return Err(flat::wrong(&TOOL, &what));
+        let message = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
+        return Err(flat::usage_error(&TOOL, &message));
     }
     properties.insert("acks".into(), acks.into());
     // As in Kafka, there are no retries: so each record has one definite result.
     properties.insert("retries".into(), "0".into());
-    let config = ProducerConfig::new(&properties).map_err(stop)?;
-    let client = ClientConfig::new(&properties).map_err(stop)?;
-    let client = Client::new(client, connect::seed()).with_notice(connect::warn);
+    let config = ProducerConfig::new(&properties).map_err(to_stop)?;
+    let client = ClientConfig::new(&properties).map_err(to_stop)?;
+    let client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     milena_client::run(async move {
         let producer = Producer::new(client, config).with_receipts();
         produce(producer, &plan).await
@@ -119,35 +119,35 @@ fn properties(parsed: &Parsed) -> Result<connect::Properties, Stop> {
 }
 
 impl Plan {
-    fn key(&self, at: u64) -> Option<String> {
-        self.keys.map(|keys| (at % keys).to_string())
+    fn key(&self, index: u64) -> Option<String> {
+        self.keys.map(|keys| (index % keys).to_string())
     }
 
-    fn value(&self, at: u64) -> String {
+    fn value(&self, index: u64) -> String {
         match self.prefix {
-            Some(prefix) => format!("{prefix}.{at}"),
-            None => at.to_string(),
+            Some(prefix) => format!("{prefix}.{index}"),
+            None => index.to_string(),
         }
     }
 
-    fn record(&self, at: u64) -> Record {
+    fn record(&self, index: u64) -> Record {
         Record {
             topic: self.topic.clone(),
-            timestamp: self.create_time.map(|first| first + at as i64),
-            key: self.key(at).map(Into::into),
-            value: Some(self.value(at).into()),
-            tag: at,
+            timestamp: self.create_time.map(|first| first + index as i64),
+            key: self.key(index).map(Into::into),
+            value: Some(self.value(index).into()),
+            tag: index,
             ..Record::default()
         }
     }
 
-    fn failed(&self, at: u64, error: &Error) -> String {
+    fn failure_line(&self, index: u64, error: &Error) -> String {
         let class = error
             .code()
             .map_or("org.apache.kafka.common.KafkaException".into(), exception);
         let members = [
-            ("key", json::text_or_null(self.key(at).as_deref())),
-            ("value", json::text(&self.value(at))),
+            ("key", json::text_or_null(self.key(index).as_deref())),
+            ("value", json::text(&self.value(index))),
             ("topic", json::text(&self.topic)),
             ("exception", json::text(&format!("class {class}"))),
             ("message", json::text(&error.to_string())),
@@ -160,15 +160,15 @@ impl Plan {
 fn print_results(producer: &mut Producer, plan: &Plan) -> u64 {
     let mut acked = 0;
     for written in producer.take_written() {
-        for (more, (at, _)) in (0..).zip(written.records) {
+        for (delta, (index, _)) in (0..).zip(written.records) {
             acked += 1;
             let offset = match written.base_offset {
-                base @ 0.. => base + more,
+                base @ 0.. => base + delta,
                 unknown => unknown,
             };
             let members = [
-                ("key", json::text_or_null(plan.key(at).as_deref())),
-                ("value", json::text(&plan.value(at))),
+                ("key", json::text_or_null(plan.key(index).as_deref())),
+                ("value", json::text(&plan.value(index))),
                 ("offset", offset.to_string()),
                 ("topic", json::text(&plan.topic)),
                 ("partition", written.partition.to_string()),
@@ -181,7 +181,7 @@ fn print_results(producer: &mut Producer, plan: &Plan) -> u64 {
         }
     }
     for failed in producer.take_failed() {
-        out(plan.failed(failed.tag, &failed.error));
+        out(plan.failure_line(failed.tag, &failed.error));
     }
     acked
 }
@@ -197,13 +197,13 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
         &[],
     ));
     let (mut sent, mut acked) = (0_u64, 0);
-    for at in 0..plan.count {
+    for index in 0..plan.count {
         let due = match plan.throughput {
-            rate if rate > 0 => start + Duration::from_secs_f64(at as f64 / rate as f64),
+            rate if rate > 0 => start + Duration::from_secs_f64(index as f64 / rate as f64),
             _ => start,
         };
         let due = tokio::time::Instant::from_std(due);
-        let one = async {
+        let send = async {
             while tokio::time::Instant::now() < due {
                 if producer.is_idle() {
                     tokio::time::sleep_until(due).await
@@ -211,28 +211,28 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
                     producer.step(false, due).await?
                 }
             }
-            let appended = producer.append(plan.record(at)).await;
+            let appended = producer.append(plan.record(index)).await;
             // Count the record immediately: a signal may interrupt this before its request is written.
-            sent = at + 1;
+            sent = index + 1;
             appended?;
-            if at % 64 == 63 {
+            if index % 64 == 63 {
                 producer.poll().await
             } else {
                 Ok(())
             }
         };
-        let done = tokio::select! {
-            done = one => done,
+        let result = tokio::select! {
+            result = send => result,
             _ = interrupt.recv() => break,
             _ = terminate.recv() => break,
         };
-        if let Err(error) = done {
-            sent = at + 1;
-            out(plan.failed(at, &error));
+        if let Err(error) = result {
+            sent = index + 1;
+            out(plan.failure_line(index, &error));
         }
         acked += print_results(&mut producer, plan);
     }
-    producer.flush().await.map_err(stop)?;
+    producer.flush().await.map_err(to_stop)?;
     acked += print_results(&mut producer, plan);
     out(json::line(
         milena_client::now_millis(),
@@ -253,6 +253,6 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
     ));
     match sent - acked {
         0 => Ok(()),
-        lost => Err(Stop::Message(output::lost(lost))),
+        lost => Err(Stop::Message(output::lost_records_message(lost))),
     }
 }

@@ -12,7 +12,7 @@ use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
-use super::{flat, json, stop};
+use super::{flat, json, to_stop};
 use crate::connect;
 use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
@@ -106,9 +106,9 @@ fn run(args: &[String]) -> Result<(), Stop> {
     if !plan.pattern.is_empty() {
         properties.insert("share.acknowledgement.mode".into(), "explicit".into());
     }
-    let config = ShareConfig::new(&properties).map_err(stop)?;
-    let client = ClientConfig::new(&properties).map_err(stop)?;
-    let mut client = Client::new(client, connect::seed()).with_notice(connect::warn);
+    let config = ShareConfig::new(&properties).map_err(to_stop)?;
+    let client = ClientConfig::new(&properties).map_err(to_stop)?;
+    let mut client = Client::new(client, connect::seed()).with_error_listener(connect::warn);
     let topic = Str::copy(parsed.value("topic").unwrap_or_default());
     milena_client::run(async move {
         print_event("startup_complete", &[]);
@@ -122,12 +122,12 @@ fn run(args: &[String]) -> Result<(), Stop> {
 }
 
 fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
-    let wrong = |what: &str| Err(flat::wrong(&TOOL, what));
+    let invalid = |message: &str| Err(flat::usage_error(&TOOL, message));
     let count = flat::number::<i64>(&TOOL, parsed, "max-messages")?.unwrap_or(-1);
     let mode = parsed.value("acknowledgement-mode").unwrap_or("auto");
     let mode = mode.to_ascii_lowercase();
     if !["auto", "sync", "async"].contains(&&mode[..]) {
-        return wrong("--acknowledgement-mode must be auto, sync or async");
+        return invalid("--acknowledgement-mode must be auto, sync or async");
     }
     let words = parsed.value("ack-pattern").unwrap_or_default();
     let word = |text: &str| {
@@ -136,14 +136,14 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
     };
     let words = words.split(',').filter(|word| !word.is_empty()).map(word);
     let Some(pattern) = words.map(|word| Some(word?.1)).collect::<Option<Vec<_>>>() else {
-        return wrong("--ack-pattern accepts only accept, release, reject and renew");
+        return invalid("--ack-pattern accepts only accept, release, reject and renew");
     };
     if !pattern.is_empty() {
         if mode == "auto" {
-            return wrong("--ack-pattern needs --acknowledgement-mode sync or async, not auto");
+            return invalid("--ack-pattern needs --acknowledgement-mode sync or async, not auto");
         }
-        if pattern.iter().all(|what| *what == Acknowledge::Renew) {
-            return wrong(
+        if pattern.iter().all(|ack_type| *ack_type == Acknowledge::Renew) {
+            return invalid(
                 "--ack-pattern must contain a type other than renew, or no record would ever complete",
             );
         }
@@ -152,7 +152,7 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
     let known = ["earliest", "latest"].into_iter();
     let found = known.clone().find(|name| name.eq_ignore_ascii_case(reset));
     if found.is_none() && !reset.is_empty() {
-        return wrong("--offset-reset-strategy must be earliest or latest");
+        return invalid("--offset-reset-strategy must be earliest or latest");
     }
     Ok(Plan {
         count: u64::try_from(count).unwrap_or(u64::MAX),
@@ -178,12 +178,12 @@ async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), 
         validate_only: false,
     };
     let call = client.call("incrementalAlterConfigs", Target::Any, &request);
-    let response = call.await.map_err(stop)?;
+    let response = call.await.map_err(to_stop)?;
     let mut results = response.responses.iter();
-    let checked = results.try_for_each(|one| {
-        milena_client::Error::check(one.error_code, one.error_message.as_deref())
+    let checked = results.try_for_each(|entry| {
+        milena_client::Error::check(entry.error_code, entry.error_message.as_deref())
     });
-    checked.map_err(stop)
+    checked.map_err(to_stop)
 }
 
 /// Each record's index in the pattern, if it differs from the index given by its offset.
@@ -193,41 +193,41 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [mut interrupt, mut terminate] =
         signals.map(|s| s.expect("signal handlers can be installed"));
-    let reader = output::StdoutWatcher::new();
+    let stdout = output::StdoutWatcher::new();
     let mut positions = PatternPositions::new();
     let mut acknowledged = 0;
     let mut stopped = false;
     while acknowledged < plan.count && !stopped {
         let batch = {
             let mut polling = pin!(consumer.poll(Duration::from_millis(500)));
-            let ended = tokio::select! {
+            let polled = tokio::select! {
                 batch = &mut polling => Some(batch),
                 _ = interrupt.recv() => None,
                 _ = terminate.recv() => None,
-                () = reader.closed() => None,
+                () = stdout.closed() => None,
             };
-            stopped = ended.is_none();
-            match ended {
+            stopped = polled.is_none();
+            match polled {
                 Some(batch) => batch,
                 None => timeout(LAST_POLL_TIMEOUT, polling).await.unwrap_or(Ok(Vec::new())),
             }
         };
-        let batch = batch.map_err(stop)?;
+        let batch = batch.map_err(to_stop)?;
         if !batch.is_empty() {
             print_batch(&batch, plan.verbose);
             acknowledge(&mut consumer, &batch, &plan.pattern, &mut positions);
             if plan.commits {
-                consumer.commit().await.map_err(stop)?;
+                consumer.commit().await.map_err(to_stop)?;
             }
         }
-        acknowledged += print_settled(&consumer.settled(), plan);
+        acknowledged += print_settled(&consumer.take_ack_results(), plan);
     }
     if stopped {
         print_event("shutdown_requested", &[]);
     }
     let closed = consumer.close(CLOSE_TIMEOUT).await;
-    print_settled(&consumer.settled(), plan);
-    closed.map_err(stop)?;
+    print_settled(&consumer.take_ack_results(), plan);
+    closed.map_err(to_stop)?;
     print_event("shutdown_complete", &[]);
     if !stopped {
         print_event("shutdown_requested", &[]);
@@ -247,11 +247,11 @@ fn acknowledge(
         let key = ((record.topic.clone(), record.partition), record.offset);
         let first = record.offset as usize % pattern.len();
         let position = positions.remove(&key).unwrap_or(first);
-        let what = pattern[position];
-        if what == Acknowledge::Renew {
+        let ack_type = pattern[position];
+        if ack_type == Acknowledge::Renew {
             positions.insert(key, (position + 1) % pattern.len());
         }
-        consumer.acknowledge(delivery, what);
+        consumer.acknowledge(delivery, ack_type);
     }
 }
 
@@ -275,8 +275,8 @@ fn partitions<'a>(parts: impl Iterator<Item = (&'a TopicPartition, BTreeSet<i64>
 fn print_batch(batch: &[Delivery], verbose: bool) {
     let mut offsets: BTreeMap<TopicPartition, BTreeSet<i64>> = BTreeMap::new();
     for record in batch.iter().map(|delivery| &delivery.record) {
-        let place = (record.topic.clone(), record.partition);
-        offsets.entry(place).or_default().insert(record.offset);
+        let partition = (record.topic.clone(), record.partition);
+        offsets.entry(partition).or_default().insert(record.offset);
         if !verbose {
             continue;
         }
@@ -299,7 +299,7 @@ fn print_batch(batch: &[Delivery], verbose: bool) {
         ("count", batch.len().to_string()),
         (
             "partitions",
-            partitions(offsets.iter().map(|(at, o)| (at, o.clone()))),
+            partitions(offsets.iter().map(|(partition, o)| (partition, o.clone()))),
         ),
     ];
     print_event("records_consumed", &members);
@@ -307,33 +307,33 @@ fn print_batch(batch: &[Delivery], verbose: bool) {
 
 /// Prints the results of acknowledgements. Returns how many succeeded.
 fn print_settled(settled: &[AckResult], plan: &Plan) -> u64 {
-    let mut taken = 0;
-    for one in settled {
-        let count = one.offsets.len() as u64;
-        let offsets = one.offsets.keys().copied().collect();
-        let parts = [(&one.place, offsets)];
+    let mut acknowledged = 0;
+    for entry in settled {
+        let count = entry.offsets.len() as u64;
+        let offsets = entry.offsets.keys().copied().collect();
+        let parts = [(&entry.partition, offsets)];
         let mut members = vec![
             ("count", count.to_string()),
             ("partitions", partitions(parts.into_iter())),
-            ("success", one.result.is_ok().to_string()),
+            ("success", entry.result.is_ok().to_string()),
         ];
-        match &one.result {
+        match &entry.result {
             Err(error) => members.push(("error", json::text(&error.to_string()))),
             Ok(()) => {
-                taken += count;
+                acknowledged += count;
                 if !plan.pattern.is_empty() {
-                    members.push(("ackTypeCounts", counts(one)));
+                    members.push(("ackTypeCounts", counts(entry)));
                 }
             }
         }
         print_event("offsets_acknowledged", &members);
     }
-    taken
+    acknowledged
 }
 
 fn counts(settled: &AckResult) -> String {
-    let count = |what| settled.offsets.values().filter(|w| **w == what).count();
-    let all = ACK_TYPES.map(|(word, what)| (word.to_uppercase(), count(what)));
+    let count = |ack_type| settled.offsets.values().filter(|w| **w == ack_type).count();
+    let all = ACK_TYPES.map(|(word, ack_type)| (word.to_uppercase(), count(ack_type)));
     let nonzero = all.iter().filter(|(_, count)| *count > 0);
     let nonzero: Vec<String> = nonzero
         .map(|(word, count)| format!("\"{word}\":{count}"))

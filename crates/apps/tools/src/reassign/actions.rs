@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::Failure;
 use super::placement::{self, Candidate, Start};
 use super::plan::{
-    self, Assignment, Plan, Replica, TopicPartition, joined, named, named_replica, plural,
+    self, Assignment, Plan, Replica, TopicPartition, joined, partition_name, replica_name, plural,
 };
 use super::{cluster, states};
 use crate::configs::resources;
@@ -49,13 +49,13 @@ impl Reassigner {
         Ok(())
     }
 
-    pub async fn generate(&mut self, topics: &str, brokers: &str, racks: bool) -> ActionResult {
+    pub async fn generate(&mut self, topics: &str, brokers: &str, rack_aware: bool) -> ActionResult {
         let allowed: BTreeSet<i32> = plan::brokers(brokers)?.into_iter().collect();
         let topics = plan::topics(topics)?;
         let names = topics.iter().map(String::as_str).collect();
         let current = cluster::replicas(&mut self.client, &names, false).await?;
         let live = cluster::brokers(&mut self.client).await?;
-        let candidates = candidates(&live, &allowed, racks)?;
+        let candidates = candidates(&live, &allowed, rack_aware)?;
         let count = candidates.len().max(1) as u64;
         let random = self.client.random();
         let proposed = placement::propose(&current, &candidates, || Start {
@@ -74,12 +74,12 @@ impl Reassigner {
     /// The log directories of replicas on live brokers.
     async fn dirs_of(
         &mut self,
-        of: &Assignment,
+        assignment: &Assignment,
         live: &[Candidate],
     ) -> Result<BTreeMap<Replica, String>, Error> {
-        let named: BTreeSet<i32> = of.values().flatten().copied().collect();
+        let assigned: BTreeSet<i32> = assignment.values().flatten().copied().collect();
         let live = live.iter().map(|(id, _)| *id);
-        let brokers = live.filter(|id| named.contains(id)).collect();
+        let brokers = live.filter(|id| assigned.contains(id)).collect();
         let found = cluster::dirs(&mut self.client, &brokers).await?;
         let current = found
             .into_iter()
@@ -98,7 +98,7 @@ impl Reassigner {
         if let Some(id) = proposed.values().flatten().find(|id| !known(id)) {
             return Err(Failure::Command(format!("Unknown broker id {id}")));
         }
-        let current = self.current(&proposed).await?;
+        let current = self.current_assignment(&proposed).await?;
         let dirs = self.dirs_of(&current, &live).await?;
         out(format_args!(
             "Current partition replica assignment\n\n{}\n\nSave this to use as the --reassignment-json-file option during rollback\n",
@@ -109,28 +109,28 @@ impl Reassigner {
         let targets = proposed.into_iter().map(|(tp, to)| (tp, Some(to)));
         let targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = targets.collect();
         let allow = execution.allow_factor_change;
-        let refused = reassignments::alter(&mut self.client, &targets, allow).await?;
-        if !refused.is_empty() {
-            let text = format!("Error reassigning partition(s):\n{}", lines(&refused));
+        let rejected = reassignments::alter(&mut self.client, &targets, allow).await?;
+        if !rejected.is_empty() {
+            let text = format!("Error reassigning partition(s):\n{}", error_lines(&rejected));
             return Err(Failure::Terse(text));
         }
         out(format_args!(
             "Successfully started partition reassignment{} for {}\n",
             plural(targets.len()),
-            joined(targets.keys().map(named))
+            joined(targets.keys().map(partition_name))
         ));
         self.move_dirs(plan.dirs.clone(), execution.timeout_ms)
             .await
     }
 
     /// The replicas of these partitions. It is an error if one does not exist.
-    async fn current(&mut self, of: &Assignment) -> Result<Assignment, Error> {
-        let topics = of.keys().map(|(topic, _)| topic.as_str()).collect();
+    async fn current_assignment(&mut self, assignment: &Assignment) -> Result<Assignment, Error> {
+        let topics = assignment.keys().map(|(topic, _)| topic.as_str()).collect();
         let mut found = cluster::replicas(&mut self.client, &topics, false).await?;
-        found.retain(|tp, _| of.contains_key(tp));
-        let mut missing = of.keys().filter(|p| !found.contains_key(*p)).peekable();
+        found.retain(|tp, _| assignment.contains_key(tp));
+        let mut missing = assignment.keys().filter(|p| !found.contains_key(*p)).peekable();
         if missing.peek().is_some() {
-            Err(cluster::unknown(missing))
+            Err(cluster::unknown_partitions_error(missing))
         } else {
             Ok(found)
         }
@@ -144,15 +144,15 @@ impl Reassigner {
         proposed: &Assignment,
         current: &Assignment,
     ) -> ActionResult {
-        let (between, within) = (execution.throttle, execution.dir_throttle);
-        if between < 0 && within < 0 {
+        let (inter_broker, intra_broker) = (execution.throttle, execution.dir_throttle);
+        if inter_broker < 0 && intra_broker < 0 {
             return Ok(());
         }
         out(format_args!("{VERIFY_LATER}\n"));
-        if between >= 0 {
+        if inter_broker >= 0 {
             let moves = throttles::moves(ongoing, proposed, current);
-            let gives: fn(&Move) -> &BTreeSet<i32> = |m| &m.sources;
-            let leaders = throttles::throttled(&moves, gives);
+            let sources: fn(&Move) -> &BTreeSet<i32> = |m| &m.sources;
+            let leaders = throttles::throttled(&moves, sources);
             let followers = throttles::throttled(&moves, |m| &m.destinations);
             for (topic, leaders) in &leaders {
                 let followers = followers.get(topic).map_or("", String::as_str);
@@ -160,38 +160,38 @@ impl Reassigner {
                     (LEADER_REPLICAS, leaders.as_str()),
                     (FOLLOWER_REPLICAS, followers),
                 ];
-                self.set(ConfigResource::TOPIC, topic, &set).await?;
+                self.set_configs(ConfigResource::TOPIC, topic, &set).await?;
             }
-            let rate = between.to_string();
+            let rate = inter_broker.to_string();
             let set = [(LEADER_RATE, rate.as_str()), (FOLLOWER_RATE, rate.as_str())];
             for broker in throttles::brokers(&moves) {
                 let broker = broker.to_string();
-                self.set(ConfigResource::BROKER, &broker, &set).await?;
+                self.set_configs(ConfigResource::BROKER, &broker, &set).await?;
             }
             out(format_args!(
-                "The inter-broker throttle limit was set to {between} B/s\n"
+                "The inter-broker throttle limit was set to {inter_broker} B/s\n"
             ));
         }
-        if within >= 0 {
+        if intra_broker >= 0 {
             let brokers: BTreeSet<i32> = plan.dirs.keys().map(|(broker, ..)| *broker).collect();
-            let rate = within.to_string();
+            let rate = intra_broker.to_string();
             for broker in brokers {
                 let (broker, set) = (broker.to_string(), [(DIR_RATE, rate.as_str())]);
-                self.set(ConfigResource::BROKER, &broker, &set).await?;
+                self.set_configs(ConfigResource::BROKER, &broker, &set).await?;
             }
             out(format_args!(
-                "The replica-alter-dir throttle limit was set to {within} B/s\n"
+                "The replica-alter-dir throttle limit was set to {intra_broker} B/s\n"
             ));
         }
         Ok(())
     }
 
-    async fn set(&mut self, kind: i8, name: &str, set: &[(&str, &str)]) -> Result<(), Error> {
+    async fn set_configs(&mut self, kind: i8, name: &str, set: &[(&str, &str)]) -> Result<(), Error> {
         let set = set.iter().copied();
         resources::alter(&mut self.client, kind, name, set, []).await
     }
 
-    async fn clear(&mut self, kind: i8, name: &str, keys: &[&str]) -> Result<(), Error> {
+    async fn delete_configs(&mut self, kind: i8, name: &str, keys: &[&str]) -> Result<(), Error> {
         let keys = keys.iter().copied();
         resources::alter(&mut self.client, kind, name, [], keys).await
     }
@@ -217,7 +217,7 @@ impl Reassigner {
                 return Err(Failure::Terse(format!(
                     "Timed out before log directory move{} could be started for: {}",
                     plural(pending.len()),
-                    joined(pending.keys().map(named_replica))
+                    joined(pending.keys().map(replica_name))
                 )));
             }
             sleep(RETRY_BACKOFF).await;
@@ -255,31 +255,31 @@ impl Reassigner {
         if targets.is_empty() {
             out("None of the specified partition reassignments are active.\n");
         } else {
-            let refused = reassignments::alter(&mut self.client, &targets, true).await?;
-            if !refused.is_empty() {
+            let rejected = reassignments::alter(&mut self.client, &targets, true).await?;
+            if !rejected.is_empty() {
                 return Err(Failure::Terse(format!(
                     "Error cancelling partition reassignment{} for:\n{}",
-                    plural(refused.len()),
-                    lines(&refused)
+                    plural(rejected.len()),
+                    error_lines(&rejected)
                 )));
             }
             out(format_args!(
                 "Successfully cancelled partition reassignment{} for: {}\n",
                 plural(targets.len()),
-                joined(targets.keys().map(named))
+                joined(targets.keys().map(partition_name))
             ));
         }
         let found = self.dirs_of_plan(plan).await?;
-        let back: BTreeMap<Replica, String> = found
+        let reverted: BTreeMap<Replica, String> = found
             .into_iter()
             .filter(|(replica, (_, future))| plan.dirs.contains_key(replica) && future.is_some())
             .filter_map(|(replica, (current, _))| Some((replica, current?)))
             .collect();
-        if back.is_empty() {
+        if reverted.is_empty() {
             // As in Kafka, without a line break.
             out("None of the specified partition moves are active.");
         } else {
-            self.move_dirs(back, timeout_ms).await?;
+            self.move_dirs(reverted, timeout_ms).await?;
         }
         if !preserve {
             self.clear_throttles(plan).await?;
@@ -300,7 +300,7 @@ impl Reassigner {
         let keys = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
         for broker in brokers {
             let broker = broker.to_string();
-            self.clear(ConfigResource::BROKER, &broker, &keys).await?;
+            self.delete_configs(ConfigResource::BROKER, &broker, &keys).await?;
         }
         let topics: BTreeSet<&str> = plan.targets.iter().map(|((t, _), _)| t.as_str()).collect();
         out(format_args!(
@@ -310,26 +310,26 @@ impl Reassigner {
         ));
         let keys = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
         for topic in topics {
-            self.clear(ConfigResource::TOPIC, topic, &keys).await?;
+            self.delete_configs(ConfigResource::TOPIC, topic, &keys).await?;
         }
         Ok(())
     }
 }
 
-fn lines(refused: &BTreeMap<TopicPartition, Error>) -> String {
-    let line = |(tp, reason): (&TopicPartition, &Error)| format!("{}: {reason}", named(tp));
-    refused.iter().map(line).collect::<Vec<_>>().join("\n")
+fn error_lines(rejected: &BTreeMap<TopicPartition, Error>) -> String {
+    let line = |(tp, reason): (&TopicPartition, &Error)| format!("{}: {reason}", partition_name(tp));
+    rejected.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// The brokers that can get replicas. Racks are considered only if all brokers have one.
 fn candidates(
     live: &[Candidate],
     allowed: &BTreeSet<i32>,
-    racks: bool,
+    rack_aware: bool,
 ) -> Result<Vec<Candidate>, Failure> {
     let usable = live.iter().filter(|(id, _)| allowed.contains(id));
     let usable: Vec<Candidate> = usable
-        .map(|(id, rack)| (*id, rack.clone().filter(|_| racks)))
+        .map(|(id, rack)| (*id, rack.clone().filter(|_| rack_aware)))
         .collect();
     let with_rack = usable.iter().filter(|(_, rack)| rack.is_some()).count();
     if with_rack == 0 || with_rack == usable.len() {

@@ -7,7 +7,7 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::{DescribeLogDirsRequest, Str};
 
 use super::placement::Candidate;
-use super::plan::{Assignment, TopicPartition, named};
+use super::plan::{Assignment, TopicPartition, partition_name};
 use super::states::Dirs;
 
 /// The replicas of topics. It is an error if a topic does not exist, unless `lenient` is set.
@@ -87,8 +87,8 @@ pub async fn dirs(client: &mut Client, brokers: &BTreeSet<i32>) -> Result<Dirs, 
 }
 
 /// Kafka's message for partitions that do not exist.
-pub fn unknown<'a>(missing: impl Iterator<Item = &'a TopicPartition>) -> Error {
-    let names: Vec<String> = missing.map(named).collect();
+pub fn unknown_partitions_error<'a>(missing: impl Iterator<Item = &'a TopicPartition>) -> Error {
+    let names: Vec<String> = missing.map(partition_name).collect();
     let text = format!("Unable to find partition: {}", names.join(", "));
     Error::refused(ErrorCode::UnknownTopicOrPartition, Some(&text))
 }

@@ -44,13 +44,13 @@ const THROTTLE: Flag = value(
     "Throttle replication between brokers to this many bytes per second. With --additional, this also changes the \
      throttle of ongoing reassignments.",
 )
-.or("-1");
+.with_default("-1");
 const DIR_THROTTLE: Flag = value(
     "replica-alter-log-dirs-throttle",
     "replicaAlterLogDirsThrottle",
     "Throttle moves between the log directories of a broker to this many bytes per second.",
 )
-.or("-1");
+.with_default("-1");
 
 pub const SPEC: Spec = Spec {
     about: "Reassigns partition replicas between brokers and log directories.",
@@ -100,7 +100,7 @@ pub const SPEC: Spec = Spec {
             "timeout",
             "Wait at most this many milliseconds for moves between log directories to begin.",
         )
-        .or("10000"),
+        .with_default("10000"),
         switch(
             "additional",
             "With --execute, start these reassignments even if others are in progress.",
@@ -171,7 +171,7 @@ impl From<DirMoveError> for Failure {
     fn from(error: DirMoveError) -> Failure {
         match error {
             DirMoveError::Request(error) => Failure::Cluster(error),
-            refused => Failure::Command(refused.to_string()),
+            other => Failure::Command(other.to_string()),
         }
     }
 }
@@ -183,8 +183,8 @@ pub fn main(args: Vec<String>) -> i32 {
 /// The action, after Kafka's checks in the same order.
 fn action(options: &Options) -> Result<&'static str, Stop> {
     output::help_or_version(options)?;
-    let mut given = ACTIONS.iter().filter(|(name, ..)| options.has(name));
-    let (Some((action, needed, allowed)), None) = (given.next(), given.next()) else {
+    let mut selected = ACTIONS.iter().filter(|(name, ..)| options.has(name));
+    let (Some((action, required, allowed)), None) = (selected.next(), selected.next()) else {
         return Err(Stop::Usage(
             "Command must include exactly one action: --generate, --execute, --verify, --cancel, --list"
                 .into(),
@@ -202,16 +202,16 @@ fn action(options: &Options) -> Result<&'static str, Stop> {
             return Err(Stop::Usage(text.into()));
         }
     }
-    options.require(needed).map_err(Stop::Usage)?;
-    let by_controllers = ["cancel", "list"].contains(action);
-    let fits = |name: &str| {
+    options.require(required).map_err(Stop::Usage)?;
+    let allows_controllers = ["cancel", "list"].contains(action);
+    let is_allowed = |name: &str| {
         name == *action
             || name == server
-            || (name == controller && by_controllers)
-            || needed.contains(&name)
+            || (name == controller && allows_controllers)
+            || required.contains(&name)
             || allowed.contains(&name)
     };
-    match options.order().iter().find(|name| !fits(name)) {
+    match options.order().iter().find(|name| !is_allowed(name)) {
         Some(other) => Err(Stop::Usage(format!(
             "Option \"[{other}]\" can't be used with action \"[{action}]\""
         ))),
@@ -228,7 +228,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     let action = action(&options)?;
-    match act(action, &options) {
+    match run_action(action, &options) {
         Ok(()) => Ok(0),
         Err(failure) => {
             // As in Kafka, these are on standard output.
@@ -269,27 +269,27 @@ fn properties(options: &Options) -> Result<Properties, Failure> {
     Ok(properties)
 }
 
-fn act(action: &str, options: &Options) -> Result<(), Failure> {
+fn run_action(action: &str, options: &Options) -> Result<(), Failure> {
     let client = connect::admin(&properties(options)?)?;
     let text = |flag: &str| -> Result<String, Failure> {
         let path = options.value(flag).map_err(Failure::Command)?;
         let path = path.unwrap_or_default();
-        connect::text(path).map_err(Failure::Operation)
+        connect::read_text(path).map_err(Failure::Operation)
     };
     let number = |flag: &str| -> Result<i64, Failure> {
-        let given = options.number(flag).map_err(Failure::Command)?;
-        Ok(given.unwrap_or(-1))
+        let value = options.number(flag).map_err(Failure::Command)?;
+        Ok(value.unwrap_or(-1))
     };
-    let mut at = actions::Reassigner { client };
+    let mut reassigner = actions::Reassigner { client };
     match action {
         "generate" => {
             let topics = text("topics-to-move-json-file")?;
             let brokers = options.value("broker-list").map_err(Failure::Command)?;
             let brokers = brokers.unwrap_or_default();
             let racks = !options.has("disable-rack-aware");
-            crate::progress::run(at.generate(&topics, brokers, racks))
+            crate::progress::run(reassigner.generate(&topics, brokers, racks))
         }
-        "list" => crate::progress::run(at.list()),
+        "list" => crate::progress::run(reassigner.list()),
         "execute" => {
             let execution = actions::Execution {
                 additional: options.has("additional"),
@@ -299,14 +299,14 @@ fn act(action: &str, options: &Options) -> Result<(), Failure> {
                 allow_factor_change: !options.has("disallow-replication-factor-change"),
             };
             let plan = plan::Plan::parse_to_execute(&text("reassignment-json-file")?)?;
-            crate::progress::run(at.execute(&plan, &execution))
+            crate::progress::run(reassigner.execute(&plan, &execution))
         }
         other => {
             let plan = plan::Plan::parse(&text("reassignment-json-file")?)?;
             let preserve = options.has("preserve-throttles");
             match other {
-                "verify" => crate::progress::run(at.verify(&plan, preserve)),
-                _ => crate::progress::run(at.cancel(&plan, preserve, number("timeout")?)),
+                "verify" => crate::progress::run(reassigner.verify(&plan, preserve)),
+                _ => crate::progress::run(reassigner.cancel(&plan, preserve, number("timeout")?)),
             }
         }
     }

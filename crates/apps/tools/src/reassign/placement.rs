@@ -101,8 +101,8 @@ mod tests {
     const START: Start = Start { first: 0, shift: 0 };
 
     fn three_partitions() -> Assignment {
-        let places = (0..3).map(|p| (("t".to_owned(), p), vec![9, 8]));
-        places.collect()
+        let partitions = (0..3).map(|p| (("t".to_owned(), p), vec![9, 8]));
+        partitions.collect()
     }
 
     #[test]
@@ -121,9 +121,9 @@ mod tests {
 
     #[test]
     fn too_few_brokers_is_an_error() {
-        let refused = propose(&three_partitions(), &[(1, None)], || START);
-        let Err(Failure::Brokers(text)) = refused else {
-            panic!("{refused:?}")
+        let result = propose(&three_partitions(), &[(1, None)], || START);
+        let Err(Failure::Brokers(text)) = result else {
+            panic!("{result:?}")
         };
         assert!(text.contains("factor of 2 cannot be reached because only 1 broker(s)"));
     }

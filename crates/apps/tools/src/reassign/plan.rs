@@ -12,12 +12,12 @@ use super::Failure;
 /// In a plan: the broker chooses the log directory.
 pub const ANY_DIR: &str = "any";
 
-pub fn named(tp: &TopicPartition) -> String {
+pub fn partition_name(tp: &TopicPartition) -> String {
     format!("{}-{}", tp.0, tp.1)
 }
 
 /// `topic-partition-broker`.
-pub fn named_replica((broker, topic, partition): &Replica) -> String {
+pub fn replica_name((broker, topic, partition): &Replica) -> String {
     format!("{topic}-{partition}-{broker}")
 }
 
@@ -41,10 +41,10 @@ pub struct Plan {
 
 impl Plan {
     pub fn parse(text: &str) -> Result<Plan, Failure> {
-        let json = versioned(text)?;
+        let json = parse_versioned(text)?;
         let mut plan = Plan::default();
         for row in list(&json, "partitions")? {
-            plan.take(row)?;
+            plan.add_row(row)?;
         }
         Ok(plan)
     }
@@ -52,42 +52,42 @@ impl Plan {
     /// Parses a plan, and checks that it is not empty and has no duplicates.
     pub fn parse_to_execute(text: &str) -> Result<Plan, Failure> {
         let plan = Plan::parse(text)?;
-        let wrong = |text: String| Err(Failure::Command(text));
+        let invalid = |text: String| Err(Failure::Command(text));
         if plan.targets.is_empty() {
-            return wrong("Partition reassignment list cannot be empty".into());
+            return invalid("Partition reassignment list cannot be empty".into());
         }
         if plan.targets.iter().any(|(_, replicas)| replicas.is_empty()) {
-            return wrong("Partition replica list cannot be empty".into());
+            return invalid("Partition replica list cannot be empty".into());
         }
-        let twice = duplicates(plan.targets.iter().map(|(tp, _)| tp));
-        if !twice.is_empty() {
-            return wrong(format!(
+        let repeated = duplicates(plan.targets.iter().map(|(tp, _)| tp));
+        if !repeated.is_empty() {
+            return invalid(format!(
                 "Partition reassignment contains duplicate topic partitions: {}",
-                joined(twice.iter().map(|tp| named(tp)))
+                joined(repeated.iter().map(|tp| partition_name(tp)))
             ));
         }
         let mut texts = Vec::new();
         for (tp, replicas) in &plan.targets {
-            let twice = duplicates(replicas);
-            if !twice.is_empty() {
+            let repeated = duplicates(replicas);
+            if !repeated.is_empty() {
                 texts.push(format!(
                     "{} contains multiple entries for {}",
-                    named(tp),
-                    joined(twice)
+                    partition_name(tp),
+                    joined(repeated)
                 ));
             }
         }
         if texts.is_empty() {
             Ok(plan)
         } else {
-            wrong(format!(
+            invalid(format!(
                 "Partition replica lists may not contain duplicate entries: {}",
                 texts.join(". ")
             ))
         }
     }
 
-    fn take(&mut self, row: &Value) -> Result<(), Failure> {
+    fn add_row(&mut self, row: &Value) -> Result<(), Failure> {
         let topic = field(row, "topic", Value::as_str)?.to_owned();
         let partition = field(row, "partition", integer)?;
         let replicas = field(row, "replicas", Value::as_array)?;
@@ -133,17 +133,17 @@ fn spaced<T: ToString>(items: &[T]) -> String {
 
 /// Parses the topics to move.
 pub fn topics(text: &str) -> Result<Vec<String>, Failure> {
-    let json = versioned(text)?;
+    let json = parse_versioned(text)?;
     let rows = list(&json, "topics")?.iter();
     let topics = rows.map(|row| field(row, "topic", Value::as_str).map(str::to_owned));
     let topics: Vec<String> = topics.collect::<Result<_, _>>()?;
-    let twice = duplicates(&topics);
-    if twice.is_empty() {
+    let repeated = duplicates(&topics);
+    if repeated.is_empty() {
         Ok(topics)
     } else {
         Err(Failure::Command(format!(
             "List of topics to reassign contains duplicate entries: [{}]",
-            spaced(&twice)
+            spaced(&repeated)
         )))
     }
 }
@@ -151,28 +151,28 @@ pub fn topics(text: &str) -> Result<Vec<String>, Failure> {
 /// The ids of `0,1,2`.
 pub fn brokers(text: &str) -> Result<Vec<i32>, Failure> {
     let id = |id: &str| {
-        let wrong = |_| Failure::Operation(format!("For input string: \"{id}\""));
-        id.parse().map_err(wrong)
+        let invalid = |_| Failure::Operation(format!("For input string: \"{id}\""));
+        id.parse().map_err(invalid)
     };
     let ids: Vec<i32> = text.split(',').map(id).collect::<Result<_, _>>()?;
-    let twice = duplicates(&ids);
-    if twice.is_empty() {
+    let repeated = duplicates(&ids);
+    if repeated.is_empty() {
         Ok(ids)
     } else {
         Err(Failure::Command(format!(
             "Broker list contains duplicate entries: [{}]",
-            spaced(&twice)
+            spaced(&repeated)
         )))
     }
 }
 
 fn duplicates<T: Ord + Copy>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
-    let twice: BTreeSet<T> = items.into_iter().filter(|i| !seen.insert(*i)).collect();
-    twice.into_iter().collect()
+    let repeated: BTreeSet<T> = items.into_iter().filter(|i| !seen.insert(*i)).collect();
+    repeated.into_iter().collect()
 }
 
-fn versioned(text: &str) -> Result<Value, Failure> {
+fn parse_versioned(text: &str) -> Result<Value, Failure> {
     let json: Value = serde_json::from_str(text)
         .map_err(|error| Failure::Operation(format!("The file is not valid JSON: {error}")))?;
     match json.get("version") {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_admin::reassignments::Reassignments;
 
-use super::plan::{Assignment, Replica, TopicPartition, joined, named, named_replica};
+use super::plan::{Assignment, Replica, TopicPartition, joined, partition_name, replica_name};
 
 /// For each replica: its log directory, and the one to which it is being moved.
 pub type Dirs = BTreeMap<Replica, (Option<String>, Option<String>)>;
@@ -18,7 +18,7 @@ pub fn partitions(
     let mut lines = vec!["Status of partition reassignment:".to_owned()];
     let sorted: BTreeMap<_, _> = targets.iter().map(|(tp, to)| (tp, to)).collect();
     for (tp, target) in sorted {
-        let name = named(tp);
+        let name = partition_name(tp);
         let nothing = Vec::new();
         let replicas = current.get(tp).unwrap_or(&nothing);
         lines.push(if ongoing.contains_key(tp) {
@@ -40,7 +40,7 @@ pub fn partitions(
 pub fn dirs(targets: &BTreeMap<Replica, String>, found: &Dirs) -> String {
     let line = |(replica, target): (&Replica, &String)| {
         let (broker, topic, partition) = replica;
-        let name = named_replica(replica);
+        let name = replica_name(replica);
         match found.get(replica) {
             None => format!(
                 "Partition {topic}-{partition} cannot be found in any live log directory on broker {broker}."
@@ -81,11 +81,11 @@ pub fn ongoing(all: &Reassignments) -> String {
         return "No partition reassignments found.".to_owned();
     }
     let mut text = "Current partition reassignments:".to_owned();
-    for (tp, one) in all {
-        text += &format!("\n{}: replicas: {}.", named(tp), joined(&one.replicas));
-        for (what, ids) in [("adding", &one.adding), ("removing", &one.removing)] {
+    for (tp, reassignment) in all {
+        text += &format!("\n{}: replicas: {}.", partition_name(tp), joined(&reassignment.replicas));
+        for (label, ids) in [("adding", &reassignment.adding), ("removing", &reassignment.removing)] {
             if !ids.is_empty() {
-                text += &format!(" {what}: {}.", joined(ids));
+                text += &format!(" {label}: {}.", joined(ids));
             }
         }
     }
@@ -101,12 +101,12 @@ mod tests {
     #[test]
     fn status_lines_match_kafka() {
         let tp = |p| ("t".to_owned(), p);
-        let one = Reassignment {
+        let reassignment = Reassignment {
             replicas: vec![1, 2, 3],
             adding: vec![3],
             removing: vec![1],
         };
-        let all = Reassignments::from([(tp(0), one)]);
+        let all = Reassignments::from([(tp(0), reassignment)]);
         let text =
             "Current partition reassignments:\nt-0: replicas: 1,2,3. adding: 3. removing: 1.";
         assert_eq!(ongoing(&all), text);
@@ -124,8 +124,8 @@ mod tests {
         let replica = (1, "t".to_owned(), 0);
         let targets = BTreeMap::from([(replica.clone(), "/b".to_owned())]);
         let found = |dir: &str, future: Option<&str>| {
-            let at = (Some(dir.to_owned()), future.map(str::to_owned));
-            Dirs::from([(replica.clone(), at)])
+            let entry = (Some(dir.to_owned()), future.map(str::to_owned));
+            Dirs::from([(replica.clone(), entry)])
         };
         let done = "Reassignment of replica t-0-1 completed successfully.";
         assert_eq!(dirs(&targets, &found("/b", None)), done);

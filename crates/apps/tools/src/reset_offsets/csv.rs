@@ -25,9 +25,9 @@ pub fn text(plans: &BTreeMap<String, Plan>, single: bool) -> String {
 }
 
 fn quoted(value: &str) -> String {
-    let needed =
+    let needs_quotes =
         value.chars().count() > UNQUOTED_CHARS_MAX || value.contains([',', '"', '\n', '\r']);
-    if needed {
+    if needs_quotes {
         format!("\"{}\"", value.replace('"', "\"\""))
     } else {
         value.to_string()
@@ -38,21 +38,21 @@ fn quoted(value: &str) -> String {
 pub fn parse(text: &str, single: Option<&str>) -> Result<BTreeMap<String, Plan>, String> {
     let mut plans: BTreeMap<String, Plan> = BTreeMap::new();
     for line in text.lines().filter(|line| !line.trim().is_empty()) {
-        let wrong = || {
+        let invalid = || {
             let columns = match single {
                 Some(_) => "topic,partition,offset or group,topic,partition,offset",
                 None => "group,topic,partition,offset",
             };
             format!("The line {line:?} is not of the form {columns}")
         };
-        let values = values(line).ok_or_else(wrong)?;
+        let values = values(line).ok_or_else(invalid)?;
         let (group, rest) = match (&values[..], single) {
             ([group, rest @ ..], _) if values.len() == 4 => (group.as_str(), rest),
             (rest, Some(group)) if values.len() == 3 => (group, rest),
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        let partition: i32 = rest[1].trim().parse().map_err(|_| wrong())?;
-        let offset: i64 = rest[2].trim().parse().map_err(|_| wrong())?;
+        let partition: i32 = rest[1].trim().parse().map_err(|_| invalid())?;
+        let offset: i64 = rest[2].trim().parse().map_err(|_| invalid())?;
         let plan = plans.entry(group.to_string()).or_default();
         plan.insert((Str::copy(&rest[0]), partition), offset);
     }
@@ -61,16 +61,16 @@ pub fn parse(text: &str, single: Option<&str>) -> Result<BTreeMap<String, Plan>,
 
 /// The values of a line; `None` if a quote is not closed.
 fn values(line: &str) -> Option<Vec<String>> {
-    let (mut values, mut value, mut open) = (Vec::new(), String::new(), false);
-    let mut letters = line.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '"' if open && letters.next_if_eq(&'"').is_some() => value.push('"'),
-            '"' => open = !open,
-            ',' if !open => values.push(std::mem::take(&mut value)),
-            letter => value.push(letter),
+    let (mut values, mut value, mut in_quotes) = (Vec::new(), String::new(), false);
+    let mut chars = line.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '"' if in_quotes && chars.next_if_eq(&'"').is_some() => value.push('"'),
+            '"' => in_quotes = !in_quotes,
+            ',' if !in_quotes => values.push(std::mem::take(&mut value)),
+            c => value.push(c),
         }
     }
     values.push(value);
-    (!open).then_some(values)
+    (!in_quotes).then_some(values)
 }

@@ -52,45 +52,45 @@ pub enum Failure {
     /// The command line is wrong. The message is printed with the help.
     Usage(String),
     /// The message, and the exception of Kafka's tool.
-    Exception { message: String, thrown: String },
+    Exception { message: String, exception: String },
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         Failure::Exception {
-            message: format!("{error}{}", output::because(&error)),
-            thrown: output::with_exception(&error),
+            message: format!("{error}{}", output::timeout_cause(&error)),
+            exception: output::with_exception(&error),
         }
     }
 }
 
-fn thrown(class: &str, message: String) -> Failure {
-    let thrown = format!("{class}: {message}");
-    Failure::Exception { message, thrown }
+fn exception_failure(class: &str, message: String) -> Failure {
+    let exception = format!("{class}: {message}");
+    Failure::Exception { message, exception }
 }
 
 impl Strategy {
     /// Reads the flags; `None` if none of them is given. `single` is the group, if there is only one.
-    pub fn of(options: &Options, single: Option<&str>) -> Result<Option<Strategy>, Failure> {
-        let given = STRATEGIES.iter();
-        let given = given.copied().find(|flag| options.order().contains(flag));
-        let Some(flag) = given else { return Ok(None) };
-        let wrong = |text| thrown("joptsimple.OptionArgumentConversionException", text);
-        let number = || Ok::<_, Failure>(options.number(flag).map_err(wrong)?.unwrap_or_default());
-        let text = || Ok::<_, Failure>(options.value(flag).map_err(wrong)?.unwrap_or_default());
+    pub fn from_options(options: &Options, single: Option<&str>) -> Result<Option<Strategy>, Failure> {
+        let flags = STRATEGIES.iter();
+        let flags = flags.copied().find(|flag| options.order().contains(flag));
+        let Some(flag) = flags else { return Ok(None) };
+        let invalid = |text| exception_failure("joptsimple.OptionArgumentConversionException", text);
+        let number = || Ok::<_, Failure>(options.number(flag).map_err(invalid)?.unwrap_or_default());
+        let text = || Ok::<_, Failure>(options.value(flag).map_err(invalid)?.unwrap_or_default());
         Ok(Some(match flag {
             "to-offset" => Strategy::Offset(number()?),
             "shift-by" => Strategy::Shift(number()?),
             "to-datetime" => {
                 let time = times::datetime(text()?).map_err(|reason| {
                     let message = format!("java.text.ParseException: {reason}");
-                    thrown("java.lang.RuntimeException", message)
+                    exception_failure("java.lang.RuntimeException", message)
                 });
                 Strategy::Time(time?)
             }
             "by-duration" => {
                 let class = "java.time.format.DateTimeParseException";
-                let ago = times::duration(text()?).map_err(|reason| thrown(class, reason))?;
+                let ago = times::duration(text()?).map_err(|reason| exception_failure(class, reason))?;
                 Strategy::Time(milena_client::now_millis().saturating_sub(ago))
             }
             "to-earliest" => Strategy::Earliest,
@@ -98,9 +98,9 @@ impl Strategy {
             "to-current" => Strategy::Current,
             _ => {
                 let path = text()?;
-                let text = connect::text(path);
+                let text = connect::read_text(path);
                 let plans = text.and_then(|text| csv::parse(&text, single));
-                let plans = plans.map_err(|reason| thrown("java.lang.RuntimeException", reason))?;
+                let plans = plans.map_err(|reason| exception_failure("java.lang.RuntimeException", reason))?;
                 if plans
                     .values()
                     .flat_map(Plan::values)
@@ -122,25 +122,25 @@ impl Strategy {
         partitions: &BTreeSet<TopicPartition>,
         committed: &Plan,
     ) -> Result<Plan, Failure> {
-        exist(client, partitions).await?;
+        check_partitions(client, partitions).await?;
         let all = |offset: i64| partitions.iter().map(|tp| (tp.clone(), offset)).collect();
         match self {
-            Strategy::Offset(offset) => within(client, all(*offset)).await,
+            Strategy::Offset(offset) => clamp(client, all(*offset)).await,
             Strategy::Earliest => look_up(client, partitions, EARLIEST).await,
             Strategy::Latest => look_up(client, partitions, LATEST).await,
-            Strategy::Shift(by) => within(client, shifted(partitions, committed, *by)?).await,
-            Strategy::Time(time) => at(client, partitions, *time).await,
+            Strategy::Shift(delta) => clamp(client, shifted(partitions, committed, *delta)?).await,
+            Strategy::Time(time) => offsets_at_time(client, partitions, *time).await,
             Strategy::Current => {
-                let here = |tp: &&TopicPartition| committed.contains_key(*tp);
-                let (here, new): (Vec<_>, Vec<_>) = partitions.iter().partition(here);
-                let mut plan = look_up(client, &new.into_iter().cloned().collect(), LATEST).await?;
-                plan.extend(here.into_iter().map(|tp| (tp.clone(), committed[tp])));
+                let with_offset = |tp: &&TopicPartition| committed.contains_key(*tp);
+                let (with_offset, without_offset): (Vec<_>, Vec<_>) = partitions.iter().partition(with_offset);
+                let mut plan = look_up(client, &without_offset.into_iter().cloned().collect(), LATEST).await?;
+                plan.extend(with_offset.into_iter().map(|tp| (tp.clone(), committed[tp])));
                 Ok(plan)
             }
             Strategy::File(plans) => match plans.get(group) {
                 Some(plan) => {
-                    exist(client, &plan.keys().cloned().collect()).await?;
-                    within(client, plan.clone()).await
+                    check_partitions(client, &plan.keys().cloned().collect()).await?;
+                    clamp(client, plan.clone()).await
                 }
                 None => {
                     out(format_args!(
@@ -156,10 +156,10 @@ impl Strategy {
 fn shifted(
     partitions: &BTreeSet<TopicPartition>,
     committed: &Plan,
-    by: i64,
+    delta: i64,
 ) -> Result<Plan, Failure> {
     let shift = |tp: &TopicPartition| match committed.get(tp) {
-        Some(offset) => Ok((tp.clone(), offset.saturating_add(by))),
+        Some(offset) => Ok((tp.clone(), offset.saturating_add(delta))),
         None => Err(Failure::Usage(format!(
             "Cannot shift offset for partition {}-{} since there is no current committed offset",
             tp.0, tp.1
@@ -184,50 +184,50 @@ async fn look_up(
 }
 
 /// The offset of the first record at or after a time, or else the end.
-async fn at(
+async fn offsets_at_time(
     client: &mut Client,
     partitions: &BTreeSet<TopicPartition>,
     time: i64,
 ) -> Result<Plan, Failure> {
     let mut plan = look_up(client, partitions, time).await?;
-    let none: BTreeSet<TopicPartition> = plan
+    let without_offset: BTreeSet<TopicPartition> = plan
         .iter()
         .filter(|(_, offset)| **offset < 0)
         .map(|(tp, _)| tp.clone())
         .collect();
-    for (topic, partition) in &none {
+    for (topic, partition) in &without_offset {
         out(format_args!(
             "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset.\n"
         ));
     }
-    plan.extend(look_up(client, &none, LATEST).await?);
+    plan.extend(look_up(client, &without_offset, LATEST).await?);
     Ok(plan)
 }
 
 /// Clamps the offsets to the range of each log.
-async fn within(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
+async fn clamp(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
     let partitions: BTreeSet<TopicPartition> = plan.keys().cloned().collect();
     let starts = look_up(client, &partitions, EARLIEST).await?;
     let end_offsets = look_up(client, &partitions, LATEST).await?;
-    let moved = plan.into_iter().map(|(tp, offset)| {
+    let clamped = plan.into_iter().map(|(tp, offset)| {
         let (start, end) = (starts[&tp], end_offsets[&tp]);
-        let (bound, how) = match offset {
+        let (bound, violation) = match offset {
             _ if offset > end => (end, "higher than latest"),
             _ if offset < start => (start, "lower than earliest"),
             _ => return (tp, offset),
         };
         let text = format!(
-            "New offset ({offset}) is {how} offset for topic partition {}-{}. Value will be set to {bound}.",
+            "New offset ({offset}) is {violation} offset for topic partition {}-{}. Value will be set to {bound}.",
             tp.0, tp.1
         );
         output::log("WARN", text, "org.apache.kafka.tools.GroupOffsetsResetter");
         (tp, bound)
     });
-    Ok(moved.collect())
+    Ok(clamped.collect())
 }
 
 /// All partitions of these topics. It is an error if one topic has an error.
-pub async fn of_topics(
+pub async fn partitions_of_topics(
     client: &mut Client,
     topics: &[Str],
 ) -> Result<BTreeSet<TopicPartition>, Error> {
@@ -245,7 +245,7 @@ pub async fn of_topics(
 }
 
 /// Fails if a partition does not exist or has no leader.
-async fn exist(
+async fn check_partitions(
     client: &mut Client,
     topic_partitions: &BTreeSet<TopicPartition>,
 ) -> Result<(), Error> {
@@ -261,7 +261,7 @@ async fn exist(
             .and_then(|topic| topic.partitions.get(&tp.1))
             .map(|leader| leader.node)
     };
-    let named = |topic_partitions: Vec<&TopicPartition>| {
+    let join_names = |topic_partitions: Vec<&TopicPartition>| {
         let names = topic_partitions
             .iter()
             .map(|tp| format!("{}-{}", tp.0, tp.1));
@@ -272,18 +272,18 @@ async fn exist(
         .filter(|tp| leader(tp).is_none())
         .collect();
     if !missing.is_empty() {
-        let message = format!("The partitions \"{}\" do not exist", named(missing));
+        let message = format!("The partitions \"{}\" do not exist", join_names(missing));
         return Err(Error::refused(
             ErrorCode::UnknownTopicOrPartition,
             Some(&message),
         ));
     }
-    let idle: Vec<&TopicPartition> = topic_partitions
+    let leaderless: Vec<&TopicPartition> = topic_partitions
         .iter()
         .filter(|tp| leader(tp) < Some(0))
         .collect();
-    if !idle.is_empty() {
-        let message = format!("The partitions \"{}\" have no leader", named(idle));
+    if !leaderless.is_empty() {
+        let message = format!("The partitions \"{}\" have no leader", join_names(leaderless));
         return Err(Error::refused(
             ErrorCode::LeaderNotAvailable,
             Some(&message),
@@ -293,11 +293,11 @@ async fn exist(
 }
 
 /// Parses `topic:0,1,2`. The message of an error is Kafka's.
-pub fn partitions(argument: &str) -> Result<Vec<TopicPartition>, String> {
-    let wrong = || format!("Invalid topic arg '{argument}', expected topic name and partitions");
-    let (topic, list) = argument.split_once(':').ok_or_else(wrong)?;
+pub fn parse_partitions(argument: &str) -> Result<Vec<TopicPartition>, String> {
+    let invalid = || format!("Invalid topic arg '{argument}', expected topic name and partitions");
+    let (topic, list) = argument.split_once(':').ok_or_else(invalid)?;
     if list.is_empty() || list.contains(':') {
-        return Err(wrong());
+        return Err(invalid());
     }
     let partition = |text: &str| match text.parse() {
         Ok(partition) => Ok((Str::copy(topic), partition)),

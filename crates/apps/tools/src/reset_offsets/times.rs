@@ -13,26 +13,26 @@ pub fn datetime(text: &str) -> Result<i64, String> {
     };
     let zoned = time.contains(['+', '-', 'Z']);
     let text = format!("{text}{}", if zoned { "" } else { "Z" });
-    parsed(&text).ok_or_else(|| format!("Unparseable date: \"{text}\""))
+    parse_datetime(&text).ok_or_else(|| format!("Unparseable date: \"{text}\""))
 }
 
-fn parsed(text: &str) -> Option<i64> {
-    let shape =
+fn parse_datetime(text: &str) -> Option<i64> {
+    let pattern =
         Regex::new(r"^(\d+)-(\d+)-(\d+)T(\d+):(\d+):(\d+)\.(\d+)(?:Z|([+-])(\d\d)(?::(\d\d))?)")
             .expect("it is well formed");
-    let found = shape.captures(text)?;
+    let found = pattern.captures(text)?;
     let number = |at: usize| -> Option<i64> { found.get(at)?.as_str().parse().ok() };
     let (year, month, day) = (number(1)?, number(2)?, number(3)?);
     let (hours, minutes, seconds, millis) = (number(4)?, number(5)?, number(6)?, number(7)?);
-    let in_day = hours < 24 && minutes < 60 && seconds < 60 && millis < 1000;
-    if !in_day || !(1..=9_999_999).contains(&year) {
+    let is_valid_time = hours < 24 && minutes < 60 && seconds < 60 && millis < 1000;
+    if !is_valid_time || !(1..=9_999_999).contains(&year) {
         return None;
     }
     let offset = number(9).unwrap_or(0) * 60 + number(10).unwrap_or(0);
-    let east = found.get(8).is_none_or(|sign| sign.as_str() == "+");
-    let offset_ms = offset * 60_000 * if east { 1 } else { -1 };
-    let of_day = ((hours * 60 + minutes) * 60 + seconds) * 1000 + millis;
-    Some(UtcTime::midnight(year, month, day)?.0 + of_day - offset_ms)
+    let is_east = found.get(8).is_none_or(|sign| sign.as_str() == "+");
+    let offset_ms = offset * 60_000 * if is_east { 1 } else { -1 };
+    let time_of_day_ms = ((hours * 60 + minutes) * 60 + seconds) * 1000 + millis;
+    Some(UtcTime::midnight(year, month, day)?.0 + time_of_day_ms - offset_ms)
 }
 
 /// Parses an ISO 8601 duration to milliseconds. Error messages match Kafka's.

@@ -10,7 +10,7 @@ use milena_config::{NodeConfig, Properties};
 
 use super::certificates::{Authority, NODE};
 use super::files::{self, Admin, NewFile, Node, escape};
-use super::{CA, CA_KEY, PORTS, client_file, host, quoted, with_localhost};
+use super::{CA, CA_KEY, PORTS, client_file, check_host, quoted, with_localhost};
 use crate::output::command;
 use crate::settings;
 
@@ -72,8 +72,8 @@ impl Member {
             let mut parts = key.split('.');
             parts.any(|part| ["ssl", "sasl", "authorizer"].contains(&part))
         };
-        let set = |(key, value): &(&str, &str)| is_security(key) && !value.trim().is_empty();
-        if let Some((key, _)) = properties.iter().find(set) {
+        let is_set = |(key, value): &(&str, &str)| is_security(key) && !value.trim().is_empty();
+        if let Some((key, _)) = properties.iter().find(is_set) {
             return Err(invalid(format!(
                 "{key} is set, but --existing only converts clusters without TLS, SASL and an authorizer"
             )));
@@ -227,9 +227,9 @@ fn advertised_host(config: &NodeConfig) -> Result<String, String> {
     let brokers = config.advertised_broker_listeners().into_iter();
     let brokers = brokers.filter(|e| e.listener == config.inter_broker_listener());
     let mut hosts = brokers.chain(config.advertised_controller_listeners());
-    let named = hosts.find(|e| !["", "0.0.0.0", "::"].contains(&e.host.as_str()));
-    let named = named.ok_or("advertised.listeners has to name this node's host")?;
-    host(&named.host).map(str::to_owned)
+    let endpoint = hosts.find(|e| !["", "0.0.0.0", "::"].contains(&e.host.as_str()));
+    let endpoint = endpoint.ok_or("advertised.listeners has to name this node's host")?;
+    check_host(&endpoint.host).map(str::to_owned)
 }
 
 fn text(properties: &Properties) -> String {

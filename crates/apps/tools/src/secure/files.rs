@@ -81,16 +81,16 @@ pub fn write(files: &[NewFile]) -> Result<(), String> {
         ));
     }
     for NewFile { path, text, mode } in files {
-        let wrong = |error: std::io::Error| format!("{}: {error}", path.display());
+        let with_path = |error: std::io::Error| format!("{}: {error}", path.display());
         let folder = path.parent().unwrap_or(path);
         let mut builder = DirBuilder::new();
-        let made = builder.recursive(true).mode(0o700).create(folder);
-        made.map_err(wrong)?;
+        let created = builder.recursive(true).mode(0o700).create(folder);
+        created.map_err(with_path)?;
         let mut options = OpenOptions::new();
         let opened = options.write(true).create_new(true).mode(*mode).open(path);
-        let mut file = opened.map_err(wrong)?;
+        let mut file = opened.map_err(with_path)?;
         let written = file.write_all(text.as_bytes());
-        written.and_then(|()| file.sync_all()).map_err(wrong)?;
+        written.and_then(|()| file.sync_all()).map_err(with_path)?;
     }
     Ok(())
 }

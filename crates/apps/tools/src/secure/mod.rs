@@ -50,7 +50,7 @@ pub const SPEC: Spec = Spec {
             "folder",
             "The output directory. Each node's subdirectory must be copied to the same path on that node's machine.",
         )
-        .or("kafka-secure"),
+        .with_default("kafka-secure"),
         value(
             "existing",
             "file,…",
@@ -62,15 +62,15 @@ pub const SPEC: Spec = Spec {
             "port",
             "With --existing, the first of the three ports for each node's new listeners (9192 by default).",
         )
-        .with(&["existing"]),
-        value("admin", "name", "The admin's name.").or("admin"),
+        .available_if(&["existing"]),
+        value("admin", "name", "The admin's name.").with_default("admin"),
         value(
             "certificate",
             "new file",
             "Issue one additional certificate for the hosts in --names, signed by the CA in the directory. Use this \
              for a new node or to replace an expiring certificate.",
         )
-        .with(&["names"]),
+        .available_if(&["names"]),
     ],
 };
 
@@ -81,7 +81,7 @@ pub fn main(args: &[String]) -> i32 {
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    output::own_help(&options)?;
+    output::help_to_stdout(&options)?;
     if let Some(word) = options.operands().first() {
         let text = format!("{word} is not an option: specify the hosts with --nodes");
         return Err(Stop::Message(text));
@@ -89,14 +89,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let directory = options.value("directory")?.unwrap_or_default();
     let directory = std::path::absolute(directory)
         .map_err(|error| format!("--directory {directory}: {error}"))?;
-    let names = hosts(options.value("names")?.unwrap_or_default())?;
+    let names = parse_hosts(options.value("names")?.unwrap_or_default())?;
     if let Some(file) = options.value("certificate")? {
-        one_more(&directory, Path::new(file), &names)?;
+        issue_certificate(&directory, Path::new(file), &names)?;
         return Ok(0);
     }
     let admin = Admin {
-        name: user(options.value("admin")?.unwrap_or_default())?,
-        password: password()?,
+        name: check_user(options.value("admin")?.unwrap_or_default())?,
+        password: generate_password()?,
     };
     let mut random = connect::seed();
     let cluster = Uuid::random(&mut random).to_string();
@@ -109,8 +109,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         out(existing::instructions(&directory, &members, &admin));
         return Ok(0);
     }
-    let nodes = nodes(&node_hosts(&options)?)?;
-    files::write(&made(&directory, &nodes, &names, &admin, &cluster)?)?;
+    let nodes = parse_nodes(&node_hosts(&options)?)?;
+    files::write(&new_files(&directory, &nodes, &names, &admin, &cluster)?)?;
     out(instructions(&directory, &nodes, &admin, &cluster, &mut random));
     Ok(0)
 }
@@ -135,27 +135,27 @@ fn node_hosts(options: &Options) -> Result<String, Stop> {
 }
 
 /// Parses and numbers the nodes. A host without a port gets the first ports that no earlier node on that host uses.
-fn nodes(text: &str) -> Result<Vec<Node>, String> {
+fn parse_nodes(text: &str) -> Result<Vec<Node>, String> {
     let mut nodes: Vec<Node> = Vec::new();
     let items = text.split(',').map(str::trim);
     for item in items.filter(|item| !item.is_empty()) {
         let clients = match Address::parse(item) {
             Some(address) => address,
             None => {
-                let there = nodes.iter().filter(|node| node.clients.host == item);
-                let last = there.map(|node| node.clients.port).max();
+                let same_host = nodes.iter().filter(|node| node.clients.host == item);
+                let last = same_host.map(|node| node.clients.port).max();
                 let port = last.map_or(Some(PORT), |last| last.checked_add(PORTS));
                 Address::new(item, port.ok_or("the port number is too high")?)
             }
         };
-        host(&clients.host)?;
+        check_host(&clients.host)?;
         if clients.port == 0 || clients.port > u16::MAX - PORTS {
             return Err(format!("{item}: a port from 1 to 65532 is needed"));
         }
-        let near = |other: &&Node| {
+        let overlaps = |other: &&Node| {
             other.clients.host == clients.host && other.clients.port.abs_diff(clients.port) < PORTS
         };
-        if let Some(other) = nodes.iter().find(near) {
+        if let Some(other) = nodes.iter().find(overlaps) {
             return Err(format!(
                 "{clients} and {} overlap: each node uses {PORTS} consecutive ports",
                 other.clients
@@ -176,18 +176,18 @@ fn nodes(text: &str) -> Result<Vec<Node>, String> {
     }
 }
 
-fn hosts(text: &str) -> Result<Vec<String>, String> {
+fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
     let items = text.split(',').map(str::trim);
     let items = items.filter(|item| !item.is_empty());
-    items.map(|item| host(item).map(str::to_owned)).collect()
+    items.map(|item| check_host(item).map(str::to_owned)).collect()
 }
 
 /// Checks that a host name or address is valid in a certificate.
-fn host(text: &str) -> Result<&str, String> {
+fn check_host(text: &str) -> Result<&str, String> {
     let is_address = text.parse::<std::net::IpAddr>().is_ok();
     let is_label = |label: &str| {
-        let known = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-        (1..=63).contains(&label.len()) && (label.chars().all(known) || label == "*")
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        (1..=63).contains(&label.len()) && (label.chars().all(is_allowed) || label == "*")
     };
     if is_address || text.len() <= 253 && text.split('.').all(is_label) {
         Ok(text)
@@ -197,9 +197,9 @@ fn host(text: &str) -> Result<&str, String> {
 }
 
 /// Checks a username, which becomes part of a JAAS option name and of `super.users`.
-fn user(text: &str) -> Result<String, String> {
-    let known = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    if !text.is_empty() && text.chars().all(known) {
+fn check_user(text: &str) -> Result<String, String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if !text.is_empty() && text.chars().all(is_allowed) {
         Ok(text.into())
     } else {
         Err(format!(
@@ -209,7 +209,7 @@ fn user(text: &str) -> Result<String, String> {
 }
 
 /// A password with 130 random bits, made of letters and digits that are hard to confuse.
-fn password() -> Result<String, String> {
+fn generate_password() -> Result<String, String> {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let mut bytes = [0; 26];
     getrandom::fill(&mut bytes)
@@ -222,7 +222,7 @@ fn password() -> Result<String, String> {
 const CA_KEY: &str = "ca/ca.key";
 const CA: &str = "ca/ca.pem";
 
-fn made(
+fn new_files(
     directory: &Path,
     nodes: &[Node],
     names: &[String],
@@ -240,10 +240,10 @@ fn made(
     ];
     for node in nodes {
         let folder = directory.join(node.folder());
-        let own = with_localhost([&node.clients.host].into_iter().chain(names));
+        let node_hosts = with_localhost([&node.clients.host].into_iter().chain(names));
         let properties = server(node, nodes, admin, &folder);
         files.extend([
-            NewFile::secret(folder.join("node.pem"), authority.sign(&own)?),
+            NewFile::secret(folder.join("node.pem"), authority.sign(&node_hosts)?),
             NewFile::public(folder.join("ca.pem"), certificate.clone()),
             files::quorum_client(&folder, &properties),
             NewFile::secret(folder.join("server.properties"), properties),
@@ -269,7 +269,7 @@ fn with_localhost<'a>(hosts: impl IntoIterator<Item = &'a String>) -> Vec<String
 }
 
 /// Issues a certificate for a new node, or to replace an expiring one.
-fn one_more(directory: &Path, file: &Path, names: &[String]) -> Result<(), String> {
+fn issue_certificate(directory: &Path, file: &Path, names: &[String]) -> Result<(), String> {
     let read = |name: &str| {
         let path = directory.join(name);
         std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))
@@ -305,11 +305,11 @@ fn instructions(
     cluster: &str,
     random: &mut Prng,
 ) -> String {
-    let shown = directory.display();
+    let path = directory.display();
     let client = quoted(&client_file(directory, admin));
     let Admin { name, password } = admin;
     let mut text = format!(
-        "Written to {shown}:\n  ca/                 the CA. Anyone with ca.key can join the cluster: move it to a \
+        "Written to {path}:\n  ca/                 the CA. Anyone with ca.key can join the cluster: move it to a \
          safe place, no node needs it\n  {name}.properties{:pad$}the admin's client file\n",
         "",
         pad = 9usize.saturating_sub(name.len()).max(1),

@@ -16,8 +16,8 @@ fn secure(arguments: &[&str]) -> Result<i32, String> {
 fn files_are_never_overwritten_and_keys_are_private() {
     let temp = tempfile::tempdir().expect("a directory");
     let directory = temp.path().join("é b");
-    let shown = directory.display().to_string();
-    let line = ["--nodes", "k1.example.com,k2", "--directory", &shown];
+    let path_text = directory.display().to_string();
+    let line = ["--nodes", "k1.example.com,k2", "--directory", &path_text];
     assert_eq!(secure(&line), Ok(0));
     let secret = [
         "ca/ca.key",
@@ -42,12 +42,12 @@ fn files_are_never_overwritten_and_keys_are_private() {
     let data = directory.join("node-2/data").display().to_string();
     assert_eq!(properties.get("log.dirs"), Some(&data[..]));
 
-    let more = temp.path().join("k3.pem").display().to_string();
+    let extra = temp.path().join("k3.pem").display().to_string();
     let line = [
         "--directory",
-        &shown,
+        &path_text,
         "--certificate",
-        &more,
+        &extra,
         "--names",
         "k3",
     ];
@@ -58,7 +58,7 @@ fn files_are_never_overwritten_and_keys_are_private() {
 #[test]
 fn invalid_node_hosts_are_rejected() {
     let ports = |text: &str| {
-        let nodes = nodes(text)?;
+        let nodes = parse_nodes(text)?;
         Ok::<_, String>(nodes.iter().map(|n| n.clients.port).collect::<Vec<_>>())
     };
     assert_eq!(
@@ -66,7 +66,7 @@ fn invalid_node_hosts_are_rejected() {
         Ok(vec![9092, 9095, 9200])
     );
     assert_eq!(ports("a,b"), Ok(vec![9092, 9092]));
-    for (wrong, reason) in [
+    for (input, reason) in [
         ("", "is empty"),
         ("a,localhost", "a different machine"),
         ("a:9092,a:9094", "overlap"),
@@ -74,19 +74,19 @@ fn invalid_node_hosts_are_rejected() {
         ("a:65535", "a port"),
         ("\"x", "neither"),
     ] {
-        let error = ports(wrong).expect_err(wrong);
+        let error = ports(input).expect_err(input);
         assert!(error.contains(reason), "{error}");
     }
-    assert!(user("a=b").is_err() && user("").is_err() && user("ops-1").is_ok());
+    assert!(check_user("a=b").is_err() && check_user("").is_err() && check_user("ops-1").is_ok());
 }
 
 #[test]
 fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listeners() {
     let temp = tempfile::tempdir().expect("a directory");
-    let file = |name: &str, own: &str| {
+    let file = |name: &str, specific: &str| {
         let common = "controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@c1:9093\n";
         let path = temp.path().join(name);
-        std::fs::write(&path, format!("{common}{own}")).expect("it is written");
+        std::fs::write(&path, format!("{common}{specific}")).expect("it is written");
         path.display().to_string()
     };
     let controller = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://:9093\n";
@@ -94,9 +94,9 @@ fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listener
     let with_tls = file("tls", &format!("{broker}ssl.keystore.type=PEM"));
     let (controller, broker) = (file("controller", controller), file("broker", broker));
     let directory = temp.path().join("secure");
-    let shown = directory.display().to_string();
+    let path_text = directory.display().to_string();
     let existing =
-        |files: &[&str]| secure(&["--existing", &files.join(","), "--directory", &shown]);
+        |files: &[&str]| secure(&["--existing", &files.join(","), "--directory", &path_text]);
     for (files, reason) in [
         (&[broker.as_str()][..], "lacks the file of voter 1"),
         (&[controller.as_str(), &controller], "given twice"),
@@ -105,8 +105,8 @@ fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listener
             "ssl.keystore.type is set",
         ),
     ] {
-        let refused = existing(files).expect_err(reason);
-        assert!(refused.contains(reason) && !directory.exists(), "{refused}");
+        let error = existing(files).expect_err(reason);
+        assert!(error.contains(reason) && !directory.exists(), "{error}");
     }
     assert_eq!(existing(&[&controller, &broker]), Ok(0));
     for (file, key, expected) in [

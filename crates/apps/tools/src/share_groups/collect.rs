@@ -53,8 +53,8 @@ pub struct Offsets {
 pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<GroupListing>, Error> {
     let groups = collect::list_all(client).await?.into_iter();
     let is_selected = |group: &GroupListing| {
-        let by_state = states.is_empty() || states.contains(&group.state);
-        group.group_type == "Share" && by_state
+        let matches_state = states.is_empty() || states.contains(&group.state);
+        group.group_type == "Share" && matches_state
     };
     Ok(groups.filter(is_selected).collect())
 }
@@ -78,7 +78,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
             epoch: group.group_epoch,
             assignment_epoch: group.assignment_epoch,
             members: members
-                .map(|one| (one.member_id.to_string(), member(one)))
+                .map(|entry| (entry.member_id.to_string(), member(entry)))
                 .collect(),
             offsets: BTreeMap::new(),
         })
@@ -88,12 +88,12 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 
 fn member(member: &share_group_describe_response::Member) -> Member {
     let topics = member.assignment.topic_partitions.iter();
-    let places = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_name.detached(), *p)));
+    let partitions = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_name.detached(), *p)));
     Member {
         host: member.client_host.to_string(),
         client_id: member.client_id.to_string(),
         epoch: member.member_epoch,
-        assigned: places.collect(),
+        assigned: partitions.collect(),
     }
 }
 
@@ -114,20 +114,20 @@ pub async fn offsets(
         let response = connection.call(&request).await?;
         let group = response.groups.first().ok_or_else(|| missing(id))?;
         Error::check(group.error_code, group.error_message.as_deref())?;
-        let mut places = BTreeMap::new();
+        let mut partitions = BTreeMap::new();
         for topic in &group.topics {
             for part in topic.partitions.iter().filter(|part| part.error_code == 0) {
-                let place = (topic.topic_name.detached(), part.partition_index);
-                places.insert(place, known(part));
+                let topic_partition = (topic.topic_name.detached(), part.partition_index);
+                partitions.insert(topic_partition, offsets_of(part));
             }
         }
-        Ok(places)
+        Ok(partitions)
     };
     at_coordinator(client, id, "listShareGroupOffsets", call).await
 }
 
 /// Negative values mean unknown.
-fn known(part: &DescribeShareGroupOffsetsResponsePartition) -> Offsets {
+fn offsets_of(part: &DescribeShareGroupOffsetsResponsePartition) -> Offsets {
     match part.start_offset {
         0.. => Offsets {
             start: Some(part.start_offset),

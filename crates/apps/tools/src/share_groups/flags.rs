@@ -28,7 +28,7 @@ pub const SPEC: Spec = Spec {
         switch("describe", "Show the offsets, members or state of share groups."),
         switch("all-groups", "Apply to every share group."),
         switch("delete", "Delete share groups that have no members."),
-        value("timeout", "timeout (ms)", "Wait at most this many milliseconds for the cluster.").or("30000"),
+        value("timeout", "timeout (ms)", "Wait at most this many milliseconds for the cluster.").with_default("30000"),
         COMMAND_CONFIG,
         switch("reset-offsets", "Reset the start offsets of a group that has no members, by one of --to-offset, --to-datetime, \
          --to-earliest, --to-latest, --to-current and --from-file."),
@@ -42,12 +42,12 @@ pub const SPEC: Spec = Spec {
         switch("to-earliest", "Reset to the earliest offset."),
         switch("to-latest", "Reset to the latest offset."),
         switch("to-current", "Reset to the current start offset. Records after it that were already acknowledged are redelivered."),
-        switch("members", "With --describe, show the members of the group.").with(&["describe"]),
-        switch("offsets", "With --describe, show the start offset and the lag of each partition. This is the default.").with(&["describe"]),
+        switch("members", "With --describe, show the members of the group.").available_if(&["describe"]),
+        switch("offsets", "With --describe, show the start offset and the lag of each partition. This is the default.").available_if(&["describe"]),
         switch("backlog", "With --describe, show for each partition how many records are ready, locked by a member, delayed after a \
-         release, or dead, and the age of the oldest in each state. Apache Kafka brokers do not support this.").with(&["describe"]),
-        value("state", "state", "With --describe, show the state of the group. With --list, show states too, or list only groups in the given states (stable,empty).").optional().with(&["describe", "list"]),
-        switch("verbose", "With --describe, show more columns.").with(&["describe"]),
+         release, or dead, and the age of the oldest in each state. Apache Kafka brokers do not support this.").available_if(&["describe"]),
+        value("state", "state", "With --describe, show the state of the group. With --list, show states too, or list only groups in the given states (stable,empty).").optional().available_if(&["describe", "list"]),
+        switch("verbose", "With --describe, show more columns.").available_if(&["describe"]),
     ],
 };
 
@@ -70,14 +70,14 @@ pub fn check(options: &Options) -> Result<(), Stop> {
         check_describe(options, groups)?;
     }
     if options.has("delete") {
-        let wrong = match (groups, options.count_of(&["topic", "all-topics"])) {
+        let problem = match (groups, options.count_of(&["topic", "all-topics"])) {
             (0, _) => "takes the options [group] or [all-groups].",
             (2, _) => "takes either [all-groups] or [group], not both.",
             (_, 1..) => "does not take the options [topic] or [all-topics].",
             _ => "",
         };
-        if !wrong.is_empty() {
-            return usage(format!("Option [delete] {wrong}"));
+        if !problem.is_empty() {
+            return usage(format!("Option [delete] {problem}"));
         }
     }
     if options.has("delete-offsets") && options.count_of(&["group", "topic"]) < 2 {
@@ -118,15 +118,15 @@ fn check_describe(options: &Options, groups: usize) -> Result<(), Stop> {
             "Option [describe] takes one of these options: {flags}"
         ));
     }
-    let shown = ["members", "offsets", "state"];
-    if options.count_of(&shown) > 1 {
-        let flags = names(&shown);
+    let views = ["members", "offsets", "state"];
+    if options.count_of(&views) > 1 {
+        let flags = names(&views);
         return usage(format!(
             "Option [describe] takes at most one of these options: {flags}"
         ));
     }
-    if options.has("backlog") && options.count_of(&shown) > 0 {
-        let flags = names(&shown);
+    if options.has("backlog") && options.count_of(&views) > 0 {
+        let flags = names(&views);
         return usage(format!(
             "Option [backlog] takes none of these options: {flags}"
         ));
@@ -138,18 +138,18 @@ fn check_describe(options: &Options, groups: usize) -> Result<(), Stop> {
 }
 
 fn check_reset(options: &Options) -> Result<(), Stop> {
-    let lacks = |what: String| Err(Stop::Usage(format!("Option [reset-offsets] {what}")));
+    let invalid = |problem: String| Err(Stop::Usage(format!("Option [reset-offsets] {problem}")));
     match options.count_of(&["dry-run", "execute"]) {
-        0 => return lacks("takes the option: [execute] or [dry-run]".into()),
+        0 => return invalid("takes the option: [execute] or [dry-run]".into()),
         1 => {}
-        _ => return lacks("only accepts one of [execute] and [dry-run]".into()),
+        _ => return invalid("only accepts one of [execute] and [dry-run]".into()),
     }
     if !options.has("group") {
-        return lacks("takes the option: [group]".into());
+        return invalid("takes the option: [group]".into());
     }
     for flags in [&SCOPES[..], &STRATEGIES] {
         if options.count_of(flags) == 0 {
-            return lacks(format!("takes one of these options: {}", names(flags)));
+            return invalid(format!("takes one of these options: {}", names(flags)));
         }
         for flag in flags {
             options.exclude(flag, flags).map_err(Stop::Usage)?;

@@ -27,25 +27,25 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
     let states = states(&options)?;
-    let mut properties = connect::of_flags(&options)?;
+    let mut properties = connect::properties_from_flags(&options)?;
     let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
     properties.insert("default.api.timeout.ms".into(), timeout.to_string());
-    let done = connect::admin(&properties)
+    let result = connect::admin(&properties)
         .map_err(Failure::from)
         .and_then(|client| crate::progress::run(execute(client, &options, &states)));
     // As in Kafka, the message is on standard output and the exit status is 0. The exception is a change that failed: a
     // script must not continue as if it had succeeded.
-    let changes = options.has("reset-offsets") && options.has("execute")
+    let is_mutation = options.has("reset-offsets") && options.has("execute")
         || options.count_of(&["delete", "delete-offsets", "from-file"]) > 0;
-    match done {
-        Ok(done) => Ok(i32::from(changes && !done)),
+    match result {
+        Ok(result) => Ok(i32::from(is_mutation && !result)),
         Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
-        Err(Failure::Exception { thrown, .. }) => {
+        Err(Failure::Exception { exception, .. }) => {
             out(format_args!(
-                "\nError: Executing share group command failed due to {thrown}\n"
+                "\nError: Executing share group command failed due to {exception}\n"
             ));
-            output::err(format_args!("{thrown}\n"));
-            Ok(i32::from(changes))
+            output::err(format_args!("{exception}\n"));
+            Ok(i32::from(is_mutation))
         }
     }
 }
@@ -208,25 +208,25 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
         Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),
         _ => {}
     }
-    let mut known = Plan::new();
+    let mut start_offsets = Plan::new();
     if options.count_of(&["all-topics", "to-current"]) > 0 {
         let offsets = collect::offsets(client, group).await?.into_iter();
-        known.extend(offsets.map(|(place, at)| (place, at.start.unwrap_or(-1))));
+        start_offsets.extend(offsets.map(|(partition, offsets)| (partition, offsets.start.unwrap_or(-1))));
     }
-    let places: BTreeSet<TopicPartition> = if options.has("topic") {
-        named(client, options).await?
+    let partitions: BTreeSet<TopicPartition> = if options.has("topic") {
+        selected_partitions(client, options).await?
     } else {
-        known.keys().cloned().collect()
+        start_offsets.keys().cloned().collect()
     };
-    known.retain(|_, start| *start >= 0);
-    let strategy = Strategy::of(options, Some(group))?;
+    start_offsets.retain(|_, start| *start >= 0);
+    let strategy = Strategy::from_options(options, Some(group))?;
     let strategy = strategy.expect("the flags were checked");
-    let plan = strategy.plan(client, group, &places, &known).await?;
+    let plan = strategy.plan(client, group, &partitions, &start_offsets).await?;
     if options.has("execute") && !plan.is_empty() {
         collect::alter(client, group, &plan).await?;
     }
-    let is_done = !plan.is_empty();
-    let plans: BTreeMap<String, Plan> = is_done
+    let has_offsets = !plan.is_empty();
+    let plans: BTreeMap<String, Plan> = has_offsets
         .then(|| (group.to_owned(), plan))
         .into_iter()
         .collect();
@@ -235,24 +235,24 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
     } else {
         reset_offsets::table(&plans)
     });
-    Ok(is_done)
+    Ok(has_offsets)
 }
 
 /// The partitions that `--topic` selects.
-async fn named(
+async fn selected_partitions(
     client: &mut Client,
     options: &Options,
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
-    let (mut places, mut whole) = (BTreeSet::new(), Vec::new());
+    let (mut partitions, mut whole_topics) = (BTreeSet::new(), Vec::new());
     for argument in options.values("topic") {
         if argument.contains(':') {
-            places.extend(reset_offsets::partitions(argument).map_err(Failure::Usage)?)
+            partitions.extend(reset_offsets::parse_partitions(argument).map_err(Failure::Usage)?)
         } else {
-            whole.push(Str::copy(argument))
+            whole_topics.push(Str::copy(argument))
         }
     }
-    places.extend(reset_offsets::of_topics(client, &whole).await?);
-    Ok(places)
+    partitions.extend(reset_offsets::partitions_of_topics(client, &whole_topics).await?);
+    Ok(partitions)
 }
 
 /// Deletes a group's offsets for topics and prints each result. Returns true if none of the offsets remain.

@@ -16,9 +16,9 @@ use crate::output;
 fn table(columns: &[(&str, usize, bool)], rows: &[Vec<String>]) -> String {
     let mut text = String::new();
     let width = |at: usize| {
-        let (_, least, grows) = columns[at];
+        let (_, min_width, grows) = columns[at];
         let longest = rows.iter().map(|row| row[at].len()).max().unwrap_or(0);
-        if grows { longest.max(least) } else { least }
+        if grows { longest.max(min_width) } else { min_width }
     };
     let widths: Vec<usize> = (0..columns.len()).map(width).collect();
     let head = columns.iter().map(|(name, ..)| name.to_string()).collect();
@@ -54,10 +54,10 @@ pub fn offsets(group: &Group, verbose: bool) -> String {
         let id = &group.id;
         return format!("\nShare group '{id}' has no offset information.\n");
     }
-    let rows = group.offsets.iter().map(|((topic, partition), at)| {
+    let rows = group.offsets.iter().map(|((topic, partition), offsets)| {
         let mut row = vec![group.id.clone(), topic.to_string(), partition.to_string()];
-        row.extend(verbose.then(|| or_none(at.leader_epoch)));
-        row.extend([or_none(at.start), or_none(at.lag)]);
+        row.extend(verbose.then(|| or_none(offsets.leader_epoch)));
+        row.extend([or_none(offsets.start), or_none(offsets.lag)]);
         row
     });
     let mut columns = vec![
@@ -99,13 +99,13 @@ pub fn backlog(
     }
     let rows = backlog.iter().map(|((topic, partition), entry)| {
         let mut row = vec![id.to_owned(), topic.to_string(), partition.to_string()];
-        let piles = entry.map(|entry| [entry.ready, entry.locked, entry.delayed, entry.dead]);
+        let states = entry.map(|entry| [entry.ready, entry.locked, entry.delayed, entry.dead]);
         for at in 0..4 {
-            let pile = piles.map(|piles| piles[at]);
-            row.push(or_none(pile.map(|pile| pile.records)));
-            let made = pile.and_then(|pile| pile.first_made);
-            row.push(or_none(made.map(|made| age(now_ms - made))));
-            let first = pile.and_then(|pile| pile.first_offset);
+            let state = states.map(|states| states[at]);
+            row.push(or_none(state.map(|state| state.records)));
+            let timestamp = state.and_then(|state| state.first_timestamp);
+            row.push(or_none(timestamp.map(|timestamp| age(now_ms - timestamp))));
+            let first = state.and_then(|state| state.first_offset);
             row.extend(verbose.then(|| or_none(first)));
         }
         row
@@ -184,7 +184,7 @@ pub fn deleted(results: &BTreeMap<String, Result<(), Error>>) -> String {
     let row = |(topic, result): (&String, &Result<(), Error>)| {
         let status = match result {
             Ok(()) => "Successful".into(),
-            Err(error) => format!("Error: {error}{}", output::because(error)),
+            Err(error) => format!("Error: {error}{}", output::timeout_cause(error)),
         };
         vec![topic.clone(), status]
     };

@@ -9,8 +9,8 @@ use milena_protocol::Str;
 
 use super::collect::{self, Group};
 use super::tables;
-use crate::consumer_groups::change::{delete_partitions, named};
-use crate::consumer_groups::collect::{commit, committed_by, missing};
+use crate::consumer_groups::change::{delete_partitions, resolve_partitions};
+use crate::consumer_groups::collect::{commit, committed_offsets, missing};
 use crate::consumer_groups::{self, is_not_found};
 use crate::options::Options;
 use crate::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
@@ -27,14 +27,14 @@ pub async fn reset(
         [group] => Some(group),
         _ => None,
     };
-    let strategy = Strategy::of(options, single)?.ok_or_else(|| {
+    let strategy = Strategy::from_options(options, single)?.ok_or_else(|| {
         let flags = STRATEGIES.map(|flag| format!("[{flag}]")).join(", ");
         Failure::Usage(format!(
             "Option '[reset-offsets]' requires one of the following scenarios: [{flags}]"
         ))
     })?;
     let mut plans = BTreeMap::new();
-    let mut done = true;
+    let mut succeeded = true;
     for id in groups {
         let group = match collect::describe(client, id, false).await {
             Ok(group) => Some(group),
@@ -47,11 +47,11 @@ pub async fn reset(
                 "\nError: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}.\n"
             ));
             plans.insert(id.clone(), Plan::new());
-            done = false;
+            succeeded = false;
             continue;
         }
-        let internal = to_delete(options, id, group.as_ref())?;
-        let committed = committed_by(client, id).await?.into_iter();
+        let internal = topics_to_delete(options, id, group.as_ref())?;
+        let committed = committed_offsets(client, id).await?.into_iter();
         let committed = committed.map(|(tp, (offset, _))| (tp, offset)).collect();
         let partitions = partitions(client, options, (id, group.as_ref()), &committed).await?;
         let plan = strategy.plan(client, id, &partitions, &committed).await?;
@@ -63,7 +63,7 @@ pub async fn reset(
             out(format_args!(
                 "\nError: Deleting internal topics for group '{id}' failed due to {reason}\n"
             ));
-            done = false;
+            succeeded = false;
         }
         plans.insert(id.clone(), plan);
     }
@@ -72,7 +72,7 @@ pub async fn reset(
     } else {
         out(tables::plans(&plans));
     }
-    Ok(done && plans.values().any(|plan| !plan.is_empty()))
+    Ok(succeeded && plans.values().any(|plan| !plan.is_empty()))
 }
 
 /// The selected partitions, among those that the group has offsets for.
@@ -84,11 +84,11 @@ async fn partitions(
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
     if options.has("all-input-topics") {
         let group = group.ok_or_else(|| missing(id))?;
-        let read = committed.keys().filter(|tp| group.is_input(&tp.0));
-        return Ok(read.cloned().collect());
+        let inputs = committed.keys().filter(|tp| group.is_input(&tp.0));
+        return Ok(inputs.cloned().collect());
     }
     if options.has("input-topic") {
-        let partitions = named(client, &options.values("input-topic")).await?;
+        let partitions = resolve_partitions(client, &options.values("input-topic")).await?;
         if partitions.iter().all(|tp| committed.contains_key(tp)) {
             return Ok(partitions);
         }
@@ -117,7 +117,7 @@ pub async fn delete_offsets(
         return consumer_groups::change::delete_offsets(client, id, &topics).await;
     }
     let group = collect::describe(client, id, false).await?;
-    let committed = committed_by(client, id).await?.into_keys();
+    let committed = committed_offsets(client, id).await?.into_keys();
     let partitions = committed.filter(|tp| group.is_input(&tp.0)).collect();
     Ok(delete_partitions(client, id, partitions, BTreeMap::new()).await)
 }
@@ -138,7 +138,7 @@ pub async fn delete(
             None => format!(
                 "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a streams group."
             ),
-            Some("Empty") => match delete_one(client, options, id).await {
+            Some("Empty") => match delete_group(client, options, id).await {
                 Ok(topics) => {
                     internal.insert(id, topics);
                     deleted.push(id.as_str());
@@ -180,10 +180,10 @@ pub async fn delete(
 }
 
 /// Deletes a group. Returns the internal topics to delete with it.
-async fn delete_one(client: &mut Client, options: &Options, id: &str) -> Result<Vec<Str>, Error> {
+async fn delete_group(client: &mut Client, options: &Options, id: &str) -> Result<Vec<Str>, Error> {
     let mut internal = Vec::new();
     if options.has("delete-all-internal-topics") {
-        internal = made_for(id, &collect::describe(client, id, false).await?);
+        internal = internal_topics_of(id, &collect::describe(client, id, false).await?);
     }
     consumer_groups::collect::delete(client, id).await?;
     Ok(internal)
@@ -220,17 +220,17 @@ async fn delete_topics(client: &mut Client, names: &[Str]) -> Result<(), Error> 
         return Ok(());
     }
     client.metadata("listTopics", Some(names)).await?;
-    let is_there = |name: &&Str| {
+    let exists = |name: &&Str| {
         let topic = client.topic(name);
         topic.is_some_and(|topic| !topic.partitions.is_empty())
     };
-    let there: Vec<Str> = names.iter().filter(is_there).cloned().collect();
-    topics::delete_named(client, &there).await
+    let existing: Vec<Str> = names.iter().filter(exists).cloned().collect();
+    topics::delete_by_name(client, &existing).await
 }
 
 /// A group's internal topics, except those whose names could belong to another group.
-fn made_for(id: &str, group: &Group) -> Vec<Str> {
-    let (own, others): (Vec<Str>, Vec<Str>) = group
+fn internal_topics_of(id: &str, group: &Group) -> Vec<Str> {
+    let (owned, others): (Vec<Str>, Vec<Str>) = group
         .internal_topics()
         .into_iter()
         .partition(|name| streams_reset::is_internal(name, id));
@@ -239,13 +239,13 @@ fn made_for(id: &str, group: &Group) -> Vec<Str> {
             "\nError: The internal topic '{name}' is not inferred as internal and thus will not be deleted with the group '{id}'.\n"
         ));
     }
-    own
+    owned
 }
 
 /// The topics that a reset deletes. Kafka's tool accepts any topic; here it must belong to the group.
-fn to_delete(options: &Options, id: &str, group: Option<&Group>) -> Result<Vec<Str>, Failure> {
+fn topics_to_delete(options: &Options, id: &str, group: Option<&Group>) -> Result<Vec<Str>, Failure> {
     if options.has("delete-all-internal-topics") {
-        return Ok(group.map_or(Vec::new(), |group| made_for(id, group)));
+        return Ok(group.map_or(Vec::new(), |group| internal_topics_of(id, group)));
     }
     let names = options.values("delete-internal-topic");
     let other = names

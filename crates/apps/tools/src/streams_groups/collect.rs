@@ -41,16 +41,16 @@ impl Group {
 
     /// The group's internal topics.
     pub fn internal_topics(&self) -> BTreeSet<Str> {
-        let made = self.subtopologies().flat_map(|sub| {
+        let internal = self.subtopologies().flat_map(|sub| {
             let repartition = sub.repartition_source_topics.iter();
             repartition.chain(&sub.state_changelog_topics)
         });
-        let names = made.map(|topic| topic.name.clone());
+        let names = internal.map(|topic| topic.name.clone());
         names.filter(|name| !self.is_input(name)).collect()
     }
 
     /// The partitions that the members' active tasks read.
-    fn read(&self) -> BTreeSet<TopicPartition> {
+    fn active_partitions(&self) -> BTreeSet<TopicPartition> {
         let mut partitions = BTreeSet::new();
         let members = self.described.members.iter();
         for task in members.flat_map(|member| &member.assignment.active_tasks) {
@@ -58,8 +58,8 @@ impl Group {
             let Some(sub) = subs.find(|sub| sub.subtopology_id == task.subtopology_id) else {
                 continue;
             };
-            let made = sub.repartition_source_topics.iter();
-            for topic in sub.source_topics.iter().chain(made.map(|made| &made.name)) {
+            let internal = sub.repartition_source_topics.iter();
+            for topic in sub.source_topics.iter().chain(internal.map(|internal| &internal.name)) {
                 partitions.extend(task.partitions.iter().map(|p| (topic.detached(), *p)));
             }
         }
@@ -71,8 +71,8 @@ impl Group {
 pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<GroupListing>, Error> {
     let groups = collect::list_all(client).await?.into_iter();
     let is_selected = |group: &GroupListing| {
-        let by_state = states.is_empty() || states.contains(&group.state);
-        group.group_type == "Streams" && by_state
+        let matches_state = states.is_empty() || states.contains(&group.state);
+        group.group_type == "Streams" && matches_state
     };
     Ok(groups.filter(is_selected).collect())
 }
@@ -101,12 +101,12 @@ pub async fn progress(
     client: &mut Client,
     group: &Group,
 ) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
-    let partitions = group.read();
-    let at = |time: i64| partitions.iter().map(|tp| (tp.clone(), time)).collect();
-    let starts = offsets::look_up(client, &at(EARLIEST)).await?;
-    let end_offsets = offsets::look_up(client, &at(LATEST)).await?;
-    let committed = collect::committed_by(client, &group.described.group_id).await?;
-    let known = |tp: TopicPartition| {
+    let partitions = group.active_partitions();
+    let at_time = |time: i64| partitions.iter().map(|tp| (tp.clone(), time)).collect();
+    let starts = offsets::look_up(client, &at_time(EARLIEST)).await?;
+    let end_offsets = offsets::look_up(client, &at_time(LATEST)).await?;
+    let committed = collect::committed_offsets(client, &group.described.group_id).await?;
+    let progress_of = |tp: TopicPartition| {
         let progress = Progress {
             committed: committed.get(&tp).copied(),
             start: starts[&tp].clone()?,
@@ -114,5 +114,5 @@ pub async fn progress(
         };
         Ok::<_, Error>((tp, progress))
     };
-    partitions.iter().cloned().map(known).collect()
+    partitions.iter().cloned().map(progress_of).collect()
 }

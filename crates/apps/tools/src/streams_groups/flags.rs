@@ -28,13 +28,13 @@ pub const SPEC: Spec = Spec {
         switch("all-groups", "Apply to every streams group."),
         switch("delete", "Delete groups that have no members."),
         switch("delete-offsets", "Delete a group's committed offsets for the topics in --input-topic, or for all."),
-        value("timeout", "timeout (ms)", "Wait at most this many milliseconds for the cluster.").or("30000"),
+        value("timeout", "timeout (ms)", "Wait at most this many milliseconds for the cluster.").with_default("30000"),
         COMMAND_CONFIG,
-        value("state", "state", "With --describe, show the state of the group. With --list, show states too, or list only groups in the given states (empty,notready,stable,assigning,reconciling,dead).").optional().with(&["list", "describe"]),
-        switch("members", "With --describe, show the members of the group and their tasks.").with(&["describe"]),
-        switch("offsets", "With --describe, show the lag of each partition. This is the default.").with(&["describe"]),
-        switch("topology", "With --describe, show the nodes of the application's topology.").with(&["describe"]),
-        switch("verbose", "With --describe, show more columns.").with(&["describe"]),
+        value("state", "state", "With --describe, show the state of the group. With --list, show states too, or list only groups in the given states (empty,notready,stable,assigning,reconciling,dead).").optional().available_if(&["list", "describe"]),
+        switch("members", "With --describe, show the members of the group and their tasks.").available_if(&["describe"]),
+        switch("offsets", "With --describe, show the lag of each partition. This is the default.").available_if(&["describe"]),
+        switch("topology", "With --describe, show the nodes of the application's topology.").available_if(&["describe"]),
+        switch("verbose", "With --describe, show more columns.").available_if(&["describe"]),
         switch("reset-offsets", "Set the offsets of a group that has no members, by one of --to-offset, --shift-by, --to-datetime, --by-duration, --to-earliest, --to-latest, --to-current and --from-file. Needs --dry-run or --execute."),
         value("to-offset", "offset", "Reset to this offset."),
         value("from-file", "path to CSV file", "Reset to the offsets in this CSV file."),
@@ -55,10 +55,10 @@ pub const SPEC: Spec = Spec {
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
     output::help_or_version(options)?;
-    checked(options).map_err(Stop::Usage)
+    check_combinations(options).map_err(Stop::Usage)
 }
 
-fn checked(options: &Options) -> Result<(), String> {
+fn check_combinations(options: &Options) -> Result<(), String> {
     options.require(&["bootstrap-server"])?;
     if options.has("describe") {
         require_groups(options, "describe")?;

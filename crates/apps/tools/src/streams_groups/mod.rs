@@ -36,14 +36,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
     flags::check(&options)?;
     let states = states(&options)?;
-    let mut properties = connect::of_flags(&options)?;
+    let mut properties = connect::properties_from_flags(&options)?;
     let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
     properties.insert("default.api.timeout.ms".into(), timeout.to_string());
-    let done = connect::admin(&properties)
+    let result = connect::admin(&properties)
         .map_err(Failure::from)
         .and_then(|client| crate::progress::run(execute(client, &options, &states)));
-    match done {
-        Ok(done) => Ok(i32::from(!done)),
+    match result {
+        Ok(result) => Ok(i32::from(!result)),
         Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
         Err(Failure::Exception { exception: thrown, .. }) => {
             out(format_args!(

@@ -17,7 +17,7 @@ pub fn text(topology: &TopologyDescription) -> String {
     for sub in &topology.subtopologies {
         let _ = writeln!(text, "   Sub-topology: {}", sub.subtopology_id);
         let nodes: Vec<&Node> = sub.nodes.iter().collect();
-        add(&mut text, &nodes);
+        write_nodes(&mut text, &nodes);
     }
     for (at, store) in topology.global_stores.iter().enumerate() {
         let id = topology.subtopologies.len() + at;
@@ -25,27 +25,27 @@ pub fn text(topology: &TopologyDescription) -> String {
             text,
             "   Sub-topology: {id} for global store (will not generate tasks)"
         );
-        add(&mut text, &[&store.source, &store.processor]);
+        write_nodes(&mut text, &[&store.source, &store.processor]);
     }
     text
 }
 
-fn add(text: &mut String, nodes: &[&Node]) {
+fn write_nodes(text: &mut String, nodes: &[&Node]) {
     for node in nodes {
         let name = &node.name;
-        let to = named(&node.successors);
-        let before = nodes.iter().filter(|one| one.successors.contains(name));
-        let from = named(before.map(|one| &one.name));
+        let to = join_or_none(&node.successors);
+        let predecessors = nodes.iter().filter(|other| other.successors.contains(name));
+        let from = join_or_none(predecessors.map(|other| &other.name));
         let _ = match node.node_type {
             SOURCE => {
-                let topics = listed(&node.source_topics);
+                let topics = join_sorted(&node.source_topics);
                 writeln!(
                     text,
                     "    Source: {name} (topics: [{topics}])\n      --> {to}"
                 )
             }
             PROCESSOR => {
-                let stores = listed(&node.stores);
+                let stores = join_sorted(&node.stores);
                 writeln!(
                     text,
                     "    Processor: {name} (stores: [{stores}])\n      --> {to}\n      <-- {from}"
@@ -60,13 +60,13 @@ fn add(text: &mut String, nodes: &[&Node]) {
     text.push('\n');
 }
 
-fn listed<'a>(names: impl IntoIterator<Item = &'a Str>) -> String {
+fn join_sorted<'a>(names: impl IntoIterator<Item = &'a Str>) -> String {
     let names: BTreeSet<&str> = names.into_iter().map(Str::as_str).collect();
     names.into_iter().collect::<Vec<_>>().join(", ")
 }
 
-fn named<'a>(names: impl IntoIterator<Item = &'a Str>) -> String {
-    Some(listed(names))
+fn join_or_none<'a>(names: impl IntoIterator<Item = &'a Str>) -> String {
+    Some(join_sorted(names))
         .filter(|names| !names.is_empty())
         .unwrap_or_else(|| "none".into())
 }

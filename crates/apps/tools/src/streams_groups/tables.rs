@@ -9,15 +9,15 @@ use super::collect::{Group, Progress};
 use crate::consumer_groups::collect::GroupListing;
 use crate::reset_offsets::Plan;
 
-/// Formats a table. `least` has the minimum column widths; further columns are not padded.
-fn table(least: &[usize], head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+/// Formats a table. `min_widths` has the minimum column widths; further columns are not padded.
+fn table(min_widths: &[usize], head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let head = head.iter().map(|name| name.to_string()).collect();
     let rows: Vec<Vec<String>> = std::iter::once(head).chain(rows).collect();
-    let width = |(column, least): (usize, &usize)| {
+    let width = |(column, min_widths): (usize, &usize)| {
         let cells = rows.iter().map(|row| row[column].chars().count());
-        cells.fold(*least, usize::max)
+        cells.fold(*min_widths, usize::max)
     };
-    let widths: Vec<usize> = least.iter().enumerate().map(width).collect();
+    let widths: Vec<usize> = min_widths.iter().enumerate().map(width).collect();
     let mut text = String::new();
     for row in rows {
         let filled = row.iter().enumerate().map(|(column, cell)| {
@@ -47,7 +47,7 @@ pub fn state(group: &Group, verbose: bool) -> String {
     let described = &group.described;
     let (host, port, id) = &group.coordinator;
     let mut head = vec!["GROUP", "COORDINATOR (ID)", "ASSIGNOR", "STATE"];
-    let mut least = vec![15, 25, 15, 25];
+    let mut min_widths = vec![15, 25, 15, 25];
     let mut row = vec![
         described.group_id.to_string(),
         format!("{host}:{port} ({id})"),
@@ -56,7 +56,7 @@ pub fn state(group: &Group, verbose: bool) -> String {
     ];
     if verbose {
         head.extend(["GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH"]);
-        least.extend([15, 25]);
+        min_widths.extend([15, 25]);
         row.extend([
             described.group_epoch.to_string(),
             described.assignment_epoch.to_string(),
@@ -64,7 +64,7 @@ pub fn state(group: &Group, verbose: bool) -> String {
     }
     head.push("#MEMBERS");
     row.push(described.members.len().to_string());
-    table(&least, &head, std::iter::once(row))
+    table(&min_widths, &head, std::iter::once(row))
 }
 
 /// `ACTIVE: 0:[0,1]; 1:[0]; `
@@ -74,17 +74,17 @@ fn tasks(assignment: &Assignment, prefix: &str) -> String {
         ("STANDBY", &assignment.standby_tasks),
         ("WARMUP", &assignment.warmup_tasks),
     ];
-    let of_subtopology = |tasks: &TaskIds| {
+    let subtopology_text = |tasks: &TaskIds| {
         let partitions = tasks.partitions.iter().map(i32::to_string);
         let partitions = partitions.collect::<Vec<_>>().join(",");
         format!("{}:[{partitions}]; ", tasks.subtopology_id)
     };
     let kinds = kinds.iter().filter(|(_, tasks)| !tasks.is_empty());
-    let shown = kinds.map(|(kind, tasks)| {
-        let tasks: String = tasks.iter().map(of_subtopology).collect();
+    let texts = kinds.map(|(kind, tasks)| {
+        let tasks: String = tasks.iter().map(subtopology_text).collect();
         format!("{prefix}{kind}: {tasks}")
     });
-    shown.collect()
+    texts.collect()
 }
 
 /// `--describe --members`; empty if there are no members.
@@ -93,10 +93,10 @@ pub fn members(group: &Group, verbose: bool) -> String {
     let topology_epoch = described.topology.as_ref().map_or(0, |topology| topology.epoch);
     let row = |member: &Member| {
         let mut row = vec![described.group_id.to_string()];
-        let mut shown = tasks(&member.assignment, "");
+        let mut assignments = tasks(&member.assignment, "");
         if verbose {
             row.extend([described.assignment_epoch, topology_epoch].map(|epoch| epoch.to_string()));
-            shown += &tasks(&member.target_assignment, "TARGET-");
+            assignments += &tasks(&member.target_assignment, "TARGET-");
         }
         row.push(member.member_id.to_string());
         if verbose {
@@ -110,7 +110,7 @@ pub fn members(group: &Group, verbose: bool) -> String {
         row.extend([
             member.process_id.to_string(),
             member.client_id.to_string(),
-            shown,
+            assignments,
         ]);
         row
     };

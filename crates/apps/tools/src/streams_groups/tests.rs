@@ -119,7 +119,7 @@ fn topology() -> TopologyDescription {
 fn streams_group_tables() {
     check("streams_group_tables.txt", |line| {
         let mut words = line.split_whitespace();
-        let (what, state) = (words.next().unwrap_or_default(), words.next());
+        let (command, state) = (words.next().unwrap_or_default(), words.next());
         let group = group(state.unwrap_or_default());
         let verbose = words.next() == Some("verbose");
         let tp = |topic: &str, partition: i32| (Str::copy(topic), partition);
@@ -128,7 +128,7 @@ fn streams_group_tables() {
             start,
             end,
         };
-        let text = match what {
+        let text = match command {
             "state" => tables::state(&group, verbose),
             "members" => tables::members(&group, verbose),
             "offsets" => {

@@ -14,25 +14,25 @@ use crate::output;
 const TOPIC_ID_VERSION: Option<i16> = Some(6);
 
 /// Deletes topics by their ids, so that a retry after a lost response does not delete a recreated topic.
-pub async fn delete_named(client: &mut Client, names: &[Str]) -> Result<(), Error> {
+pub async fn delete_by_name(client: &mut Client, names: &[Str]) -> Result<(), Error> {
     let id = |name: &Str| client.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
-    let mut left: BTreeMap<Str, Uuid> = names.iter().map(|n| (n.clone(), id(n))).collect();
-    let done = client.retry("deleteTopics", async |client: &mut Client| {
+    let mut remaining: BTreeMap<Str, Uuid> = names.iter().map(|n| (n.clone(), id(n))).collect();
+    let result = client.retry("deleteTopics", async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
         let by_id = connection.version(ApiKey::DeleteTopics) >= TOPIC_ID_VERSION;
-        let mut request = request(&left, by_id);
+        let mut request = request(&remaining, by_id);
         request.timeout_ms = client.config().request_timeout.as_millis() as i32;
         let response = connection.call(&request).await?;
         let mut failed = Ok(());
         for topic in &response.responses {
             match check_deleted(topic) {
-                Ok(()) => mark_deleted(&mut left, topic),
+                Ok(()) => mark_deleted(&mut remaining, topic),
                 Err(error) => failed = failed.and(Err(error)),
             }
         }
         failed
     });
-    done.await
+    result.await
 }
 
 fn request(topics: &BTreeMap<Str, Uuid>, by_id: bool) -> DeleteTopicsRequest {
@@ -63,8 +63,8 @@ fn check_deleted(topic: &DeletableTopicResult) -> Result<(), Error> {
 }
 
 /// The response has the topic's name, or only its id if the name is unknown by now.
-fn mark_deleted(left: &mut BTreeMap<Str, Uuid>, topic: &DeletableTopicResult) {
-    left.retain(|name, id| {
+fn mark_deleted(remaining: &mut BTreeMap<Str, Uuid>, topic: &DeletableTopicResult) {
+    remaining.retain(|name, id| {
         let same = match &topic.name {
             Some(response_name) => response_name == name,
             None => topic.topic_id == *id,

@@ -14,7 +14,7 @@ use milena_protocol::{
 };
 
 use super::select::matching;
-use super::{Failure, must_exist};
+use super::{Failure, require_exists};
 use crate::options::Options;
 use crate::output::out;
 
@@ -58,10 +58,10 @@ pub struct Report {
 pub(super) async fn run(client: &mut Client, options: &Options) -> Result<(), Failure> {
     let id = options.value("topic-id")?.map(parse_id).transpose()?;
     let names = match id.filter(|id| !id.is_zero()) {
-        Some(id) => named(client, id, options).await?,
+        Some(id) => find_by_id(client, id, options).await?,
         None => {
             let topics = matching(client, options).await?;
-            must_exist(&topics, options)?;
+            require_exists(&topics, options)?;
             topics
         }
     };
@@ -91,7 +91,7 @@ fn parse_id(text: &str) -> Result<Uuid, String> {
     text.parse::<Uuid>().map_err(|error| error.to_string())
 }
 
-async fn named(client: &mut Client, id: Uuid, options: &Options) -> Result<Vec<String>, Failure> {
+async fn find_by_id(client: &mut Client, id: Uuid, options: &Options) -> Result<Vec<String>, Failure> {
     let metadata = client.metadata("listTopics", None).await?;
     let found = metadata.topics.iter().find(|topic| topic.topic_id == id);
     match found.and_then(|topic| topic.name.as_ref()) {
@@ -106,14 +106,14 @@ async fn partitions(client: &mut Client, names: &[Str], limit: i32) -> Result<Ve
         .retry("describeTopics", async |client: &mut Client| {
             let connection = client.connection(Target::Any).await?;
             match connection.version(ApiKey::DescribeTopicPartitions) {
-                Some(_) => paged(client, names, limit).await,
+                Some(_) => describe_paged(client, names, limit).await,
                 None => from_metadata(client, names).await,
             }
         })
         .await
 }
 
-async fn paged(client: &mut Client, names: &[Str], limit: i32) -> Result<Vec<Topic>, Error> {
+async fn describe_paged(client: &mut Client, names: &[Str], limit: i32) -> Result<Vec<Topic>, Error> {
     let connection = client.connection(Target::Any).await?;
     let mut topics: BTreeMap<String, Topic> = BTreeMap::new();
     let mut request = DescribeTopicPartitionsRequest {
@@ -251,10 +251,10 @@ async fn add_reassignments(client: &mut Client, topics: &mut [Topic]) -> Result<
         let Some(known) = topics.iter_mut().find(|known| topic.name == known.name) else {
             continue;
         };
-        for going in &topic.partitions {
+        for ongoing in &topic.partitions {
             let mut partitions = known.partitions.iter_mut();
-            if let Some(p) = partitions.find(|p| p.index == going.partition_index) {
-                let (adding, removing) = (&going.adding_replicas, &going.removing_replicas);
+            if let Some(p) = partitions.find(|p| p.index == ongoing.partition_index) {
+                let (adding, removing) = (&ongoing.adding_replicas, &ongoing.removing_replicas);
                 p.reassignment = Some((adding.clone(), removing.clone()));
             }
         }
@@ -277,7 +277,7 @@ impl Report {
                 topic.write(&mut text);
             }
             for partition in &topic.partitions {
-                if !self.overrides && self.wants(partition, topic.min_isr(), live) {
+                if !self.overrides && self.selects(partition, topic.min_isr(), live) {
                     partition.write(&topic.name, &mut text);
                 }
             }
@@ -285,7 +285,7 @@ impl Report {
         text
     }
 
-    fn wants(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<i32>) -> bool {
+    fn selects(&self, partition: &Partition, min_isr: usize, live: &BTreeSet<i32>) -> bool {
         let isr = partition.isr.len();
         let leaderless = partition.leader < 0;
         !self.selects_partitions()

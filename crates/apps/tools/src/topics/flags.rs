@@ -121,11 +121,11 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     if !options.has("bootstrap-server") {
         return Err(Stop::Message("--bootstrap-server must be specified".into()));
     }
-    required(options)?;
-    together(options).map_err(Stop::Usage)
+    check_required(options)?;
+    check_combinations(options).map_err(Stop::Usage)
 }
 
-fn required(options: &Options) -> Result<(), Stop> {
+fn check_required(options: &Options) -> Result<(), Stop> {
     if options.has("describe") && options.has("if-exists") {
         match (options.has("topic"), options.has("topic-id")) {
             (false, false) => {
@@ -153,8 +153,8 @@ fn required(options: &Options) -> Result<(), Stop> {
     Ok(())
 }
 
-fn together(options: &Options) -> Result<(), String> {
-    let not_with = |flag: &str, allowed: &[&str], more: &[&str]| {
+fn check_combinations(options: &Options) -> Result<(), String> {
+    let only_with = |flag: &str, allowed: &[&str], more: &[&str]| {
         let mut others: Vec<&str> = ACTIONS
             .into_iter()
             .filter(|a| !allowed.contains(a))
@@ -162,18 +162,18 @@ fn together(options: &Options) -> Result<(), String> {
         others.extend(more);
         options.exclude(flag, &others)
     };
-    not_with("config", &["alter", "create"], &[])?;
-    not_with("partitions", &["alter", "create"], &[])?;
-    not_with("replication-factor", &["create"], &[])?;
-    not_with("replica-assignment", &["alter", "create"], &[])?;
+    only_with("config", &["alter", "create"], &[])?;
+    only_with("partitions", &["alter", "create"], &[])?;
+    only_with("replication-factor", &["create"], &[])?;
+    only_with("replica-assignment", &["alter", "create"], &[])?;
     if options.has("create") {
         options.exclude("replica-assignment", &["partitions", "replication-factor"])?;
     }
     for report in REPORTS {
-        not_with(report, &["describe"], &["topics-with-overrides"])?;
+        only_with(report, &["describe"], &["topics-with-overrides"])?;
     }
-    not_with("topics-with-overrides", &["describe"], &REPORTS)?;
-    not_with("if-exists", &["alter", "delete", "describe"], &[])?;
-    not_with("if-not-exists", &["create"], &[])?;
-    not_with("exclude-internal", &["list", "describe"], &[])
+    only_with("topics-with-overrides", &["describe"], &REPORTS)?;
+    only_with("if-exists", &["alter", "delete", "describe"], &[])?;
+    only_with("if-not-exists", &["create"], &[])?;
+    only_with("exclude-internal", &["list", "describe"], &[])
 }

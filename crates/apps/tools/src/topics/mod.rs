@@ -21,7 +21,7 @@ use crate::connect;
 use crate::options::Options;
 use crate::output::{self, Stop, out};
 
-pub use delete::delete_named;
+pub use delete::delete_by_name;
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
 
@@ -44,7 +44,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         Err(failure) => {
             out(format_args!(
                 "Error while executing topic command : {}\n",
-                failure.sentence
+                failure.message
             ));
             output::log("ERROR", format_args!("{}\n", failure.detail), LOGGER);
             Ok(1)
@@ -54,23 +54,23 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 
 /// An error: its message, and the name of Kafka's exception.
 struct Failure {
-    sentence: String,
+    message: String,
     detail: String,
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         Failure {
-            sentence: error.to_string(),
+            message: error.to_string(),
             detail: output::with_exception(&error),
         }
     }
 }
 
 impl From<String> for Failure {
-    fn from(sentence: String) -> Failure {
-        let detail = format!("java.lang.IllegalArgumentException: {sentence}");
-        Failure { sentence, detail }
+    fn from(message: String) -> Failure {
+        let detail = format!("java.lang.IllegalArgumentException: {message}");
+        Failure { message, detail }
     }
 }
 
@@ -95,7 +95,7 @@ fn topic(options: &Options) -> Result<&str, String> {
     Ok(options.value("topic")?.unwrap_or_default())
 }
 
-fn must_exist(found: &[String], options: &Options) -> Result<(), String> {
+fn require_exists(found: &[String], options: &Options) -> Result<(), String> {
     let topic = topic(options)?;
     if topic.is_empty() || !found.is_empty() || options.has("if-exists") {
         Ok(())
@@ -105,18 +105,18 @@ fn must_exist(found: &[String], options: &Options) -> Result<(), String> {
 }
 
 async fn create(client: &mut Client, options: &Options) -> Result<(), Failure> {
-    let new = creatable(options)?;
-    let name = new.name.clone();
+    let new_topic = creatable(options)?;
+    let name = new_topic.name.clone();
     if name.contains(['.', '_']) {
         out(
             "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could \
              collide. To avoid issues it is best to use either, but not both.\n",
         );
     }
-    if new.num_partitions == 0 || new.num_partitions < -1 {
+    if new_topic.num_partitions == 0 || new_topic.num_partitions < -1 {
         return Err("The partitions must be greater than 0".to_string().into());
     }
-    match make(client, new).await {
+    match create_topic(client, new_topic).await {
         Ok(()) => out(format_args!("Created topic {name}.\n")),
         Err(error) if exists(&error) && options.has("if-not-exists") => {}
         Err(error) => return Err(error.into()),
@@ -125,10 +125,10 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Failure> {
 }
 
 /// Creates a topic.
-pub async fn make(client: &mut Client, new: CreatableTopic) -> Result<(), Error> {
-    let name = new.name.clone();
+pub async fn create_topic(client: &mut Client, new_topic: CreatableTopic) -> Result<(), Error> {
+    let name = new_topic.name.clone();
     let request = CreateTopicsRequest {
-        topics: vec![new],
+        topics: vec![new_topic],
         timeout_ms: client.config().request_timeout.as_millis() as i32,
         validate_only: false,
     };
@@ -138,8 +138,8 @@ pub async fn make(client: &mut Client, new: CreatableTopic) -> Result<(), Error>
         let topic = response.topics.first().ok_or_else(|| missing_topic_error(&name))?;
         Error::check(topic.error_code, topic.error_message.as_deref())
     };
-    let made = ErrorCode::TopicAlreadyExists;
-    client.change("createTopics", made, create).await
+    let already_applied = ErrorCode::TopicAlreadyExists;
+    client.change("createTopics", already_applied, create).await
 }
 
 fn exists(error: &Error) -> bool {
@@ -149,7 +149,7 @@ fn exists(error: &Error) -> bool {
 fn missing_topic_error(name: &str) -> Error {
     Error::Malformed {
         peer: "the broker".into(),
-        what: format!("the response does not contain the topic {name}"),
+        description: format!("the response does not contain the topic {name}"),
     }
 }
 
@@ -215,14 +215,14 @@ fn assignment(options: &Options) -> Result<BTreeMap<i32, Vec<i32>>, String> {
                 .map_err(|_| format!("For input string: \"{id}\""))
         });
         let brokers = brokers.collect::<Result<Vec<i32>, _>>()?;
-        let twice: Vec<String> = (1..brokers.len())
+        let duplicates: Vec<String> = (1..brokers.len())
             .filter(|&i| brokers[..i].contains(&brokers[i]))
             .map(|i| brokers[i].to_string())
             .collect();
-        if !twice.is_empty() {
+        if !duplicates.is_empty() {
             return Err(format!(
                 "Partition replica lists may not contain duplicate entries: {}",
-                twice.join(",")
+                duplicates.join(",")
             ));
         }
         if assignment
@@ -242,26 +242,26 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), Failure> {
     let count: i32 = options.number("partitions")?.unwrap_or(0);
     let assigned = assignment(options)?;
     configs(options)?;
-    let topics = select::meant(client, options).await?;
-    must_exist(&topics, options)?;
+    let topics = select::targets(client, options).await?;
+    require_exists(&topics, options)?;
     if topics.is_empty() {
         return Ok(());
     }
     let names: Vec<Str> = topics.iter().map(|name| Str::copy(name)).collect();
     let metadata = client.metadata("describeTopics", Some(&names)).await?;
-    let grown = metadata.topics.iter().map(|topic| {
-        let more = assigned.values().skip(topic.partitions.len());
-        let more = more.map(|brokers| CreatePartitionsAssignment {
+    let expanded = metadata.topics.iter().map(|topic| {
+        let added = assigned.values().skip(topic.partitions.len());
+        let added = added.map(|brokers| CreatePartitionsAssignment {
             broker_ids: brokers.clone(),
         });
         CreatePartitionsTopic {
             name: topic.name.clone().unwrap_or_default(),
             count,
-            assignments: (!assigned.is_empty()).then(|| more.collect()),
+            assignments: (!assigned.is_empty()).then(|| added.collect()),
         }
     });
     let request = CreatePartitionsRequest {
-        topics: grown.collect(),
+        topics: expanded.collect(),
         timeout_ms: client.config().request_timeout.as_millis() as i32,
         validate_only: false,
     };
@@ -273,16 +273,16 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), Failure> {
             .iter()
             .try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
-    let made = ErrorCode::InvalidPartitions;
-    Ok(client.change("createPartitions", made, add).await?)
+    let already_applied = ErrorCode::InvalidPartitions;
+    Ok(client.change("createPartitions", already_applied, add).await?)
 }
 
 async fn delete(client: &mut Client, options: &Options) -> Result<(), Failure> {
-    let topics = select::meant(client, options).await?;
-    must_exist(&topics, options)?;
+    let topics = select::targets(client, options).await?;
+    require_exists(&topics, options)?;
     if topics.is_empty() {
         return Ok(());
     }
     let names: Vec<Str> = topics.iter().map(|name| Str::copy(name)).collect();
-    Ok(delete_named(client, &names).await?)
+    Ok(delete_by_name(client, &names).await?)
 }

@@ -29,19 +29,19 @@ pub async fn matching(
 ) -> Result<Vec<String>, super::Failure> {
     let filter = options.value("topic")?.map(NameFilter::new).transpose()?;
     let mut names = existing(client, options).await?;
-    names.retain(|name| filter.as_ref().is_none_or(|filter| filter.takes(name)));
+    names.retain(|name| filter.as_ref().is_none_or(|filter| filter.matches(name)));
     Ok(names)
 }
 
 /// The topics that a command changes. A text that could be a topic's name is not used as a pattern: `orders.eu` does not match
 /// `orders-eu`, even if there is no topic `orders.eu`.
-pub async fn meant(client: &mut Client, options: &Options) -> Result<Vec<String>, super::Failure> {
-    let fitting = matching(client, options).await?;
+pub async fn targets(client: &mut Client, options: &Options) -> Result<Vec<String>, super::Failure> {
+    let matches = matching(client, options).await?;
     let text = options.value("topic")?.unwrap_or_default();
     if !could_be_name(text) {
-        return Ok(fitting);
+        return Ok(matches);
     }
-    let (exact, others): (Vec<_>, Vec<_>) = fitting.into_iter().partition(|name| name == text);
+    let (exact, others): (Vec<_>, Vec<_>) = matches.into_iter().partition(|name| name == text);
     if exact.is_empty() && !others.is_empty() {
         output::err(format_args!(
             "There is no topic {text}. As a regular expression it matches {}. To change these topics, give their names, or write '({text})'.\n",

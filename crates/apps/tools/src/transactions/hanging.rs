@@ -7,7 +7,7 @@ use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
 
-use super::{TOOL, requests, failed};
+use super::{TOOL, requests, with_context};
 use crate::pretty;
 use crate::subcommands::Parsed;
 
@@ -27,12 +27,12 @@ pub(crate) struct Search {
 /// An open transaction in a partition.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenTransaction {
-    pub at: TopicPartition,
+    pub topic_partition: TopicPartition,
     pub producer: ProducerState,
 }
 
 impl Search {
-    pub(super) fn of(parsed: &Parsed) -> Result<Search, String> {
+    pub(super) fn from_args(parsed: &Parsed) -> Result<Search, String> {
         let minutes = TOOL.number(parsed, "max-transaction-timeout", "Integer")?;
         let search = Search {
             broker: TOOL.number(parsed, "broker-id", "Integer")?,
@@ -66,14 +66,14 @@ impl Search {
             return Ok(candidates);
         }
         let ids: Vec<i64> = producers.into_iter().collect();
-        let what = format!("Failed to list transactions for {} producers", ids.len());
+        let context = format!("Failed to list transactions for {} producers", ids.len());
         let listed = requests::list(client, -1, None, &ids).await;
-        let listed = listed.map_err(failed(&what))?;
+        let listed = listed.map_err(with_context(&context))?;
         let mut expected = BTreeMap::new();
         for listed in &listed {
-            let found = described(client, &listed.id).await;
-            let what = format!("Failed to describe {} transactions", ids.len());
-            expected.insert(listed.producer_id, found.map_err(failed(&what))?);
+            let found = transaction_partitions(client, &listed.id).await;
+            let context = format!("Failed to describe {} transactions", ids.len());
+            expected.insert(listed.producer_id, found.map_err(with_context(&context))?);
         }
         Ok(hanging(candidates, &expected))
     }
@@ -83,16 +83,16 @@ impl Search {
             return Ok(vec![TopicPartition::new(topic, partition)]);
         }
         let names = self.topic.as_ref().map(|topic| vec![Str::copy(topic)]);
-        let what = match names {
+        let context = match names {
             Some(_) => "Failed to describe 1 topics",
             None => "Failed to list topics",
         };
         let response = client.metadata("listTopics", names.as_deref()).await;
-        let response = response.map_err(failed(what))?;
+        let response = response.map_err(with_context(context))?;
         let mut found = Vec::new();
         for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
-            Error::check_topic(name, topic.error_code).map_err(failed(what))?;
+            Error::check_topic(name, topic.error_code).map_err(with_context(context))?;
             let searched = |replicas: &[i32]| self.broker.is_none_or(|id| replicas.contains(&id));
             let partitions = topic.partitions.iter();
             let partitions = partitions.filter(|p| searched(&p.replica_nodes));
@@ -108,11 +108,11 @@ impl Search {
         client: &mut Client,
         partitions: &[TopicPartition],
     ) -> Result<Vec<OpenTransaction>, String> {
-        let at = self
+        let broker = self
             .broker
             .map_or("Optional.empty".into(), |id| format!("Optional[{id}]"));
         let count = partitions.len();
-        let what = format!("Failed to describe producers for {count} partitions on broker {at}");
+        let context = format!("Failed to describe producers for {count} partitions on broker {broker}");
         let mut found = Vec::new();
         for partition in partitions {
             let producers = requests::producers(client, partition, self.broker).await;
@@ -120,10 +120,10 @@ impl Search {
             let is_old = |p: &ProducerState| {
                 p.current_txn_start_offset >= 0 && now_ms - p.last_timestamp > self.longer_than_ms
             };
-            let producers = producers.map_err(failed(&what))?;
+            let producers = producers.map_err(with_context(&context))?;
             let old = producers.into_iter().filter(is_old);
             found.extend(old.map(|producer| OpenTransaction {
-                at: partition.clone(),
+                topic_partition: partition.clone(),
                 producer,
             }));
         }
@@ -132,7 +132,7 @@ impl Search {
 }
 
 /// The partitions of a transaction; none if the transactional id is unknown.
-async fn described(client: &mut Client, id: &Str) -> Result<BTreeSet<TopicPartition>, Error> {
+async fn transaction_partitions(client: &mut Client, id: &Str) -> Result<BTreeSet<TopicPartition>, Error> {
     match requests::describe(client, id).await {
         Ok((_, state)) => Ok(requests::partitions_of(&state)),
         Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {
@@ -150,7 +150,7 @@ pub(crate) fn hanging(
 ) -> Vec<OpenTransaction> {
     let is_expected = |open: &OpenTransaction| {
         let partitions = expected.get(&open.producer.producer_id);
-        partitions.is_some_and(|partitions| partitions.contains(&open.at))
+        partitions.is_some_and(|partitions| partitions.contains(&open.topic_partition))
     };
     open.into_iter().filter(|open| !is_expected(open)).collect()
 }
@@ -159,8 +159,8 @@ pub(crate) fn table(found: &[OpenTransaction], now_ms: i64) -> String {
     let rows = found.iter().map(|open| {
         let producer = &open.producer;
         vec![
-            open.at.topic.to_string(),
-            open.at.partition.to_string(),
+            open.topic_partition.topic.to_string(),
+            open.topic_partition.partition.to_string(),
             producer.producer_id.to_string(),
             producer.producer_epoch.to_string(),
             producer.coordinator_epoch.max(-1).to_string(),
@@ -191,7 +191,7 @@ mod tests {
     #[test]
     fn a_transaction_known_to_its_coordinator_is_not_hanging() {
         let open = |partition, producer_id| OpenTransaction {
-            at: TopicPartition::new("t", partition),
+            topic_partition: TopicPartition::new("t", partition),
             producer: ProducerState {
                 producer_id,
                 coordinator_epoch: -1,
@@ -208,7 +208,7 @@ mod tests {
         let found = hanging(all, &expected);
         let seen: Vec<_> = found
             .iter()
-            .map(|o| (o.at.partition, o.producer.producer_id))
+            .map(|o| (o.topic_partition.partition, o.producer.producer_id))
             .collect();
         assert_eq!(seen, [(1, 1), (0, 2), (0, 3)]);
         let text = table(&found[..1], 181_000);

@@ -150,19 +150,19 @@ fn partition(parsed: &Parsed) -> Result<TopicPartition, String> {
 }
 
 /// Kafka's message for a failed request.
-fn failed(what: &str) -> impl FnOnce(Error) -> String {
+fn with_context(context: &str) -> impl FnOnce(Error) -> String {
     move |error| {
-        let because = output::because(&error);
-        format!("{what}: {error}{because}. Enable debug logging for additional detail.")
+        let cause = output::timeout_cause(&error);
+        format!("{context}: {error}{cause}. Enable debug logging for additional detail.")
     }
 }
 
 fn run(parsed: &Parsed) -> Result<(), String> {
-    let work = TransactionCommand::of(parsed)?;
-    let properties = connect::of_subcommand(parsed)?;
+    let command = TransactionCommand::from_args(parsed)?;
+    let properties = connect::properties_from_subcommand(parsed)?;
     let mut client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
-    crate::progress::run(work.done(&mut client))
+    crate::progress::run(command.execute(&mut client))
 }
 
 /// A parsed command.
@@ -174,11 +174,11 @@ pub(crate) enum TransactionCommand {
     },
     Describe(Str),
     DescribeProducers {
-        of: TopicPartition,
+        topic_partition: TopicPartition,
         broker: Option<i32>,
     },
     AbortAt {
-        of: TopicPartition,
+        topic_partition: TopicPartition,
         start: i64,
     },
     Abort(Abort),
@@ -187,7 +187,7 @@ pub(crate) enum TransactionCommand {
 }
 
 impl TransactionCommand {
-    pub(crate) fn of(parsed: &Parsed) -> Result<TransactionCommand, String> {
+    pub(crate) fn from_args(parsed: &Parsed) -> Result<TransactionCommand, String> {
         Ok(match parsed.command {
             "list" => TransactionCommand::List {
                 duration_ms: TOOL
@@ -199,21 +199,21 @@ impl TransactionCommand {
                 parsed.value("transactional-id").unwrap_or_default(),
             )),
             "describe-producers" => TransactionCommand::DescribeProducers {
-                of: partition(parsed)?,
+                topic_partition: partition(parsed)?,
                 broker: TOOL.number(parsed, "broker-id", "Integer")?,
             },
-            "abort" => TransactionCommand::of_abort(parsed)?,
-            "find-hanging" => TransactionCommand::FindHanging(hanging::Search::of(parsed)?),
+            "abort" => TransactionCommand::parse_abort(parsed)?,
+            "find-hanging" => TransactionCommand::FindHanging(hanging::Search::from_args(parsed)?),
             _ => TransactionCommand::Terminate(Str::copy(
                 parsed.value("transactionalId").unwrap_or_default(),
             )),
         })
     }
 
-    fn of_abort(parsed: &Parsed) -> Result<TransactionCommand, String> {
-        let of = partition(parsed)?;
+    fn parse_abort(parsed: &Parsed) -> Result<TransactionCommand, String> {
+        let topic_partition = partition(parsed)?;
         if let Some(start) = TOOL.number(parsed, "start-offset", "Long")? {
-            return Ok(TransactionCommand::AbortAt { of, start });
+            return Ok(TransactionCommand::AbortAt { topic_partition, start });
         }
         let Some(producer_id) = TOOL.number(parsed, "producer-id", "Long")? else {
             return Err("The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)".into());
@@ -222,7 +222,7 @@ impl TransactionCommand {
         let producer_epoch = TOOL.number(parsed, "producer-epoch", "Short")?;
         let coordinator_epoch: Option<i32> = TOOL.number(parsed, "coordinator-epoch", "Integer")?;
         Ok(TransactionCommand::Abort(Abort {
-            of,
+            topic_partition,
             producer_id,
             producer_epoch: producer_epoch.ok_or_else(|| missing("producer-epoch"))?,
             // A producer without a finished transaction has no coordinator epoch. 0 is not higher than any.
@@ -232,7 +232,7 @@ impl TransactionCommand {
         }))
     }
 
-    async fn done(self, client: &mut Client) -> Result<(), String> {
+    async fn execute(self, client: &mut Client) -> Result<(), String> {
         match self {
             TransactionCommand::List {
                 duration_ms,
@@ -240,38 +240,38 @@ impl TransactionCommand {
             } => {
                 let found = requests::list(client, duration_ms, pattern.as_ref(), &[]).await;
                 out(listing(
-                    &found.map_err(failed("Failed to list transactions"))?,
+                    &found.map_err(with_context("Failed to list transactions"))?,
                 ));
             }
             TransactionCommand::Describe(id) => {
-                let what =
+                let context =
                     format!("Failed to describe transaction state of transactional-id `{id}`");
                 let (coordinator, state) =
-                    requests::describe(client, &id).await.map_err(failed(&what))?;
+                    requests::describe(client, &id).await.map_err(with_context(&context))?;
                 out(description(
                     coordinator,
                     &state,
                     milena_client::now_millis(),
                 ));
             }
-            TransactionCommand::DescribeProducers { of, broker } => {
-                let at = broker.map_or("leader".into(), |id| format!("broker {id}"));
-                let what = format!("Failed to describe producers for partition {of} on {at}");
-                let found = requests::producers(client, &of, broker).await;
-                out(producers(&found.map_err(failed(&what))?));
+            TransactionCommand::DescribeProducers { topic_partition, broker } => {
+                let source = broker.map_or("leader".into(), |id| format!("broker {id}"));
+                let context = format!("Failed to describe producers for partition {topic_partition} on {source}");
+                let found = requests::producers(client, &topic_partition, broker).await;
+                out(producers(&found.map_err(with_context(&context))?));
             }
-            TransactionCommand::AbortAt { of, start } => {
-                let abort = Abort::at(client, of, start).await?;
-                abort.carry_out(client).await?;
+            TransactionCommand::AbortAt { topic_partition, start } => {
+                let abort = Abort::starting_at(client, topic_partition, start).await?;
+                abort.execute(client).await?;
             }
-            TransactionCommand::Abort(abort) => abort.carry_out(client).await?,
+            TransactionCommand::Abort(abort) => abort.execute(client).await?,
             TransactionCommand::FindHanging(search) => {
                 let found = search.run(client).await?;
                 out(hanging::table(&found, milena_client::now_millis()));
             }
             TransactionCommand::Terminate(id) => {
-                let what = format!("Failed to force terminate transactionalId `{id}`");
-                requests::terminate(client, &id).await.map_err(failed(&what))?;
+                let context = format!("Failed to force terminate transactionalId `{id}`");
+                requests::terminate(client, &id).await.map_err(with_context(&context))?;
             }
         }
         Ok(())

@@ -13,7 +13,7 @@ use milena_protocol::{
     ListTransactionsRequest, Str, WriteTxnMarkersRequest,
 };
 
-use super::{Listed, failed};
+use super::{Listed, with_context};
 use crate::offsets::check_exists;
 
 /// The transaction timeout in the request that fences a producer. It has no effect, since there is no new transaction.
@@ -98,14 +98,14 @@ pub(crate) fn partitions_of(state: &TransactionState) -> BTreeSet<TopicPartition
 }
 
 /// The current leader of a partition, without retries.
-async fn leader(client: &mut Client, of: &TopicPartition) -> Result<i32, Error> {
-    let name = Str::copy(&of.topic);
+async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result<i32, Error> {
+    let name = Str::copy(&topic_partition.topic);
     client.metadata_once(Some(&[name]), false).await?;
-    let topic = client.topic(&of.topic);
+    let topic = client.topic(&topic_partition.topic);
     let unknown = || Error::refused(ErrorCode::UnknownTopicOrPartition, None);
     let topic = topic.ok_or_else(unknown)?;
     Error::check(topic.error, None)?;
-    let leader = topic.partitions.get(&of.partition).ok_or_else(unknown)?;
+    let leader = topic.partitions.get(&topic_partition.partition).ok_or_else(unknown)?;
     match leader.node {
         -1 => Err(Error::refused(ErrorCode::LeaderNotAvailable, None)),
         node => Ok(node),
@@ -113,28 +113,28 @@ async fn leader(client: &mut Client, of: &TopicPartition) -> Result<i32, Error> 
 }
 
 /// Fails immediately if the partition does not exist.
-async fn find(client: &mut Client, call: &'static str, of: &TopicPartition) -> Result<(), Error> {
-    let topic = Str::copy(&of.topic);
+async fn check_partition(client: &mut Client, call: &'static str, topic_partition: &TopicPartition) -> Result<(), Error> {
+    let topic = Str::copy(&topic_partition.topic);
     client
         .metadata(call, Some(std::slice::from_ref(&topic)))
         .await?;
-    check_exists(client, &(topic, of.partition))
+    check_exists(client, &(topic, topic_partition.partition))
 }
 
 /// The producers of a partition, from the replica on `broker` or from the leader.
 pub(super) async fn producers(
     client: &mut Client,
-    of: &TopicPartition,
+    topic_partition: &TopicPartition,
     broker: Option<i32>,
 ) -> Result<Vec<ProducerState>, Error> {
     let request = DescribeProducersRequest {
         topics: vec![TopicRequest {
-            name: Str::copy(&of.topic),
-            partition_indexes: vec![of.partition],
+            name: Str::copy(&topic_partition.topic),
+            partition_indexes: vec![topic_partition.partition],
         }],
         ..Default::default()
     };
-    find(client, "describeProducers", of).await?;
+    check_partition(client, "describeProducers", topic_partition).await?;
     let call = client.retry("describeProducers", async |client: &mut Client| {
         let node = match broker {
             Some(node) => {
@@ -143,7 +143,7 @@ pub(super) async fn producers(
                 }
                 node
             }
-            None => leader(client, of).await?,
+            None => leader(client, topic_partition).await?,
         };
         let connection = client.connection(Target::Node(node)).await?;
         let response = connection.call(&request).await?;
@@ -159,7 +159,7 @@ pub(super) async fn producers(
 /// A transaction to be aborted in one partition.
 #[derive(Debug)]
 pub(crate) struct Abort {
-    pub of: TopicPartition,
+    pub topic_partition: TopicPartition,
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
@@ -167,31 +167,31 @@ pub(crate) struct Abort {
 
 impl Abort {
     /// The transaction that begins at an offset.
-    pub(super) async fn at(
+    pub(super) async fn starting_at(
         client: &mut Client,
-        of: TopicPartition,
+        topic_partition: TopicPartition,
         start: i64,
     ) -> Result<Abort, String> {
-        let what = format!("Failed to validate producer state for partition {of}");
-        let all = producers(client, &of, None).await.map_err(failed(&what))?;
+        let context = format!("Failed to validate producer state for partition {topic_partition}");
+        let all = producers(client, &topic_partition, None).await.map_err(with_context(&context))?;
         let found = all.iter().find(|p| p.current_txn_start_offset == start);
         let found = found.ok_or_else(|| {
             format!(
-                "Could not find any open transactions starting at offset {start} on partition {of}"
+                "Could not find any open transactions starting at offset {start} on partition {topic_partition}"
             )
         })?;
         Ok(Abort {
-            of,
+            topic_partition,
             producer_id: found.producer_id,
             producer_epoch: found.producer_epoch as i16,
             coordinator_epoch: found.coordinator_epoch.max(0),
         })
     }
 
-    fn shown(&self) -> String {
+    fn spec_text(&self) -> String {
         format!(
             "AbortTransactionSpec(topicPartition={}, producerId={}, producerEpoch={}, coordinatorEpoch={})",
-            self.of, self.producer_id, self.producer_epoch, self.coordinator_epoch
+            self.topic_partition, self.producer_id, self.producer_epoch, self.coordinator_epoch
         )
     }
 
@@ -202,8 +202,8 @@ impl Abort {
                 producer_epoch: self.producer_epoch,
                 transaction_result: false,
                 topics: vec![WritableTxnMarkerTopic {
-                    name: Str::copy(&self.of.topic),
-                    partition_indexes: vec![self.of.partition],
+                    name: Str::copy(&self.topic_partition.topic),
+                    partition_indexes: vec![self.topic_partition.partition],
                 }],
                 coordinator_epoch: self.coordinator_epoch,
                 ..Default::default()
@@ -212,13 +212,13 @@ impl Abort {
     }
 
     /// Writes the marker at the partition's leader.
-    pub(super) async fn carry_out(&self, client: &mut Client) -> Result<(), String> {
-        let what = format!("Failed to abort transaction {}", self.shown());
-        let found = find(client, "abortTransaction", &self.of).await;
-        found.map_err(failed(&what))?;
+    pub(super) async fn execute(&self, client: &mut Client) -> Result<(), String> {
+        let context = format!("Failed to abort transaction {}", self.spec_text());
+        let found = check_partition(client, "abortTransaction", &self.topic_partition).await;
+        found.map_err(with_context(&context))?;
         let request = self.request();
         let call = client.retry("abortTransaction", async |client: &mut Client| {
-            let node = leader(client, &self.of).await?;
+            let node = leader(client, &self.topic_partition).await?;
             let connection = client.connection(Target::Node(node)).await?;
             let response = connection.call(&request).await?;
             let topics = response.markers.iter().flat_map(|marker| &marker.topics);
@@ -226,7 +226,7 @@ impl Abort {
             let code = result.map_or(ErrorCode::UnknownServerError.code(), |r| r.error_code);
             Error::check(code, Some(&self.error_message(code)))
         });
-        call.await.map_err(failed(&what))
+        call.await.map_err(with_context(&context))
     }
 
     fn error_message(&self, code: i16) -> String {
@@ -244,7 +244,7 @@ impl Abort {
                 format!("due to unexpected error: {name}")
             }
         };
-        format!("WriteTxnMarkers request with {} failed {reason}", self.shown())
+        format!("WriteTxnMarkers request with {} failed {reason}", self.spec_text())
     }
 }
 

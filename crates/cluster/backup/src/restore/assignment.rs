@@ -79,16 +79,16 @@ mod tests {
 
     #[test]
     fn missing_brokers_are_replaced_as_far_as_there_are_others() {
-        let of = |ids: &[i32]| Partition {
+        let partition_with = |ids: &[i32]| Partition {
             replicas: ids.to_vec(),
             ..Partition::default()
         };
         let mut load = BTreeMap::from([(2, 0), (7, 5), (8, 0)]);
-        assert_eq!(replicas(&of(&[1, 2]), &mut load), [2, 8]);
-        assert_eq!(replicas(&of(&[1, 2, 3, 4]), &mut load), [2, 8, 7]);
+        assert_eq!(replicas(&partition_with(&[1, 2]), &mut load), [2, 8]);
+        assert_eq!(replicas(&partition_with(&[1, 2, 3, 4]), &mut load), [2, 8, 7]);
         let moving = Partition {
             removing_replicas: vec![2],
-            ..of(&[7, 2])
+            ..partition_with(&[7, 2])
         };
         assert_eq!(replicas(&moving, &mut load), [7]);
     }

@@ -8,7 +8,7 @@ use milena_node_dirs::recovery::{Generation, Origin};
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
 
-use super::{refuse, takeover};
+use super::{reject, takeover};
 use crate::Error;
 use crate::blobs::{self, Heartbeat};
 use crate::layout::{Layout, ROOT, VERSION_1, list};
@@ -110,7 +110,7 @@ impl Backup {
             Some((_, time)) => Some(time),
             None => layout.parse_positions(key).map(|part| part.time),
         });
-        let recorded = image.as_ref().and_then(Generation::of);
+        let recorded = image.as_ref().and_then(Generation::from_image);
         let complete_at = image
             .as_ref()
             .and_then(|it| layout.complete_at(objects, it));
@@ -171,37 +171,37 @@ pub fn choose<'a>(
     cluster_id: Option<&str>,
     generation: Option<&str>,
 ) -> Result<&'a Backup, Error> {
-    let mut left: Vec<&Backup> = match generation {
+    let mut candidates: Vec<&Backup> = match generation {
         Some(id) => backups.iter().filter(|it| it.generation.id == id).collect(),
         None => backups
             .iter()
             .filter(|it| it.last_backup.is_some())
             .collect(),
     };
-    if left.is_empty() {
-        return refuse(match generation {
+    if candidates.is_empty() {
+        return reject(match generation {
             Some(id) => format!("this location has no generation {id}: --list shows those that exist"),
             None => "this location has no backup: a cluster writes one only if remote.storage.backup.interval.ms is set".into(),
         });
     }
-    let clusters = BTreeSet::from_iter(left.iter().map(|it| it.cluster_id.as_str()));
+    let clusters = BTreeSet::from_iter(candidates.iter().map(|it| it.cluster_id.as_str()));
     if cluster_id.map_or(clusters.len() > 1, |id| !clusters.contains(id)) {
-        return refuse(format!(
+        return reject(format!(
             "choose one of these clusters with --cluster-id: {}",
             Vec::from_iter(clusters).join(", ")
         ));
     }
-    left.retain(|it| cluster_id.is_none_or(|id| id == it.cluster_id));
-    let all = left.clone();
-    left.retain(|parent| !all.iter().any(|child| child.replaces(parent)));
-    if left.iter().any(|it| it.may_have_topics()) {
-        left.retain(|it| it.may_have_topics());
+    candidates.retain(|it| cluster_id.is_none_or(|id| id == it.cluster_id));
+    let all = candidates.clone();
+    candidates.retain(|parent| !all.iter().any(|child| child.replaces(parent)));
+    if candidates.iter().any(|it| it.may_have_topics()) {
+        candidates.retain(|it| it.may_have_topics());
     }
-    if let [only] = left[..] {
+    if let [only] = candidates[..] {
         return Ok(only);
     }
-    let ids = Vec::from_iter(left.iter().map(|it| it.generation.id.as_str()));
-    refuse(format!(
+    let ids = Vec::from_iter(candidates.iter().map(|it| it.generation.id.as_str()));
+    reject(format!(
         "the cluster has several histories: compare them with --list, and choose one of these with --generation: {}",
         ids.join(", ")
     ))

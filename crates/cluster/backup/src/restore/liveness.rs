@@ -5,7 +5,7 @@ use std::time::Duration;
 use milena_base::Timestamp;
 use milena_tiered::RemoteStorage;
 
-use super::{Backup, refuse};
+use super::{Backup, reject};
 use crate::Error;
 use crate::blobs::Heartbeat;
 
@@ -17,12 +17,12 @@ const UNOBSERVED_MS: i64 = 120_000;
 const MARGIN: Duration = Duration::from_secs(2);
 
 /// Waits for two periods after a recent heartbeat, and returns a generation that has written another.
-pub(super) async fn running<'a>(
+pub(super) async fn find_running<'a>(
     storage: &RemoteStorage,
     backups: &'a [Backup],
 ) -> Result<Option<&'a Backup>, Error> {
     let now = storage.runtime().now().wall;
-    let waits = backups.iter().map(|backup| wait(&backup.heartbeats, now));
+    let waits = backups.iter().map(|backup| observation_time(&backup.heartbeats, now));
     let longest = waits.max().unwrap_or_default();
     storage.runtime().sleep(longest).await;
     for backup in backups {
@@ -35,16 +35,16 @@ pub(super) async fn running<'a>(
 
 /// Generations share their remote segments, so none of them may be running.
 pub async fn require_stopped(storage: &RemoteStorage, backups: &[Backup]) -> Result<(), Error> {
-    match running(storage, backups).await? {
+    match find_running(storage, backups).await? {
         None => Ok(()),
-        Some(backup) => refuse(format!(
+        Some(backup) => reject(format!(
             "cluster {} is still writing to this bucket, in generation {}: stop it, or make a copy with --read-only",
             backup.cluster_id, backup.generation.id
         )),
     }
 }
 
-fn wait(heartbeats: &[Option<Heartbeat>], now: Timestamp) -> Duration {
+fn observation_time(heartbeats: &[Option<Heartbeat>], now: Timestamp) -> Duration {
     let period = |heartbeat: &Option<Heartbeat>| match heartbeat {
         Some(heartbeat) => {
             (now.0.saturating_sub(heartbeat.time.0) < RECENT_MS).then_some(heartbeat.period)
@@ -75,10 +75,10 @@ mod tests {
             time: Timestamp(0),
             period: Duration::from_secs(1),
         });
-        assert_eq!(wait(&[heartbeat], Timestamp(5)), Duration::from_secs(4));
-        assert_eq!(wait(&[heartbeat], Timestamp(RECENT_MS)), Duration::ZERO);
+        assert_eq!(observation_time(&[heartbeat], Timestamp(5)), Duration::from_secs(4));
+        assert_eq!(observation_time(&[heartbeat], Timestamp(RECENT_MS)), Duration::ZERO);
         assert_eq!(
-            wait(&[heartbeat, None], Timestamp(RECENT_MS)),
+            observation_time(&[heartbeat, None], Timestamp(RECENT_MS)),
             Duration::from_secs(22)
         );
     }

@@ -86,7 +86,7 @@ fn segments_by_metadata_partition(
         .filter(|(_, partition)| !partition.segments.is_empty())
     {
         if count == 0 {
-            return super::refuse(format!(
+            return super::reject(format!(
                 "the metadata backup has no topic {}",
                 catalog::TOPIC
             ));

@@ -68,7 +68,7 @@ impl Target {
                 [node].into_iter().chain(others.copied()).collect()
             }
             None => {
-                return refuse(
+                return reject(
                     "with separate controllers, run this on one controller and one broker, both with the same --brokers",
                 );
             }
@@ -78,15 +78,15 @@ impl Target {
             || brokers.iter().any(|id| *id < 0)
             || brokers.iter().enumerate().any(is_repeated)
         {
-            return refuse("--brokers must list different node ids");
+            return reject("--brokers must list different node ids");
         }
         if config.is_broker() && brokers[0] != node {
-            return refuse(format!(
+            return reject(format!(
                 "the first of --brokers receives the logs, so it must be this node ({node})"
             ));
         }
         if !config.is_broker() && brokers.contains(&node) {
-            return refuse(format!(
+            return reject(format!(
                 "node {node} is in --brokers, but it has no broker role"
             ));
         }
@@ -107,7 +107,7 @@ impl Target {
     }
 }
 
-fn refuse<T>(reason: impl Into<String>) -> Result<T, Error> {
+fn reject<T>(reason: impl Into<String>) -> Result<T, Error> {
     Err(Error::Refused(reason.into()))
 }
 
@@ -132,7 +132,7 @@ pub async fn restore(
         .transpose()
         .map_err(|error| Error::Refused(error.to_string()))?;
     if !plan.findings.losses.is_empty() && !target.accepts_loss {
-        return refuse(
+        return reject(
             "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
         );
     }
@@ -197,7 +197,7 @@ fn lock_empty_dirs(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<Vec<LogD
             .iter()
             .find(|entry| ![".lock", "lost+found"].contains(&&*entry.name))
         {
-            Some(entry) => refuse(format!(
+            Some(entry) => reject(format!(
                 "{} contains {}, but a restore needs empty, unformatted directories",
                 path.display(),
                 entry.name

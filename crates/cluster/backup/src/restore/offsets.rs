@@ -166,17 +166,17 @@ impl<'a> StoredOffsets<'a> {
                 let end_offsets = batches
                     .iter()
                     .map(|batch| batch.last_offset.saturating_add(1));
-                let reach = end_offsets.fold(snapshot.start_offset, i64::max);
-                self.shares.insert(id, (snapshot, reach));
+                let acknowledged_end = end_offsets.fold(snapshot.start_offset, i64::max);
+                self.shares.insert(id, (snapshot, acknowledged_end));
             }
             ShareCoordinatorValue::ShareUpdate(update) => {
-                let (snapshot, reach) = self.shares.get_mut(&id)?;
+                let (snapshot, acknowledged_end) = self.shares.get_mut(&id)?;
                 snapshot.start_offset = snapshot.start_offset.max(update.start_offset);
                 let end_offsets = update
                     .state_batches
                     .iter()
                     .map(|batch| batch.last_offset.saturating_add(1));
-                *reach = end_offsets.fold(snapshot.start_offset.max(*reach), i64::max);
+                *acknowledged_end = end_offsets.fold(snapshot.start_offset.max(*acknowledged_end), i64::max);
             }
         }
         Some(())
@@ -188,11 +188,11 @@ impl<'a> StoredOffsets<'a> {
         &self,
         (group, topic_id, partition): &(String, Uuid, i32),
         snapshot: &ShareSnapshotValue,
-        reach: i64,
+        acknowledged_end: i64,
     ) -> Option<(Bytes, Bytes)> {
         let end = self
-            .clamped(*topic_id, *partition, reach)
-            .filter(|end| *end < reach)?;
+            .clamped(*topic_id, *partition, acknowledged_end)
+            .filter(|end| *end < acknowledged_end)?;
         let key = ShareCoordinatorKey::ShareSnapshot(ShareSnapshotKey {
             group_id: group.clone().into(),
             topic_id: *topic_id,
@@ -223,7 +223,7 @@ impl<'a> StoredOffsets<'a> {
         });
         let shares = self.shares.iter();
         let shares =
-            shares.filter_map(|(id, (snapshot, reach))| self.corrected_share(id, snapshot, *reach));
+            shares.filter_map(|(id, (snapshot, acknowledged_end))| self.corrected_share(id, snapshot, *acknowledged_end));
         let shares = shares.map(|(key, value)| (Some(key), Some(value)));
         commits.chain(shares).collect()
     }

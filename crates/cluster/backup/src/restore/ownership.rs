@@ -30,8 +30,8 @@ struct Uploads {
 
 #[derive(Default)]
 pub(super) struct Ownership {
-    own: Uploads,
-    /// Every own upload that began before this time is in `own`.
+    uploads: Uploads,
+    /// Every own upload that began before this time is in `uploads`.
     known_until: Option<Timestamp>,
     /// The uploads of each other generation, and when it began.
     others: Vec<(Uploads, Timestamp)>,
@@ -45,7 +45,7 @@ impl Ownership {
         backup: &Backup,
     ) -> Result<Ownership, Error> {
         let mut ownership = Ownership::default();
-        if ownership.own.read(storage, backup).await? {
+        if ownership.uploads.read(storage, backup).await? {
             ownership.known_until = backup.complete_at;
         } else {
             ownership.warning = Some(format!(
@@ -54,9 +54,9 @@ impl Ownership {
             ));
         }
         for other in backups {
-            let (own, generation) = (&backup.generation.id, &other.generation);
-            let is_upgrade = generation.origin == Origin::Upgraded && generation.is_child_of(own);
-            if generation.id != *own && !is_upgrade {
+            let (own_id, generation) = (&backup.generation.id, &other.generation);
+            let is_upgrade = generation.origin == Origin::Upgraded && generation.is_child_of(own_id);
+            if generation.id != *own_id && !is_upgrade {
                 let mut uploads = Uploads::default();
                 uploads.read(storage, other).await?;
                 uploads.undeleted.clear();
@@ -67,13 +67,13 @@ impl Ownership {
     }
 
     pub fn is_recorded(&self, segment: &SegmentMetadata) -> bool {
-        self.own.ids.contains(&segment.id.id)
+        self.uploads.ids.contains(&segment.id.id)
     }
 
     /// The own finished uploads of a partition whose deletion is not recorded.
     pub fn finished(&self, id: TopicIdPartition) -> Vec<RecordedSegment> {
         let segments = self
-            .own
+            .uploads
             .undeleted
             .get(&id)
             .into_iter()
@@ -87,15 +87,15 @@ impl Ownership {
         let known_until = self.known_until.map_or(i64::MIN, |until| until.0);
         let is_after_recovery = last.0.saturating_sub(leader.0) >= EPOCH_STEP / 2;
         // A restored generation has also recorded the last uploads of its parent.
-        let is_theirs = |(uploads, started): &(Uploads, Timestamp)| {
+        let is_uploaded_by = |(uploads, started): &(Uploads, Timestamp)| {
             uploads.ids.contains(&segment.id.id) && (time >= started.0 || time < known_until)
         };
         // This covers a generation that was removed. Segments below all recorded ones may predate the topic's records.
-        let first = self.own.first_offsets.get(&segment.id.partition);
+        let first = self.uploads.first_offsets.get(&segment.id.partition);
         let is_unrecorded = time.saturating_add(RECORDED_WITHIN_MS) < known_until
             && first.is_some_and(|first| *first <= segment.start_offset);
         !self.is_recorded(segment)
-            && (is_after_recovery || is_unrecorded || self.others.iter().any(is_theirs))
+            && (is_after_recovery || is_unrecorded || self.others.iter().any(is_uploaded_by))
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
             (SegmentState::CopyFinished, 0),
         ] {
             let record = MetadataRecord::transition(&segment, state, segment.broker, Timestamp(0));
-            ownership.own.replay(&record);
+            ownership.uploads.replay(&record);
             assert_eq!(ownership.finished(segment.id.partition).len(), count);
         }
     }

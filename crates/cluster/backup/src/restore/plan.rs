@@ -14,7 +14,7 @@ use super::missing::{RetentionBounds, with_cluster_configs};
 use super::offsets::{DroppedOffsets, StoredOffsets};
 use super::ownership::Ownership;
 use super::segments::TieredPartition;
-use super::{Backup, liveness, refuse};
+use super::{Backup, liveness, reject};
 use crate::blobs::{self, Input, Position};
 use crate::layout::{Layout, Piece, VERSION_1, are_related, chain_with_gaps, list};
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
@@ -95,7 +95,7 @@ impl Plan {
     ) -> Result<Plan, Error> {
         let Some(image) = backup.image.clone() else {
             let first = backup.warnings.first().map_or("", String::as_str);
-            return refuse(format!("no metadata backup can be read. {first}"));
+            return reject(format!("no metadata backup can be read. {first}"));
         };
         let mut backups = backups.to_vec();
         backups.retain(|other| are_related(&other.cluster_id, &backup.cluster_id));

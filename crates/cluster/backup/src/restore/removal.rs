@@ -2,7 +2,7 @@
 
 use milena_tiered::RemoteStorage;
 
-use super::{Backup, liveness, refuse};
+use super::{Backup, liveness, reject};
 use crate::Error;
 use crate::layout::list;
 use crate::proof::OperatorRemoval;
@@ -11,9 +11,9 @@ use crate::proof::OperatorRemoval;
 /// because other generations share them. An interrupted removal can be repeated.
 pub async fn remove(storage: &RemoteStorage, backup: &Backup) -> Result<usize, Error> {
     let (id, layout) = (&backup.generation.id, &backup.layout);
-    let running = liveness::running(storage, std::slice::from_ref(backup)).await?;
+    let running = liveness::find_running(storage, std::slice::from_ref(backup)).await?;
     if running.is_some() {
-        return refuse(format!("a cluster is still writing to generation {id}"));
+        return reject(format!("a cluster is still writing to generation {id}"));
     }
     let (proof, mut count) = (OperatorRemoval::removal_of(layout), 0);
     for prefix in proof.prefixes() {

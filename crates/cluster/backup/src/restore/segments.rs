@@ -171,14 +171,14 @@ fn contiguous_start(segments: &[SegmentMetadata], epochs: &LeaderEpochs, end: Of
         .map(|s| (s.end_offset + 1, s.start_offset))
         .collect();
     ranges.sort_unstable();
-    let reach = |start: Offset, (to, from): &(Offset, Offset)| {
+    let extend_back = |start: Offset, (to, from): &(Offset, Offset)| {
         if *to >= start {
             start.min(*from)
         } else {
             start
         }
     };
-    let start = ranges.iter().rev().fold(end, reach);
+    let start = ranges.iter().rev().fold(end, extend_back);
     start.max(epochs.earliest().map_or(end, |entry| entry.start_offset))
 }
 

@@ -8,7 +8,7 @@ use milena_base::Timestamp;
 use milena_config::NodeConfig;
 use milena_tiered::RemoteStorage;
 
-use super::{Backup, refuse};
+use super::{Backup, reject};
 use crate::Error;
 use crate::layout::list;
 
@@ -82,7 +82,7 @@ impl<'a> Takeover<'a> {
     pub async fn check(&self) -> Result<(), Error> {
         let is_other = |it: &Marker| it.is_done && !(self.may_redo && it.node == self.node);
         match self.markers().await?.into_iter().find(is_other) {
-            Some(marker) if !self.is_repeated => refuse(format!(
+            Some(marker) if !self.is_repeated => reject(format!(
                 "generation {} was already restored or recovered on node {}, and doing so again would make a second \
                  cluster with the same id. Format this node with --no-initial-controllers to join that one. Only if it \
                  can never start again, pass --again",
@@ -95,11 +95,11 @@ impl<'a> Takeover<'a> {
     /// Each attempt writes before it lists, so of two concurrent ones at least one sees the other.
     pub async fn begin(&self) -> Result<(), Error> {
         self.mark(BEGUN).await?;
-        if !self.is_repeated && self.lowest_rival().await?.is_some() {
+        if !self.is_repeated && self.lowest_competitor().await?.is_some() {
             self.storage.runtime().sleep(COMPLETION_WAIT).await;
-            if let Some(rival) = self.lowest_rival().await?.filter(|id| *id < self.node) {
-                return refuse(format!(
-                    "node {rival} is continuing the same generation: empty this node's directories, and format it \
+            if let Some(competitor) = self.lowest_competitor().await?.filter(|id| *id < self.node) {
+                return reject(format!(
+                    "node {competitor} is continuing the same generation: empty this node's directories, and format it \
                      with --no-initial-controllers to join that node"
                 ));
             }
@@ -115,11 +115,11 @@ impl<'a> Takeover<'a> {
         })
     }
 
-    async fn lowest_rival(&self) -> Result<Option<i32>, Error> {
+    async fn lowest_competitor(&self) -> Result<Option<i32>, Error> {
         let now = self.storage.runtime().now().wall;
-        let is_rival = |it: &Marker| it.node != self.node && now.0 - it.time.0 < ATTEMPT_MS_MAX;
-        let rivals = self.markers().await?.into_iter().filter(is_rival);
-        Ok(rivals.map(|marker| marker.node).min())
+        let is_competitor = |it: &Marker| it.node != self.node && now.0 - it.time.0 < ATTEMPT_MS_MAX;
+        let competitors = self.markers().await?.into_iter().filter(is_competitor);
+        Ok(competitors.map(|marker| marker.node).min())
     }
 
     async fn mark(&self, state: &str) -> Result<(), Error> {

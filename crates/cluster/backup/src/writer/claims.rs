@@ -144,14 +144,14 @@ impl Claims {
         layout: &Layout,
         image: &Image,
     ) -> Result<Option<SoleWriter>, Error> {
-        let own = Process::of(image, self.node);
-        let own = own.ok_or_else(|| Error::local("this broker is not registered"))?;
+        let this_process = Process::of(image, self.node);
+        let this_process = this_process.ok_or_else(|| Error::local("this broker is not registered"))?;
         if self.is_contested(storage, layout, image).await? {
             return Ok(None);
         }
-        let is_first = !self.listed.iter().any(|(process, _)| *process == own);
-        let text = format!("{} {}\n", self.advance(own)?, image.provenance.offset);
-        let key = layout.writers_dir() + &own.name();
+        let is_first = !self.listed.iter().any(|(process, _)| *process == this_process);
+        let text = format!("{} {}\n", self.advance(this_process)?, image.provenance.offset);
+        let key = layout.writers_dir() + &this_process.name();
         ControlObjectProof::of(layout).write(storage, &key, text).await?;
         // Two processes that start together have both found nothing. Now at least one finds the other.
         if is_first && self.is_contested(storage, layout, image).await? {
@@ -161,15 +161,15 @@ impl Claims {
     }
 
     /// Saves and returns the next number of a claim. While the disk is full, a saved claim keeps its number.
-    fn advance(&mut self, own: Process) -> Result<u64, Error> {
+    fn advance(&mut self, this_process: Process) -> Result<u64, Error> {
         let mut known = self.known.clone().unwrap_or_else(|| self.listed.clone());
-        let saved = known.iter().find(|it| it.0 == own).map(|it| it.1);
+        let saved = known.iter().find(|it| it.0 == this_process).map(|it| it.1);
         let recent = known.split_off(known.len().saturating_sub(RECENT_CLAIMS));
         known.retain(|(process, _)| self.listed.iter().any(|it| it.0 == *process));
         known.extend(recent);
-        known.retain(|(process, _)| *process != own);
+        known.retain(|(process, _)| *process != this_process);
         let number = saved.unwrap_or(0) + 1;
-        known.push((own, number));
+        known.push((this_process, number));
         let line = |(process, number): &(Process, u64)| format!("{} {number}\n", process.name());
         let text = HEADER.to_owned() + &known.iter().map(line).collect::<String>();
         if let Err(error) = replace(&*self.disk, &self.path, text.as_bytes()) {
@@ -182,8 +182,8 @@ impl Claims {
 
     /// The keys of the claims of this broker's earlier processes.
     pub fn earlier_keys(&self, layout: &Layout, image: &Image) -> Vec<String> {
-        let own = Process::of(image, self.node);
-        let earlier = self.listed.iter().filter(|it| Some(it.0) != own);
+        let this_process = Process::of(image, self.node);
+        let earlier = self.listed.iter().filter(|it| Some(it.0) != this_process);
         let key = |(process, _): &(Process, u64)| layout.writers_dir() + &process.name();
         earlier.map(key).collect()
     }

@@ -137,7 +137,7 @@ impl<H: Host> Round<'_, H> {
         if self
             .host
             .leader_partition(id)
-            .is_none_or(|now| now.leader_epoch != leader.leader_epoch)
+            .is_none_or(|current| current.leader_epoch != leader.leader_epoch)
         {
             let partition = leader.reader.partition();
             written = Err(Error::Local(format!(

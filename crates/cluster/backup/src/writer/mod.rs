@@ -158,7 +158,7 @@ impl<H: Host> Writer<H> {
             let mut period = Heartbeat::PERIOD_MIN;
             if let Some((settings, image)) = self.host.settings().zip(self.host.image())
                 && self.storage.gate().may_write()
-                && let Some(generation) = Generation::of(&image)
+                && let Some(generation) = Generation::from_image(&image)
                 && self
                     .rank(&image)
                     .is_some_and(|rank| rank < HEARTBEAT_WRITERS)
@@ -181,8 +181,8 @@ impl<H: Host> Writer<H> {
 fn leader_partitions(image: &Image, node: i32) -> Vec<(TopicIdPartition, &str)> {
     let mut partitions = Vec::new();
     for topic in image.topics.iter() {
-        let own = topic.partitions.iter().filter(|(_, it)| it.leader == node);
-        partitions.extend(own.map(|(index, _)| (TopicIdPartition::new(topic.id, *index), &*topic.name)));
+        let with_leader = topic.partitions.iter().filter(|(_, it)| it.leader == node);
+        partitions.extend(with_leader.map(|(index, _)| (TopicIdPartition::new(topic.id, *index), &*topic.name)));
     }
     partitions
 }

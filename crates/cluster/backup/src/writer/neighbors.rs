@@ -61,15 +61,15 @@ impl Neighbors<'_> {
     }
 
     /// Announces the own generation if necessary, and returns the others.
-    pub async fn others(&self, own: &Generation) -> Result<Vec<Generation>, Error> {
-        let layout = self.layout(&own.id);
+    pub async fn others(&self, current: &Generation) -> Result<Vec<Generation>, Error> {
+        let layout = self.layout(&current.id);
         let dir = layout.generations_dir();
         let mut others = self.announced(&dir).await?;
-        if !others.contains(own) {
-            let (signal, key) = (ControlObjectProof::of(&layout), format!("{dir}{own}"));
+        if !others.contains(current) {
+            let (signal, key) = (ControlObjectProof::of(&layout), format!("{dir}{current}"));
             signal.write(self.storage, &key, "\n".into()).await?;
         }
-        others.retain(|other| other.id != own.id);
+        others.retain(|other| other.id != current.id);
         Ok(others)
     }
 
@@ -131,18 +131,18 @@ impl Neighbors<'_> {
     /// that is running.
     pub async fn second_writer(
         &self,
-        own: &Generation,
+        current: &Generation,
         others: &[Generation],
     ) -> Result<Option<String>, Error> {
-        if let Some(child) = others.iter().find(|other| other.is_child_of(&own.id)) {
+        if let Some(child) = others.iter().find(|other| other.is_child_of(&current.id)) {
             return Ok(Some(format!(
                 "another cluster has continued this cluster's generation {} as generation {} ({})",
-                own.id,
+                current.id,
                 child.id,
                 child.origin.name()
             )));
         }
-        let since = Timestamp(own.started.0.saturating_add(CHANGEOVER_MS));
+        let since = Timestamp(current.started.0.saturating_add(CHANGEOVER_MS));
         for other in others {
             if self.is_running(&self.layout(&other.id), since).await? {
                 let id = &other.id;

@@ -45,9 +45,9 @@ struct GenerationState {
     last_backup: Option<Instant>,
     /// Whether the next backup does not wait for a long interval.
     is_urgent: bool,
-    last_watch: Option<Instant>,
+    last_check: Option<Instant>,
     /// Whether a look for a second writer has succeeded.
-    is_watched: bool,
+    is_checked: bool,
     /// The other cluster ids that can share the remote segments. They are looked up once.
     related_ids: Vec<String>,
     second_writer: Option<String>,
@@ -57,7 +57,7 @@ struct GenerationState {
 struct Schedule<H> {
     writer: Arc<Writer<H>>,
     claims: Claims,
-    term: GenerationState,
+    state: GenerationState,
     /// When backups were enabled in this process.
     enabled_at: Option<Timestamp>,
 }
@@ -76,7 +76,7 @@ pub(super) fn run<H: Host>(writer: Arc<Writer<H>>) -> impl Future<Output = ()> {
     let mut schedule = Schedule {
         writer,
         claims,
-        term: GenerationState::default(),
+        state: GenerationState::default(),
         enabled_at: None,
     };
     async move {
@@ -109,16 +109,16 @@ impl<H: Host> Schedule<H> {
         };
         let is_read_only = self.writer.host.is_read_only();
         let Some(settings) = self.writer.host.settings() else {
-            (self.term, self.enabled_at) = (GenerationState::default(), None);
+            (self.state, self.enabled_at) = (GenerationState::default(), None);
             // A copy can be made writable between two ticks, and must then look for its original before it deletes.
             let reason = is_read_only.then_some(UNCHECKED);
             self.writer.suspend_deletions(reason);
             return self.writer.host.publish(None);
         };
-        let generation = Generation::of(&image);
+        let generation = Generation::from_image(&image);
         let store = self.writer.storage.gate().identity();
-        if generation != self.term.generation || store != self.term.store {
-            self.term = GenerationState {
+        if generation != self.state.generation || store != self.state.store {
+            self.state = GenerationState {
                 generation,
                 store,
                 ..GenerationState::default()
@@ -135,19 +135,19 @@ impl<H: Host> Schedule<H> {
     }
 
     fn publish(&mut self, settings: Settings) {
-        let (term, now) = (&self.term, self.now().wall);
+        let (state, now) = (&self.state, self.now().wall);
         let enabled_at = *self.enabled_at.get_or_insert(now);
-        let unchecked = (term.generation.is_some() && !term.is_watched).then_some(UNCHECKED);
-        let reason = term.second_writer.as_deref().or(unchecked);
+        let unchecked = (state.generation.is_some() && !state.is_checked).then_some(UNCHECKED);
+        let reason = state.second_writer.as_deref().or(unchecked);
         self.writer.suspend_deletions(reason);
         // The report lasts until the operator allows deletions again.
-        let generation = term.generation.as_ref();
+        let generation = state.generation.as_ref();
         let split =
             generation.filter(|it| it.origin == Origin::SecondWriter && !settings.may_delete);
         self.writer.host.publish(Some(Status {
             interval: settings.interval,
-            complete_at: term.complete_at.unwrap_or(enabled_at),
-            second_writer: term.second_writer.clone().or(split.map(describe_split)),
+            complete_at: state.complete_at.unwrap_or(enabled_at),
+            second_writer: state.second_writer.clone().or(split.map(describe_split)),
         }));
     }
 
@@ -158,40 +158,40 @@ impl<H: Host> Schedule<H> {
         rank: usize,
     ) -> Result<(), Error> {
         let now = self.now().mono;
-        if self.term.proposal.is_some() {
+        if self.state.proposal.is_some() {
             return self.propose(now);
         }
-        let is_watch_due = is_due(
-            self.term.last_watch,
+        let is_check_due = is_due(
+            self.state.last_check,
             settings.interval.min(RETRY_INTERVAL),
             now,
         );
-        if is_watch_due {
-            self.term.last_watch = Some(now);
+        if is_check_due {
+            self.state.last_check = Some(now);
         }
-        let Some(generation) = self.term.generation.clone() else {
-            if is_watch_due {
+        let Some(generation) = self.state.generation.clone() else {
+            if is_check_due {
                 let first = self.neighbors().first_generation(image).await?;
                 self.request(first, rank);
             }
             return self.propose(now);
         };
-        if is_watch_due {
-            self.watch(image, &generation, rank).await?;
+        if is_check_due {
+            self.check_second_writer(image, &generation, rank).await?;
             self.publish(settings);
         }
         let mut result = Ok(());
         if self.is_backup_due(image, settings, now) {
             result = self.back_up(image, &generation, settings, rank).await;
-            (self.term.last_backup, self.term.is_urgent) = (Some(now), result.is_err());
-        } else if !is_watch_due {
+            (self.state.last_backup, self.state.is_urgent) = (Some(now), result.is_err());
+        } else if !is_check_due {
             return Ok(());
         }
-        result.and(self.assess(image, &generation).await)
+        result.and(self.update_complete_at(image, &generation).await)
     }
 
     fn is_backup_due(&mut self, image: &Image, settings: Settings, now: Instant) -> bool {
-        let (term, node) = (&mut self.term, self.writer.identity.node);
+        let (state, node) = (&mut self.state, self.writer.identity.node);
         let partitions = || {
             leader_partitions(image, node)
                 .into_iter()
@@ -199,21 +199,21 @@ impl<H: Host> Schedule<H> {
                 .collect()
         };
         // The former leader's next backup drops the partition's offsets, so they must not wait for the interval.
-        term.is_urgent |= term.leadership.has_grown(image.provenance.offset, partitions);
-        let wait_max = if term.is_urgent {
+        state.is_urgent |= state.leadership.has_grown(image.provenance.offset, partitions);
+        let wait_max = if state.is_urgent {
             RETRY_INTERVAL
         } else {
             Duration::MAX
         };
         // A restore rebuilds the topic of remote segments, so that topic has to be in the first backup.
-        term.is_watched
-            && term.proposal.is_none()
-            && is_due(term.last_backup, settings.interval.min(wait_max), now)
+        state.is_checked
+            && state.proposal.is_none()
+            && is_due(state.last_backup, settings.interval.min(wait_max), now)
             && (image.topics.id(catalog::TOPIC).is_some() || !has_tiered_topic(image))
     }
 
     fn request(&mut self, generation: Generation, rank: usize) {
-        self.term.proposal = Some(Proposal {
+        self.state.proposal = Some(Proposal {
             generation,
             due: self.now().mono + PROPOSAL_DELAY * rank.min(10) as u32,
             was_sent: false,
@@ -221,7 +221,7 @@ impl<H: Host> Schedule<H> {
     }
 
     fn propose(&mut self, now: Instant) -> Result<(), Error> {
-        let Some(proposal) = self.term.proposal.as_mut().filter(|it| it.due <= now) else {
+        let Some(proposal) = self.state.proposal.as_mut().filter(|it| it.due <= now) else {
             return Ok(());
         };
         proposal.due = now + PROPOSAL_RETRY;
@@ -244,42 +244,42 @@ impl<H: Host> Schedule<H> {
     }
 
     fn set_second_writer(&mut self, found: Option<String>) {
-        if let Some(found) = found.as_ref().filter(|_| found != self.term.second_writer) {
+        if let Some(found) = found.as_ref().filter(|_| found != self.state.second_writer) {
             self.writer.suspend_deletions(Some(found));
             error!(
                 "Remote storage has a second writer: {found}. Nothing is deleted from the store, and both histories \
                  stay restorable. See docs/operations/backup.md."
             );
         }
-        self.term.second_writer = found;
+        self.state.second_writer = found;
     }
 
-    async fn watch(&mut self, image: &Image, own: &Generation, rank: usize) -> Result<(), Error> {
-        let (storage, layout) = (&self.writer.storage, self.writer.layout(own));
+    async fn check_second_writer(&mut self, image: &Image, current: &Generation, rank: usize) -> Result<(), Error> {
+        let (storage, layout) = (&self.writer.storage, self.writer.layout(current));
         if self.claims.is_contested(storage, &layout, image).await? {
-            self.split(own, rank);
+            self.split(current, rank);
             return Ok(());
         }
-        if self.term.related_ids.is_empty() {
-            self.term.related_ids = self.neighbors().related_ids().await?;
+        if self.state.related_ids.is_empty() {
+            self.state.related_ids = self.neighbors().related_ids().await?;
         }
         let neighbors = self.neighbors();
-        let others = neighbors.others(own).await?;
-        let second_writer = match neighbors.second_writer(own, &others).await? {
+        let others = neighbors.others(current).await?;
+        let second_writer = match neighbors.second_writer(current, &others).await? {
             None => {
                 neighbors
-                    .related_writer(own, &self.term.related_ids)
+                    .related_writer(current, &self.state.related_ids)
                     .await?
             }
             found => found,
         };
-        if !self.term.is_watched {
+        if !self.state.is_checked {
             let mut ids = Vec::from_iter(others.iter().map(|other| other.id.as_str()));
             ids.extend(neighbors.has_version_1().await?.then_some(VERSION_1));
-            log_generations(own, &ids);
+            log_generations(current, &ids);
         }
         self.set_second_writer(second_writer);
-        self.term.is_watched = true;
+        self.state.is_checked = true;
         Ok(())
     }
 
@@ -310,7 +310,7 @@ impl<H: Host> Schedule<H> {
             metadata = round.back_up_metadata().await;
         }
         let earlier = self.claims.earlier_keys(layout, image);
-        let partitions = round.back_up_partitions(&mut self.term.progress, &earlier);
+        let partitions = round.back_up_partitions(&mut self.state.progress, &earlier);
         let Some(truncated) = metadata.and(partitions.await)? else {
             writer.host.report(Ok(()));
             return Ok(());
@@ -327,13 +327,13 @@ impl<H: Host> Schedule<H> {
     }
 
     /// Finds the time of the last backup that has the parts of all brokers.
-    async fn assess(&mut self, image: &Image, generation: &Generation) -> Result<(), Error> {
+    async fn update_complete_at(&mut self, image: &Image, generation: &Generation) -> Result<(), Error> {
         let (storage, layout) = (&self.writer.storage, self.writer.layout(generation));
         let mut objects = list(storage, &layout.metadata_dir()).await?;
         objects.extend(list(storage, &layout.positions_dir()).await?);
         let found = layout.complete_at(&objects, image);
-        self.term.complete_at = self
-            .term
+        self.state.complete_at = self
+            .state
             .complete_at
             .max(found.or(Some(generation.started)));
         Ok(())
@@ -348,11 +348,11 @@ fn describe_split(next: &Generation) -> String {
     )
 }
 
-fn log_generations(own: &Generation, others: &[&str]) {
-    let (id, list) = (&own.id, others.join(", "));
+fn log_generations(current: &Generation, others: &[&str]) {
+    let (id, list) = (&current.id, others.join(", "));
     if others.is_empty() {
         info!("Backups are written to generation {id}.");
-    } else if own.origin == Origin::Founded {
+    } else if current.origin == Origin::Founded {
         warn!(
             "Backups are written to generation {id}. Remote storage also has a backup of another cluster with this id, \
              which is kept: {list}. If these nodes were formatted after a loss, stop them and run milena restore --list."

@@ -433,18 +433,18 @@ fn no_move_names_a_cordoned_broker_or_adds_an_offline_one() {
 
 #[test]
 fn an_impossible_request_names_its_obstacle() {
-    let refusal = |cluster: &Cluster, request| plan(cluster, &request).unwrap_err();
+    let error_of = |cluster: &Cluster, request| plan(cluster, &request).unwrap_err();
     let mut cluster = small_cluster(4, 3);
     assert_eq!(
-        refusal(&cluster, drain(&[9])),
+        error_of(&cluster, drain(&[9])),
         PlanError::UnknownBroker(BrokerId(9))
     );
     assert_eq!(
-        refusal(&cluster, set_factor("absent", 2)),
+        error_of(&cluster, set_factor("absent", 2)),
         PlanError::UnknownTopic("absent".into())
     );
     assert!(matches!(
-        refusal(&cluster, drain(&[0, 1])),
+        error_of(&cluster, drain(&[0, 1])),
         PlanError::TooFewBrokers {
             needed: 3,
             available: 2,
@@ -452,23 +452,23 @@ fn an_impossible_request_names_its_obstacle() {
         }
     ));
     assert!(matches!(
-        refusal(&cluster, set_factor("topic-0", 0)),
+        error_of(&cluster, set_factor("topic-0", 0)),
         PlanError::BelowMinInsyncReplicas { .. }
     ));
     cluster.topics[0].min_insync_replicas = 2;
     assert!(matches!(
-        refusal(&cluster, set_factor("topic-0", 1)),
+        error_of(&cluster, set_factor("topic-0", 1)),
         PlanError::BelowMinInsyncReplicas { minimum: 2, .. }
     ));
     cluster.brokers[3].capacity_bytes = Some(MIB);
     assert!(matches!(
-        refusal(&cluster, drain(&[0])),
+        error_of(&cluster, drain(&[0])),
         PlanError::NoCapacity { .. }
     ));
     cluster.brokers[3].capacity_bytes = None;
     cluster.topics[0].partitions[0].leader = None;
     assert!(matches!(
-        refusal(&cluster, drain(&[0])),
+        error_of(&cluster, drain(&[0])),
         PlanError::NoLeader { partition: 0, .. }
     ));
 }

@@ -25,9 +25,9 @@ impl Shape {
             capacity_bytes: None,
             log_dirs: Default::default(),
         };
-        let (mut topics, mut left) = (Vec::new(), self.partitions);
-        while left > 0 {
-            let count = left.min(1 + random.below(self.topic_partitions_max));
+        let (mut topics, mut remaining) = (Vec::new(), self.partitions);
+        while remaining > 0 {
+            let count = remaining.min(1 + random.below(self.topic_partitions_max));
             let bytes = MIB << random.below(8);
             let partitions = (0..count)
                 .map(|index| self.partition(index as i32, bytes, random))
@@ -37,7 +37,7 @@ impl Shape {
                 min_insync_replicas: 1,
                 partitions,
             });
-            left -= count;
+            remaining -= count;
         }
         Cluster {
             brokers: (0..self.brokers).map(broker).collect(),

@@ -27,16 +27,16 @@ pub struct Harness {
     pub now: Now,
     pub end: Offset,
     /// Whether requests come from the controller's own process.
-    pub own: bool,
+    pub is_local: bool,
     /// The principal that sends the requests.
     pub principal: String,
     /// For registrations: whether the broker's earlier process has no open connection.
-    pub earlier_hung_up: bool,
+    pub previous_disconnected: bool,
     /// The log ends that brokers report. Other logs are empty, or random with `logs_differ`.
     pub log_ends: BTreeMap<(i32, TopicIdPartition), LogEnd>,
     pub logs_differ: bool,
     /// Brokers that do not respond to log end queries.
-    pub mute: BTreeSet<i32>,
+    pub unresponsive: BTreeSet<i32>,
     /// Messages for the operator.
     pub notices: Vec<String>,
     epoch: i32,
@@ -92,12 +92,12 @@ impl Harness {
             loader: Loader::default(),
             now: Now::from_millis(0, 1_700_000_000_000),
             end: Offset::ZERO,
-            own: false,
+            is_local: false,
             principal: String::new(),
-            earlier_hung_up: false,
+            previous_disconnected: false,
             log_ends: BTreeMap::new(),
             logs_differ: false,
-            mute: BTreeSet::new(),
+            unresponsive: BTreeSet::new(),
             notices: Vec::new(),
             epoch: 0,
         }
@@ -119,14 +119,14 @@ impl Harness {
         let ctx = RequestContext {
             version,
             forwarded: true,
-            own: self.own,
+            is_local: self.is_local,
             principal: self.principal.clone(),
-            earlier_hung_up: self.earlier_hung_up,
+            previous_disconnected: self.previous_disconnected,
             ..RequestContext::default()
         };
         let request = request.into();
         if self.controller.must_wait_for_log_ends(&request, self.now) {
-            self.pass(Duration::ZERO);
+            self.advance(Duration::ZERO);
         }
         let decision = self.controller.handle(&request, &ctx, self.now);
         self.append(&decision);
@@ -134,7 +134,7 @@ impl Harness {
     }
 
     /// Advances the clock and appends the records that timers produce.
-    pub fn pass(&mut self, time: Duration) -> Vec<Decision> {
+    pub fn advance(&mut self, time: Duration) -> Vec<Decision> {
         let end = self.now.mono + time;
         let mut decisions = Vec::new();
         loop {
@@ -161,7 +161,7 @@ impl Harness {
         let queries = self.controller.take_log_end_queries();
         for query in &queries {
             let requested = query.partitions.iter();
-            let requested = requested.filter(|_| !self.mute.contains(&query.broker));
+            let requested = requested.filter(|_| !self.unresponsive.contains(&query.broker));
             let log_ends = requested.map(|a| (a.id, self.log_end(query.broker, a.id)));
             let log_ends = log_ends.collect();
             self.controller.on_log_ends(query, &log_ends, self.now);
@@ -194,7 +194,7 @@ impl Harness {
         let before = image.topics.partition(id.topic_id, id.partition);
         let before = before.expect("it is changed");
         let in_doubt = before.isr.is_empty() && before.elr.is_empty();
-        if change.leader < 0 || before.has_leader() || !in_doubt || !self.mute.is_empty() {
+        if change.leader < 0 || before.has_leader() || !in_doubt || !self.unresponsive.is_empty() {
             return;
         }
         for replica in &before.replicas {

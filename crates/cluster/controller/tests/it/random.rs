@@ -126,7 +126,7 @@ impl World {
         match self.prng.below(14) {
             0 => {
                 let time = Duration::from_millis(100 + self.prng.below(4000));
-                self.harness.pass(time);
+                self.harness.advance(time);
             }
             1..=4 => self.brokers_step(),
             5 => self.create(),
@@ -317,7 +317,7 @@ impl World {
     /// Starts all brokers and keeps them alive. Then each partition that can have a leader has one.
     fn heal(&mut self) {
         for _ in 0..40 {
-            self.harness.pass(Duration::from_secs(1));
+            self.harness.advance(Duration::from_secs(1));
             for id in 1..=BROKERS as i32 {
                 if !self.processes[&id].alive {
                     self.start(id, false);

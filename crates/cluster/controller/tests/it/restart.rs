@@ -51,13 +51,13 @@ fn alive() -> (Harness, BrokerRegistrationResponse) {
     harness.elect();
     let first = register(&mut harness, 1);
     assert_eq!(first.error_code, 0);
-    let beat = BrokerHeartbeatRequest {
+    let heartbeat = BrokerHeartbeatRequest {
         broker_id: 1,
         broker_epoch: first.broker_epoch,
         current_metadata_offset: harness.end.0 - 1,
         ..BrokerHeartbeatRequest::default()
     };
-    harness.send(beat, 1);
+    harness.send(heartbeat, 1);
     (harness, first)
 }
 
@@ -70,9 +70,9 @@ fn is_duplicate(response: &BrokerRegistrationResponse) -> bool {
 fn a_node_does_not_wait_for_the_session_of_its_own_earlier_process() {
     let (mut harness, first) = alive();
     // From another address, this may be a second broker with the same id.
-    let stranger = register(&mut harness, 2);
-    assert!(is_duplicate(&stranger));
-    harness.own = true;
+    let other = register(&mut harness, 2);
+    assert!(is_duplicate(&other));
+    harness.is_local = true;
     let next = register(&mut harness, 3);
     assert_eq!(next.error_code, 0);
     assert!(next.broker_epoch > first.broker_epoch);
@@ -82,7 +82,7 @@ fn a_node_does_not_wait_for_the_session_of_its_own_earlier_process() {
 fn a_disconnected_process_is_replaced_by_one_with_the_same_address_and_disk() {
     let (mut harness, _) = alive();
     assert!(is_duplicate(&register(&mut harness, 2)));
-    harness.earlier_hung_up = true;
+    harness.previous_disconnected = true;
     assert!(is_duplicate(&register_at(&mut harness, 2, 9093, 1)));
     assert!(is_duplicate(&register_at(&mut harness, 2, 9092, 2)));
     assert_eq!(register(&mut harness, 2).error_code, 0);

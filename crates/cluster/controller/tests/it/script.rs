@@ -27,23 +27,23 @@ pub struct Script {
 
 /// The arguments of a command: `key=value` pairs and positional arguments.
 struct Args<'a> {
-    plain: Vec<&'a str>,
+    positional: Vec<&'a str>,
     keyed: BTreeMap<&'a str, &'a str>,
 }
 
 impl<'a> Args<'a> {
-    fn of(line: &'a str) -> Args<'a> {
-        let words = line.split_whitespace();
-        let (keyed, plain): (Vec<_>, Vec<_>) = words.partition(|w| w.contains('='));
+    fn parse(line: &'a str) -> Args<'a> {
+        let args = line.split_whitespace();
+        let (keyed, positional): (Vec<_>, Vec<_>) = args.partition(|w| w.contains('='));
         let keyed = keyed.into_iter().filter_map(|w| w.split_once('='));
         Args {
-            plain,
+            positional,
             keyed: keyed.collect(),
         }
     }
 
     fn has(&self, flag: &str) -> bool {
-        self.plain.contains(&flag)
+        self.positional.contains(&flag)
     }
 
     fn number(&self, key: &str) -> Option<i64> {
@@ -85,7 +85,7 @@ impl Script {
     }
 
     pub fn with(version: MetadataVersion, properties: &str) -> Script {
-        Script::of(Harness::new(version, properties, 42))
+        Script::from_harness(Harness::new(version, properties, 42))
     }
 
     /// A cluster migrated from ZooKeeper, with a topic whose last in-sync replica is on broker 1.
@@ -121,10 +121,10 @@ impl Script {
             .into(),
         ];
         let records = records.into_iter().map(|record| (record, 0));
-        Script::of(Harness::beginning_with(records.collect(), "", 42))
+        Script::from_harness(Harness::beginning_with(records.collect(), "", 42))
     }
 
-    fn of(harness: Harness) -> Script {
+    fn from_harness(harness: Harness) -> Script {
         Script {
             harness,
             names: BTreeMap::new(),
@@ -136,7 +136,7 @@ impl Script {
     /// Carries out a command and returns its result.
     pub fn run_line(&mut self, line: &str) -> String {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
-        let words = Args::of(rest);
+        let args = Args::parse(rest);
         match command {
             "restart-with" => {
                 let level = rest.split(' ').next().unwrap();
@@ -152,50 +152,50 @@ impl Script {
             "resign" => {
                 self.harness
                     .controller
-                    .on_resigned(words.number("leader").map(|id| id as i32));
+                    .on_resigned(args.number("leader").map(|id| id as i32));
                 String::new()
             }
             "tick" => {
                 let seconds: f64 = rest.trim_end_matches('s').parse().unwrap();
-                let decisions = self.harness.pass(Duration::from_secs_f64(seconds));
+                let decisions = self.harness.advance(Duration::from_secs_f64(seconds));
                 let shown = decisions.iter().filter(|d| !is_no_op(d));
                 let mut shown: Vec<String> = shown.map(|d| self.records(d)).collect();
                 let notices = std::mem::take(&mut self.harness.notices).into_iter();
                 shown.extend(notices.map(|text| format!("! {text}\n")));
                 shown.concat()
             }
-            "register" => self.register(&words),
-            "heartbeat" => self.heartbeat(&words),
-            "unregister" => self.unregister(&words),
-            "register-controller" => self.register_controller(&words),
-            "unregister-controller" => self.unregister_controller(&words),
-            "create" => self.create(&words),
-            "delete" => self.delete(&words),
-            "partitions" => self.partitions(&words),
-            "describe" => self.describe(&words),
-            "alter-configs" => self.alter_configs(&words),
-            "replace-configs" => self.replace_configs(&words),
+            "register" => self.register(&args),
+            "heartbeat" => self.heartbeat(&args),
+            "unregister" => self.unregister(&args),
+            "register-controller" => self.register_controller(&args),
+            "unregister-controller" => self.unregister_controller(&args),
+            "create" => self.create(&args),
+            "delete" => self.delete(&args),
+            "partitions" => self.partitions(&args),
+            "describe" => self.describe(&args),
+            "alter-configs" => self.alter_configs(&args),
+            "replace-configs" => self.replace_configs(&args),
             "quotas" => self.quotas(rest),
             "scram" => self.scram(rest),
             "create-acls" => self.create_acls(rest),
-            "delete-acls" => self.delete_acls(&words),
+            "delete-acls" => self.delete_acls(&args),
             "as" => {
                 rest.clone_into(&mut self.harness.principal);
                 String::new()
             }
-            "create-token" => self.create_token(&words),
-            "renew-token" => self.renew_token(&words),
-            "expire-token" => self.expire_token(&words),
-            "alter-partition" => self.alter_partition(&words),
-            "assign-dir" => self.assign_dir(&words),
-            "elect-leaders" => self.elect_leaders(&words),
-            "reassign" => self.reassign(&words),
+            "create-token" => self.create_token(&args),
+            "renew-token" => self.renew_token(&args),
+            "expire-token" => self.expire_token(&args),
+            "alter-partition" => self.alter_partition(&args),
+            "assign-dir" => self.assign_dir(&args),
+            "elect-leaders" => self.elect_leaders(&args),
+            "reassign" => self.reassign(&args),
             "reassignments" => self.reassignments(),
-            "features" => self.features(&words),
-            "producer-ids" => self.producer_ids(&words),
-            "logs" => self.logs(&words),
+            "features" => self.features(&args),
+            "producer-ids" => self.producer_ids(&args),
+            "logs" => self.logs(&args),
             "mute" => {
-                self.harness.mute = ids(rest, ' ').into_iter().collect();
+                self.harness.unresponsive = ids(rest, ' ').into_iter().collect();
                 String::new()
             }
             other => panic!("no command {other}"),
@@ -210,10 +210,10 @@ impl Script {
     }
 
     /// Formats a response and its records.
-    fn decision_text(&mut self, facts: &[String], decision: &Decision) -> String {
+    fn decision_text(&mut self, lines: &[String], decision: &Decision) -> String {
         let mut out = String::new();
-        for fact in facts {
-            let _ = writeln!(out, "{}", self.readable(fact));
+        for line in lines {
+            let _ = writeln!(out, "{}", self.readable(line));
         }
         out.push_str(&self.records(decision));
         out
@@ -259,16 +259,16 @@ impl Script {
         id
     }
 
-    fn epoch(&self, words: &Args, broker: i32) -> i64 {
+    fn epoch(&self, args: &Args, broker: i32) -> i64 {
         let last = self.last_epoch.get(&broker).copied();
-        words.number("epoch").or(last).unwrap_or(-1)
+        args.number("epoch").or(last).unwrap_or(-1)
     }
 
-    fn register(&mut self, words: &Args) -> String {
-        let broker_id: i32 = words.plain[0].parse().unwrap();
-        let dirs = words.list("dirs").unwrap_or_default();
+    fn register(&mut self, args: &Args) -> String {
+        let broker_id: i32 = args.positional[0].parse().unwrap();
+        let dirs = args.list("dirs").unwrap_or_default();
         let log_dirs = dirs.iter().map(|name| self.id(name)).collect();
-        let max = words.number("max").unwrap_or(33) as i16;
+        let max = args.number("max").unwrap_or(33) as i16;
         let feature = |(name, range): (&&'static str, &milena_metadata::VersionRange)| {
             broker_registration_request::Feature {
                 name: Str::from(*name),
@@ -282,10 +282,10 @@ impl Script {
         };
         let request = BrokerRegistrationRequest {
             broker_id,
-            cluster_id: Str::copy(words.keyed.get("cluster").unwrap_or(&CLUSTER_ID)),
-            incarnation_id: self.id(words.keyed.get("incarnation").unwrap_or(&"i1")),
+            cluster_id: Str::copy(args.keyed.get("cluster").unwrap_or(&CLUSTER_ID)),
+            incarnation_id: self.id(args.keyed.get("incarnation").unwrap_or(&"i1")),
             listeners: Vec::new(),
-            features: if words.has("no-features") {
+            features: if args.has("no-features") {
                 Vec::new()
             } else {
                 milena_metadata::supported_features()
@@ -293,10 +293,10 @@ impl Script {
                     .map(feature)
                     .collect()
             },
-            rack: words.keyed.get("rack").map(|rack| Str::copy(rack)),
-            is_migrating_zk_broker: words.has("zk"),
+            rack: args.keyed.get("rack").map(|rack| Str::copy(rack)),
+            is_migrating_zk_broker: args.has("zk"),
             log_dirs,
-            previous_broker_epoch: words.number("previous").unwrap_or(-1),
+            previous_broker_epoch: args.number("previous").unwrap_or(-1),
         };
         let mut decision = self.harness.send(request, 4);
         let response: BrokerRegistrationResponse = response_of(decision.clone());
@@ -305,86 +305,86 @@ impl Script {
                 record.features.clear();
             }
         }
-        let mut facts = vec![error(response.error_code, None)];
+        let mut lines = vec![error(response.error_code, None)];
         if response.error_code == 0 {
             self.last_epoch.insert(broker_id, response.broker_epoch);
-            facts[0] = format!("epoch={}", response.broker_epoch);
+            lines[0] = format!("epoch={}", response.broker_epoch);
         }
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 
-    fn heartbeat(&mut self, words: &Args) -> String {
-        let broker_id: i32 = words.plain[0].parse().unwrap();
+    fn heartbeat(&mut self, args: &Args) -> String {
+        let broker_id: i32 = args.positional[0].parse().unwrap();
         let end = self.harness.end.0;
-        let offline = words.list("offline").unwrap_or_default();
-        let cordoned = words.list("cordoned");
+        let offline = args.list("offline").unwrap_or_default();
+        let cordoned = args.list("cordoned");
         let request = BrokerHeartbeatRequest {
             broker_id,
-            broker_epoch: self.epoch(words, broker_id),
-            current_metadata_offset: words.number("offset").unwrap_or(end - 1),
-            want_fence: words.has("fence"),
-            want_shut_down: words.has("shutdown"),
+            broker_epoch: self.epoch(args, broker_id),
+            current_metadata_offset: args.number("offset").unwrap_or(end - 1),
+            want_fence: args.has("fence"),
+            want_shut_down: args.has("shutdown"),
             offline_log_dirs: offline.iter().map(|name| self.id(name)).collect(),
             cordoned_log_dirs: cordoned.map(|c| c.iter().map(|name| self.id(name)).collect()),
         };
         let decision = self.harness.send(request, 2);
         let response: BrokerHeartbeatResponse = response_of(decision.clone());
-        let fact = match response.error_code {
+        let line = match response.error_code {
             0 => format!(
                 "caught_up={} fenced={} shut_down={}",
                 response.is_caught_up, response.is_fenced, response.should_shut_down
             ),
             code => error(code, None),
         };
-        self.decision_text(&[fact], &decision)
+        self.decision_text(&[line], &decision)
     }
 
-    fn unregister(&mut self, words: &Args) -> String {
-        let broker_id = words.plain[0].parse().unwrap();
+    fn unregister(&mut self, args: &Args) -> String {
+        let broker_id = args.positional[0].parse().unwrap();
         let decision = self.harness.send(UnregisterBrokerRequest { broker_id }, 0);
         let response: UnregisterBrokerResponse = response_of(decision.clone());
-        let fact = error(response.error_code, response.error_message.as_ref());
-        self.decision_text(&[fact], &decision)
+        let line = error(response.error_code, response.error_message.as_ref());
+        self.decision_text(&[line], &decision)
     }
 
-    fn register_controller(&mut self, words: &Args) -> String {
+    fn register_controller(&mut self, args: &Args) -> String {
         let request = ControllerRegistrationRequest {
-            controller_id: words.plain[0].parse().unwrap(),
-            incarnation_id: self.id(words.keyed.get("incarnation").unwrap_or(&"i1")),
+            controller_id: args.positional[0].parse().unwrap(),
+            incarnation_id: self.id(args.keyed.get("incarnation").unwrap_or(&"i1")),
             ..ControllerRegistrationRequest::default()
         };
         let decision = self.harness.send(request, 0);
         let response: ControllerRegistrationResponse = response_of(decision.clone());
-        let fact = error(response.error_code, response.error_message.as_ref());
-        self.decision_text(&[fact], &decision)
+        let line = error(response.error_code, response.error_message.as_ref());
+        self.decision_text(&[line], &decision)
     }
 
-    fn unregister_controller(&mut self, words: &Args) -> String {
-        let controller_id = words.plain[0].parse().unwrap();
+    fn unregister_controller(&mut self, args: &Args) -> String {
+        let controller_id = args.positional[0].parse().unwrap();
         let decision = self
             .harness
             .send(UnregisterControllerRequest { controller_id }, 0);
         let response: UnregisterControllerResponse = response_of(decision.clone());
-        let fact = error(response.error_code, response.error_message.as_ref());
-        self.decision_text(&[fact], &decision)
+        let line = error(response.error_code, response.error_message.as_ref());
+        self.decision_text(&[line], &decision)
     }
 
-    fn create(&mut self, words: &Args) -> String {
+    fn create(&mut self, args: &Args) -> String {
         use create_topics_request::*;
-        let assigned = words.keyed.get("assign").map(|text| assignments(text));
+        let assigned = args.keyed.get("assign").map(|text| assignments(text));
         let assignments = assigned.into_iter().flatten().enumerate();
-        let first = words.number("first").unwrap_or(0) as i32;
+        let first = args.number("first").unwrap_or(0) as i32;
         let assignments: Vec<_> = assignments
             .map(|(at, broker_ids)| CreatableReplicaAssignment {
                 partition_index: first + at as i32,
                 broker_ids,
             })
             .collect();
-        let configs = words.keyed.iter().filter(|(key, _)| key.contains('.'));
+        let configs = args.keyed.iter().filter(|(key, _)| key.contains('.'));
         let topic = |name: &str| CreatableTopic {
             name: Str::copy(name.trim_matches('"')),
-            num_partitions: words.number("partitions").unwrap_or(-1) as i32,
-            replication_factor: words.number("factor").unwrap_or(-1) as i16,
+            num_partitions: args.number("partitions").unwrap_or(-1) as i32,
+            replication_factor: args.number("factor").unwrap_or(-1) as i16,
             assignments: assignments.clone(),
             configs: configs
                 .clone()
@@ -394,15 +394,15 @@ impl Script {
                 })
                 .collect(),
         };
-        let names = words.plain.iter().filter(|w| **w != "validate");
+        let names = args.positional.iter().filter(|w| **w != "validate");
         let request = CreateTopicsRequest {
             topics: names.map(|name| topic(name)).collect(),
-            validate_only: words.has("validate"),
+            validate_only: args.has("validate"),
             ..CreateTopicsRequest::default()
         };
         let decision = self.harness.send(request, 7);
         let response: CreateTopicsResponse = response_of(decision.clone());
-        let facts: Vec<String> = response
+        let lines: Vec<String> = response
             .topics
             .iter()
             .map(|t| match t.error_code {
@@ -420,12 +420,12 @@ impl Script {
                 code => format!("{:?} {}", t.name, error(code, t.error_message.as_ref())),
             })
             .collect();
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 
-    fn delete(&mut self, words: &Args) -> String {
+    fn delete(&mut self, args: &Args) -> String {
         let mut topics = Vec::new();
-        for word in &words.plain {
+        for word in &args.positional {
             let (name, topic_id) = match word.strip_prefix('@') {
                 Some("nothing") => (None, Uuid::ZERO),
                 Some(name) => (None, self.topic_id(name)),
@@ -439,7 +439,7 @@ impl Script {
         };
         let decision = self.harness.send(request, 6);
         let response: DeleteTopicsResponse = response_of(decision.clone());
-        let fact = |r: &delete_topics_response::DeletableTopicResult| {
+        let format_result = |r: &delete_topics_response::DeletableTopicResult| {
             let name = r.name.as_deref().unwrap_or("null");
             format!(
                 "{name} {} {}",
@@ -447,8 +447,8 @@ impl Script {
                 error(r.error_code, r.error_message.as_ref())
             )
         };
-        let facts: Vec<String> = response.responses.iter().map(fact).collect();
-        self.decision_text(&facts, &decision)
+        let lines: Vec<String> = response.responses.iter().map(format_result).collect();
+        self.decision_text(&lines, &decision)
     }
 
     /// The id of an existing topic, or one made from its name.
@@ -457,29 +457,29 @@ impl Script {
         known.unwrap_or_else(|| self.id(name))
     }
 
-    fn partitions(&mut self, words: &Args) -> String {
+    fn partitions(&mut self, args: &Args) -> String {
         use create_partitions_request::*;
-        let assigned = words.keyed.get("assign").map(|text| assignments(text));
+        let assigned = args.keyed.get("assign").map(|text| assignments(text));
         let assigned = assigned.map(|lists| {
             let assignment = |broker_ids| CreatePartitionsAssignment { broker_ids };
             lists.into_iter().map(assignment).collect()
         });
-        let names = words.plain.iter().filter(|w| **w != "validate");
+        let names = args.positional.iter().filter(|w| **w != "validate");
         let request = CreatePartitionsRequest {
             topics: names
                 .map(|name| CreatePartitionsTopic {
                     name: Str::copy(name),
-                    count: words.number("count").unwrap() as i32,
+                    count: args.number("count").unwrap() as i32,
                     assignments: assigned.clone(),
                 })
                 .collect(),
-            validate_only: words.has("validate"),
+            validate_only: args.has("validate"),
             ..CreatePartitionsRequest::default()
         };
         let decision = self.harness.send(request, 3);
         let response: CreatePartitionsResponse = response_of(decision.clone());
         let results = response.results.iter();
-        let facts: Vec<String> = results
+        let lines: Vec<String> = results
             .map(|r| {
                 format!(
                     "{} {}",
@@ -488,11 +488,11 @@ impl Script {
                 )
             })
             .collect();
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 
-    fn describe(&mut self, words: &Args) -> String {
-        let topic = self.harness.controller.image().topics.named(words.plain[0]);
+    fn describe(&mut self, args: &Args) -> String {
+        let topic = self.harness.controller.image().topics.named(args.positional[0]);
         let mut out = String::new();
         for (id, p) in topic.into_iter().flat_map(|t| t.partitions.iter()) {
             let _ = writeln!(
@@ -525,7 +525,7 @@ impl Script {
     }
 
     /// `topic:alpha key=value key-= key+=value key-=value`. A `key-=` without a value deletes the key.
-    fn alter_configs(&mut self, words: &Args) -> String {
+    fn alter_configs(&mut self, args: &Args) -> String {
         use incremental_alter_configs_request::*;
         let op = |(key, value): (&&str, &&str)| {
             let (name, op) = match key.as_bytes().last() {
@@ -540,35 +540,35 @@ impl Script {
                 value: Some(Str::copy(value)),
             }
         };
-        let names = words.plain.iter().filter(|w| **w != "validate");
+        let names = args.positional.iter().filter(|w| **w != "validate");
         let resource = |text: &&str| {
             let (resource_type, resource_name) = Script::resource(text);
             AlterConfigsResource {
                 resource_type,
                 resource_name,
-                configs: words.keyed.iter().map(op).collect(),
+                configs: args.keyed.iter().map(op).collect(),
             }
         };
         let request = IncrementalAlterConfigsRequest {
             resources: names.map(resource).collect(),
-            validate_only: words.has("validate"),
+            validate_only: args.has("validate"),
         };
         let decision = self.harness.send(request, 1);
         let response: IncrementalAlterConfigsResponse = response_of(decision.clone());
         let results = response.responses.iter();
-        let facts: Vec<String> = results
+        let lines: Vec<String> = results
             .map(|r| {
                 let outcome = error(r.error_code, r.error_message.as_ref());
                 format!("{}:{} {outcome}", r.resource_type, r.resource_name)
             })
             .collect();
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 
-    fn replace_configs(&mut self, words: &Args) -> String {
+    fn replace_configs(&mut self, args: &Args) -> String {
         use alter_configs_request::*;
-        let (resource_type, resource_name) = Script::resource(words.plain[0]);
-        let configs = words.keyed.iter().map(|(name, value)| AlterableConfig {
+        let (resource_type, resource_name) = Script::resource(args.positional[0]);
+        let configs = args.keyed.iter().map(|(name, value)| AlterableConfig {
             name: Str::copy(name),
             value: Some(Str::copy(value)),
         });
@@ -590,38 +590,38 @@ impl Script {
         )
     }
 
-    fn alter_partition(&mut self, words: &Args) -> String {
+    fn alter_partition(&mut self, args: &Args) -> String {
         use alter_partition_request::*;
-        let (topic, index) = topic_partition(words.plain[0]);
+        let (topic, index) = topic_partition(args.positional[0]);
         let topic_id = self.topic_id(topic);
         let image = self.harness.controller.image();
         let known = image.topics.partition(topic_id, index).cloned();
         let known = known.unwrap_or_default();
         let leader = i64::from(known.leader);
-        let broker_id = words.number("broker").unwrap_or(leader) as i32;
-        let epochs: Vec<i64> = words.list("epochs").map_or(Vec::new(), |list| {
+        let broker_id = args.number("broker").unwrap_or(leader) as i32;
+        let epochs: Vec<i64> = args.list("epochs").map_or(Vec::new(), |list| {
             list.iter().map(|e| e.parse().unwrap()).collect()
         });
-        let isr = words.list("isr").unwrap_or_default();
+        let isr = args.list("isr").unwrap_or_default();
         let state = |(at, id): (usize, &&str)| BrokerState {
             broker_id: id.parse().unwrap(),
             broker_epoch: epochs.get(at).copied().unwrap_or(-1),
         };
         let partition = PartitionData {
             partition_index: index,
-            leader_epoch: words
+            leader_epoch: args
                 .number("leader_epoch")
                 .unwrap_or(known.leader_epoch.into()) as i32,
             new_isr: Vec::new(),
             new_isr_with_epochs: isr.iter().enumerate().map(state).collect(),
-            leader_recovery_state: i8::from(words.has("recovering")),
-            partition_epoch: words
+            leader_recovery_state: i8::from(args.has("recovering")),
+            partition_epoch: args
                 .number("partition_epoch")
                 .unwrap_or(known.partition_epoch.into()) as i32,
         };
         let request = AlterPartitionRequest {
             broker_id,
-            broker_epoch: self.epoch(words, broker_id),
+            broker_epoch: self.epoch(args, broker_id),
             topics: vec![TopicData {
                 topic_id,
                 partitions: vec![partition],
@@ -629,7 +629,7 @@ impl Script {
         };
         let decision = self.harness.send(request, 3);
         let response: AlterPartitionResponse = response_of(decision.clone());
-        let fact = match response.topics.first().map(|t| &t.partitions[0]) {
+        let line = match response.topics.first().map(|t| &t.partitions[0]) {
             None => error(response.error_code, None),
             Some(p) if p.error_code != 0 => error(p.error_code, None),
             Some(p) => format!(
@@ -637,19 +637,19 @@ impl Script {
                 p.leader_id, p.leader_epoch, p.partition_epoch, p.isr, p.leader_recovery_state
             ),
         };
-        self.decision_text(&[fact], &decision)
+        self.decision_text(&[line], &decision)
     }
 
     /// `name=level` for each feature, and `safe`, `unsafe`, `validate` or `v1`.
-    fn features(&mut self, words: &Args) -> String {
+    fn features(&mut self, args: &Args) -> String {
         use update_features_request::FeatureUpdateKey;
         let upgrade_type = match () {
-            () if words.has("safe") => 2,
-            () if words.has("unsafe") => 3,
-            () if words.has("strange") => 0,
+            () if args.has("safe") => 2,
+            () if args.has("unsafe") => 3,
+            () if args.has("strange") => 0,
             () => 1,
         };
-        let updates = words.keyed.iter().map(|(name, level)| FeatureUpdateKey {
+        let updates = args.keyed.iter().map(|(name, level)| FeatureUpdateKey {
             feature: Str::copy(name),
             max_version_level: level.parse().unwrap(),
             allow_downgrade: false,
@@ -657,27 +657,27 @@ impl Script {
         });
         let request = UpdateFeaturesRequest {
             feature_updates: updates.collect(),
-            validate_only: words.has("validate"),
+            validate_only: args.has("validate"),
             ..UpdateFeaturesRequest::default()
         };
         let decision = self
             .harness
-            .send(request, if words.has("v1") { 1 } else { 2 });
+            .send(request, if args.has("v1") { 1 } else { 2 });
         let response: UpdateFeaturesResponse = response_of(decision.clone());
-        let mut facts = vec![error(response.error_code, response.error_message.as_ref())];
+        let mut lines = vec![error(response.error_code, response.error_message.as_ref())];
         for result in &response.results {
             let outcome = error(result.error_code, result.error_message.as_ref());
-            facts.push(format!("{} {outcome}", result.feature));
+            lines.push(format!("{} {outcome}", result.feature));
         }
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 
     /// `t-0 1=5/1000 2=4/200..700`: the last leader epoch and the log end offset of each broker, optionally with the
     /// log start offset.
-    fn logs(&mut self, words: &Args) -> String {
-        let (topic, partition) = topic_partition(words.plain[0]);
+    fn logs(&mut self, args: &Args) -> String {
+        let (topic, partition) = topic_partition(args.positional[0]);
         let id = TopicIdPartition::new(self.topic_id(topic), partition);
-        for (broker, end) in &words.keyed {
+        for (broker, end) in &args.keyed {
             let (epoch, offsets) = end.split_once('/').unwrap();
             let (start, end) = offsets.split_once("..").unwrap_or(("0", offsets));
             let log = LogEnd {
@@ -691,22 +691,22 @@ impl Script {
         String::new()
     }
 
-    fn producer_ids(&mut self, words: &Args) -> String {
-        let broker_id = words.number("broker").unwrap() as i32;
+    fn producer_ids(&mut self, args: &Args) -> String {
+        let broker_id = args.number("broker").unwrap() as i32;
         let request = AllocateProducerIdsRequest {
             broker_id,
-            broker_epoch: self.epoch(words, broker_id),
+            broker_epoch: self.epoch(args, broker_id),
         };
         let decision = self.harness.send(request, 0);
         let response: AllocateProducerIdsResponse = response_of(decision.clone());
-        let fact = match response.error_code {
+        let line = match response.error_code {
             0 => format!(
                 "{} from {}",
                 response.producer_id_len, response.producer_id_start
             ),
             code => error(code, None),
         };
-        self.decision_text(&[fact], &decision)
+        self.decision_text(&[line], &decision)
     }
 }
 

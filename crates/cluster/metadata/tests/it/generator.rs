@@ -44,8 +44,8 @@ fn pick<'a, T>(prng: &mut Prng, items: &'a [T]) -> Option<&'a T> {
     }
 }
 
-fn word(prng: &mut Prng, what: &str) -> Str {
-    Str::from(format!("{what}{}", prng.below(4)))
+fn word(prng: &mut Prng, prefix: &str) -> Str {
+    Str::from(format!("{prefix}{}", prng.below(4)))
 }
 
 fn ids(prng: &mut Prng) -> Vec<i32> {

@@ -120,11 +120,11 @@ fn a_loaded_snapshot_gives_a_delta_with_deletions() {
         assert_eq!(delta.image().topics, new.topics);
         assert_eq!(loader.image().provenance, at(99));
         let deleted = delta.deleted_topics().count();
-        let kept = old
+        let retained = old
             .topics
             .iter()
             .filter(|t| new.topics.get(t.id).is_some())
             .count();
-        assert_eq!(deleted + kept, old.topics.len());
+        assert_eq!(deleted + retained, old.topics.len());
     }
 }

@@ -58,8 +58,8 @@ fn a_delta_from_records_equals_the_difference_of_the_images() {
 }
 
 /// Checks that all differences were recorded, and that both deltas have the same topics and partitions.
-fn check_covers(noted: &Delta, exact: &Delta, seed: u64) {
-    let (n, e) = (noted.changes(), exact.changes());
+fn check_covers(tracked: &Delta, exact: &Delta, seed: u64) {
+    let (n, e) = (tracked.changes(), exact.changes());
     assert!(n.features.is_superset(&e.features), "seed {seed}");
     assert!(n.brokers.is_superset(&e.brokers), "seed {seed}");
     assert!(n.controllers.is_superset(&e.controllers), "seed {seed}");
@@ -73,26 +73,26 @@ fn check_covers(noted: &Delta, exact: &Delta, seed: u64) {
     assert!(n.tokens.is_superset(&e.tokens), "seed {seed}");
     let created = |d: &Delta| d.created_topics().cloned().collect::<Vec<_>>();
     let deleted = |d: &Delta| d.deleted_topics().cloned().collect::<Vec<_>>();
-    assert_eq!(created(noted), created(exact), "seed {seed}");
-    assert_eq!(deleted(noted), deleted(exact), "seed {seed}");
+    assert_eq!(created(tracked), created(exact), "seed {seed}");
+    assert_eq!(deleted(tracked), deleted(exact), "seed {seed}");
     let partitions = |d: &Delta| {
         d.partitions()
             .map(|p| (p.topic_id, p.partition, p.old.cloned(), p.new.cloned()))
             .collect::<Vec<_>>()
     };
-    assert_eq!(partitions(noted), partitions(exact), "seed {seed}");
+    assert_eq!(partitions(tracked), partitions(exact), "seed {seed}");
 }
 
 #[test]
 fn a_cloned_image_does_not_change_with_the_original() {
     let mut prng = Prng::new(7);
     let (mut image, _) = history(&mut prng, 200);
-    let (kept, records) = (image.clone(), image.to_records(LATEST).unwrap());
+    let (cloned, records) = (image.clone(), image.to_records(LATEST).unwrap());
     for _ in 0..200 {
         if let Some(record) = random_record(&mut prng, &image) {
             image.replay(&record).unwrap();
         }
     }
-    assert_eq!(kept.to_records(LATEST).unwrap(), records);
-    assert_ne!(image, kept);
+    assert_eq!(cloned.to_records(LATEST).unwrap(), records);
+    assert_ne!(image, cloned);
 }

@@ -61,7 +61,7 @@ impl Ensemble {
         for (dir, _) in &self.formatted {
             let entries = disk.list(dir);
             let entries = entries.map_err(|error| Fault::io(dir.display().to_string(), error))?;
-            let named = entries
+            let dirs = entries
                 .iter()
                 .filter(|entry| entry.is_dir)
                 .filter_map(|entry| {
@@ -73,7 +73,7 @@ impl Ensemble {
                         path,
                     })
                 });
-            found.extend(named.filter(|dir| dir.kind == kind));
+            found.extend(dirs.filter(|dir| dir.kind == kind));
         }
         Ok(found)
     }
@@ -145,13 +145,13 @@ pub fn verify(
 pub(super) fn make_durable(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
     let make = || -> io::Result<()> {
         let mut parents = Vec::new();
-        let mut at = dir;
-        while let Some(parent) = at.parent() {
+        let mut current = dir;
+        while let Some(parent) = current.parent() {
             parents.push(parent);
             if disk.stat(parent)?.is_some() {
                 break;
             }
-            at = parent;
+            current = parent;
         }
         disk.create_dir_all(dir)?;
         parents
@@ -190,10 +190,10 @@ mod tests {
             (meta("c", 2, 2), "node id"),
             (meta("c", 1, 1), "Duplicate"),
         ] {
-            let refused = verify(&with(second), None, None).unwrap_err();
-            assert!(refused.contains(word), "{refused}");
+            let error = verify(&with(second), None, None).unwrap_err();
+            assert!(error.contains(word), "{error}");
         }
-        let refused = verify(&with(meta("c", 1, 2)), Some("x"), None).unwrap_err();
-        assert!(refused.contains("Expected x, but read c"), "{refused}");
+        let error = verify(&with(meta("c", 1, 2)), Some("x"), None).unwrap_err();
+        assert!(error.contains("Expected x, but read c"), "{error}");
     }
 }

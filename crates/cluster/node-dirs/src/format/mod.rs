@@ -41,7 +41,7 @@ pub enum FormatError {
 }
 
 impl FormatError {
-    fn refuse<T>(reason: impl Into<String>) -> Result<T, FormatError> {
+    fn reject<T>(reason: impl Into<String>) -> Result<T, FormatError> {
         Err(FormatError::Rejected(reason.into()))
     }
 }
@@ -201,35 +201,35 @@ pub fn format(
     verified.map_err(FormatError::Rejected)?;
     let mut old = Vec::new();
     if request.old.is_some() {
-        let of_old_broker = |(_, meta): &mut (PathBuf, MetaProperties)| meta.version == 0;
-        old.extend(ensemble.formatted.extract_if(.., of_old_broker));
+        let is_old_broker = |(_, meta): &mut (PathBuf, MetaProperties)| meta.version == 0;
+        old.extend(ensemble.formatted.extract_if(.., is_old_broker));
     }
     if let (Some((dir, _)), false) = (ensemble.formatted.first(), request.ignore_formatted) {
-        return FormatError::refuse(format!(
+        return FormatError::reject(format!(
             "Log directory {} is already formatted. Use --ignore-formatted to ignore this directory and format the others.",
             dir.display()
         ));
     }
-    let mut done = Vec::new();
+    let mut formatted = Vec::new();
     for dir in old.iter().map(|(dir, _)| dir).chain(&ensemble.empty) {
         let kind = directory_type(dir, request, plan.voters.as_ref());
         let id = directory_id(request.node, kind, plan.voters.as_ref(), &ensemble, prng);
         write_directory(disk, request, &plan, dir, id, now)?;
-        done.push((dir.clone(), kind));
+        formatted.push((dir.clone(), kind));
     }
     Ok(Formatted {
         records: plan.records,
         metadata_version: plan.levels.metadata_version,
-        directories: done,
+        directories: formatted,
     })
 }
 
 fn plan(request: &FormatRequest, prng: &mut Prng) -> Result<Plan, FormatError> {
     if request.node.0 < 0 {
-        return FormatError::refuse("You must specify a valid non-negative node ID.");
+        return FormatError::reject("You must specify a valid non-negative node ID.");
     }
     if request.log_dirs.is_empty() {
-        return FormatError::refuse("You must specify at least one directory to format");
+        return FormatError::reject("You must specify at least one directory to format");
     }
     let voters = initial_voters(request, prng)?;
     let dynamic = voters.is_some() || !request.has_static_voters;
@@ -241,7 +241,7 @@ fn plan(request: &FormatRequest, prng: &mut Prng) -> Result<Plan, FormatError> {
     let mut records = bootstrap_records(&levels);
     if !request.scram.is_empty() {
         if !levels.metadata_version.supports_scram() {
-            return FormatError::refuse(
+            return FormatError::reject(
                 "SCRAM is only supported in metadata.version 3.5-IV2 or later.",
             );
         }
@@ -265,7 +265,7 @@ fn initial_voters(
         InitialControllers::Unspecified | InitialControllers::None
     );
     if names_voters && request.has_static_voters {
-        return FormatError::refuse(
+        return FormatError::reject(
             "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. \
              If you want to use dynamic quorum, please remove controller.quorum.voters and specify \
              controller.quorum.bootstrap.servers instead.",
@@ -274,17 +274,17 @@ fn initial_voters(
     match &request.initial_controllers {
         InitialControllers::None => Ok(None),
         InitialControllers::Unspecified if request.is_controller && !request.has_static_voters => {
-            FormatError::refuse(
+            FormatError::reject(
                 "Because controller.quorum.voters is not set on this controller, you must specify one of the following: \
                  --standalone, --initial-controllers, or --no-initial-controllers.",
             )
         }
         InitialControllers::Unspecified => Ok(None),
         InitialControllers::Standalone if !request.is_controller => {
-            FormatError::refuse("You can only use --standalone on a controller.")
+            FormatError::reject("You can only use --standalone on a controller.")
         }
         InitialControllers::Standalone => match &request.controller_endpoint {
-            None => FormatError::refuse("No controller listeners found."),
+            None => FormatError::reject("No controller listeners found."),
             Some((host, port)) => Ok(Some(standalone_voter(
                 request.node,
                 Uuid::random(prng),
@@ -359,15 +359,15 @@ fn write_directory(
     let old = request.old.as_ref();
     let metadata = old.and_then(|old| old.metadata.as_deref());
     if dir == request.metadata_dir && request.is_controller {
-        let more = metadata.map_or(&[][..], OldMetadata::records);
-        write_bootstrap_snapshot(disk, dir, plan, more, now)?;
+        let migrated = metadata.map_or(&[][..], OldMetadata::records);
+        write_bootstrap_snapshot(disk, dir, plan, migrated, now)?;
     }
     if let Some(old) = old {
         // Write the topic ids into the migrated logs.
-        if let Some(metadata) = metadata.filter(|_| old.names_topics) {
-            old::name_topics(&**disk, dir, metadata)?;
+        if let Some(metadata) = metadata.filter(|_| old.writes_topic_ids) {
+            old::write_topic_ids(&**disk, dir, metadata)?;
         }
-        old::keep_meta(&**disk, dir)?;
+        old::save_old_meta(&**disk, dir)?;
     }
     let meta = MetaProperties {
         version: 1,
@@ -385,12 +385,12 @@ fn write_bootstrap_snapshot(
     disk: &Arc<dyn Disk>,
     dir: &Path,
     plan: &Plan,
-    more: &[MetadataRecord],
+    migrated: &[MetadataRecord],
     now: Timestamp,
 ) -> Result<(), FormatError> {
     let dynamic = (plan.levels.kraft_version, plan.voters.as_ref());
     let mut builder = SnapshotBuilder::new(BOOTSTRAP_SNAPSHOT, now, dynamic, now);
-    for record in plan.records.iter().chain(more) {
+    for record in plan.records.iter().chain(migrated) {
         let encoded = record
             .encode(0)
             .expect("bootstrap records have a version 0");
@@ -400,7 +400,7 @@ fn write_bootstrap_snapshot(
     let partition = metadata_partition_dir(dir);
     directories::make_durable(&**disk, &partition)?;
     // If another user's files prevent this, the node reports it at startup.
-    let _ = disk.keep_private(&partition);
+    let _ = disk.make_private(&partition);
     let mut writer = SnapshotWriter::create(Arc::clone(disk), &partition, BOOTSTRAP_SNAPSHOT)?;
     writer.append(&batches)?;
     writer.freeze()?;

@@ -30,20 +30,20 @@ pub struct OldBroker {
     /// The old cluster's metadata, which bootstraps the first controllers. Nodes that join later get it from them.
     pub metadata: Option<Arc<dyn OldMetadata>>,
     /// Whether the topic id is written to each log. Apache Kafka 4 treats logs without one as stray.
-    pub names_topics: bool,
+    pub writes_topic_ids: bool,
 }
 
-pub(super) fn keep_meta(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
+pub(super) fn save_old_meta(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
     let path = dir.join(meta_properties::FILE);
-    let keep = || match read_all(disk, &path, BYTES_MAX)? {
+    let save = || match read_all(disk, &path, BYTES_MAX)? {
         Some(bytes) => replace(disk, &dir.join(OLD_META), &bytes),
         None => Ok(()),
     };
-    keep().map_err(|error| Fault::io(path.display().to_string(), error))
+    save().map_err(|error| Fault::io(path.display().to_string(), error))
 }
 
 /// Writes the topic id into each log's directory.
-pub(super) fn name_topics(
+pub(super) fn write_topic_ids(
     disk: &dyn Disk,
     dir: &Path,
     metadata: &dyn OldMetadata,
@@ -53,7 +53,7 @@ pub(super) fn name_topics(
         _ => None,
     });
     let topics: BTreeMap<&Str, Uuid> = topics.collect();
-    let name = || -> io::Result<()> {
+    let write = || -> io::Result<()> {
         let system = disk.file_system(dir)?;
         for entry in disk.list(dir)? {
             let Some((partition, DirectoryKind::Current)) = parse_directory(&entry.name) else {
@@ -76,5 +76,5 @@ pub(super) fn name_topics(
         // One file system sync covers all files.
         system.map_or(Ok(()), |system| system.sync())
     };
-    name().map_err(|error| Fault::io(dir.display().to_string(), error))
+    write().map_err(|error| Fault::io(dir.display().to_string(), error))
 }

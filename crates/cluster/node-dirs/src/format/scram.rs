@@ -19,38 +19,38 @@ pub(super) fn credential(
     argument: &str,
     prng: &mut Prng,
 ) -> Result<UserScramCredentialRecord, FormatError> {
-    let (mechanism, inside) = split_mechanism(argument.trim())?;
-    let mut parts = components(inside)?;
+    let (mechanism, body) = split_mechanism(argument.trim())?;
+    let mut parts = components(body)?;
     let Some(name) = parts.remove("name") else {
-        return FormatError::refuse("You must supply 'name' to add-scram");
+        return FormatError::reject("You must supply 'name' to add-scram");
     };
     let salt = match parts.remove("salt") {
-        Some(salt) => Some(base64(&salt).ok_or_else(|| wrong("salt", &salt))?),
+        Some(salt) => Some(base64(&salt).ok_or_else(|| decode_error("salt", &salt))?),
         None => None,
     };
     let iterations = iterations(parts.remove("iterations"), mechanism)?;
     let password = parts.remove("password");
     let salted = match (&password, parts.remove("saltedpassword")) {
         (None, None) => {
-            return FormatError::refuse(
+            return FormatError::reject(
                 "You must supply one of 'password' or 'saltedpassword' to add-scram",
             );
         }
         (None, Some(_)) if salt.is_none() => {
-            return FormatError::refuse(
+            return FormatError::reject(
                 "You must supply 'salt' with 'saltedpassword' to add-scram",
             );
         }
         (None, Some(salted)) => {
             let decoded = base64(&salted);
             // The value is as secret as the password, so the error does not repeat it.
-            Some(decoded.ok_or_else(|| wrong("saltedPassword", "(not base64)"))?)
+            Some(decoded.ok_or_else(|| decode_error("saltedPassword", "(not base64)"))?)
         }
         (Some(_), _) => None,
     };
     if !parts.is_empty() {
         let unknown: Vec<String> = parts.into_keys().collect();
-        return FormatError::refuse(format!(
+        return FormatError::reject(format!(
             "Unknown SCRAM configurations: {}",
             unknown.join(", ")
         ));
@@ -69,32 +69,32 @@ pub(super) fn credential(
     })
 }
 
-fn wrong(what: &str, value: &str) -> FormatError {
-    FormatError::Rejected(format!("Failed to decode given {what}: {value}"))
+fn decode_error(field: &str, value: &str) -> FormatError {
+    FormatError::Rejected(format!("Failed to decode given {field}: {value}"))
 }
 
 fn split_mechanism(argument: &str) -> Result<(ScramMechanism, &str), FormatError> {
-    let Some((name, inside)) = argument.split_once('=') else {
+    let Some((name, body)) = argument.split_once('=') else {
         // The argument may be a password.
-        return FormatError::refuse("Failed to find equals sign in SCRAM argument");
+        return FormatError::reject("Failed to find equals sign in SCRAM argument");
     };
     let Some(mechanism) = ScramMechanism::from_name(name) else {
-        return FormatError::refuse(format!("The add-scram mechanism {name} is not supported."));
+        return FormatError::reject(format!("The add-scram mechanism {name} is not supported."));
     };
-    let Some(inside) = inside.strip_prefix('[') else {
-        return FormatError::refuse("Expected configuration string to start with [");
+    let Some(body) = body.strip_prefix('[') else {
+        return FormatError::reject("Expected configuration string to start with [");
     };
-    match inside.strip_suffix(']') {
-        Some(inside) => Ok((mechanism, inside)),
-        None => FormatError::refuse("Expected configuration string to end with ]"),
+    match body.strip_suffix(']') {
+        Some(body) => Ok((mechanism, body)),
+        None => FormatError::reject("Expected configuration string to end with ]"),
     }
 }
 
-fn components(inside: &str) -> Result<BTreeMap<String, String>, FormatError> {
+fn components(body: &str) -> Result<BTreeMap<String, String>, FormatError> {
     let mut parts = BTreeMap::new();
-    for component in inside.split(',') {
+    for component in body.split(',') {
         let Some((key, value)) = component.split_once('=') else {
-            return FormatError::refuse("No equals sign found in a SCRAM component");
+            return FormatError::reject("No equals sign found in a SCRAM component");
         };
         let quoted = value.len() >= 2 && value.starts_with('"') && value.ends_with('"');
         let value = if quoted {
@@ -107,17 +107,17 @@ fn components(inside: &str) -> Result<BTreeMap<String, String>, FormatError> {
     Ok(parts)
 }
 
-fn iterations(given: Option<String>, mechanism: ScramMechanism) -> Result<i32, FormatError> {
-    let Some(text) = given else {
+fn iterations(value: Option<String>, mechanism: ScramMechanism) -> Result<i32, FormatError> {
+    let Some(text) = value else {
         return Ok(ITERATIONS_DEFAULT);
     };
     let name = mechanism.name().replace('-', "_");
     match text.parse::<i32>() {
-        Err(_) => FormatError::refuse(format!("Failed to parse iterations count: {text}")),
-        Ok(count) if count < ITERATIONS_MIN => FormatError::refuse(format!(
+        Err(_) => FormatError::reject(format!("Failed to parse iterations count: {text}")),
+        Ok(count) if count < ITERATIONS_MIN => FormatError::reject(format!(
             "The 'iterations' value must be >= {ITERATIONS_MIN} for add-scram using {name}"
         )),
-        Ok(count) if count > ITERATIONS_MAX => FormatError::refuse(format!(
+        Ok(count) if count > ITERATIONS_MAX => FormatError::reject(format!(
             "The 'iterations' value must be <= {ITERATIONS_MAX} for add-scram using {name}"
         )),
         Ok(count) => Ok(count),
@@ -139,7 +139,7 @@ fn base64(text: &str) -> Option<Vec<u8>> {
         return None;
     }
     let mut bytes = Vec::with_capacity(digits.len() * 3 / 4);
-    let (mut bits, mut held) = (0u32, 0);
+    let (mut bits, mut bit_count) = (0u32, 0);
     for digit in digits {
         let value = match digit {
             b'A'..=b'Z' => digit - b'A',
@@ -150,10 +150,10 @@ fn base64(text: &str) -> Option<Vec<u8>> {
             _ => return None,
         };
         bits = (bits << 6) | u32::from(value);
-        held += 6;
-        if held >= 8 {
-            held -= 8;
-            bytes.push((bits >> held) as u8);
+        bit_count += 6;
+        if bit_count >= 8 {
+            bit_count -= 8;
+            bytes.push((bits >> bit_count) as u8);
         }
     }
     Some(bytes)
@@ -163,14 +163,14 @@ fn base64(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn made(argument: &str) -> Result<UserScramCredentialRecord, String> {
+    fn parse(argument: &str) -> Result<UserScramCredentialRecord, String> {
         credential(argument, &mut Prng::new(1)).map_err(|error| error.to_string())
     }
 
     // Apache Kafka 4.4.0 wrote these values for the same arguments.
     #[test]
     fn derived_scram_keys_are_kafkas() {
-        let admin = made(r#"SCRAM-SHA-256=[name=admin,password=secret,salt="MTIzNDU2Nzg5MA=="]"#);
+        let admin = parse(r#"SCRAM-SHA-256=[name=admin,password=secret,salt="MTIzNDU2Nzg5MA=="]"#);
         let admin = admin.unwrap();
         assert_eq!(admin.mechanism, 1);
         assert_eq!(&admin.salt[..], b"1234567890");
@@ -178,7 +178,7 @@ mod tests {
         let server = base64("biw000a7uQtoXDZ0G+OnM3fepwNF7mHoNe3I2rsgkb4=").unwrap();
         assert_eq!(&admin.stored_key[..], stored);
         assert_eq!(&admin.server_key[..], server);
-        let bob = made(
+        let bob = parse(
             r#"SCRAM-SHA-512=[name=bob,iterations=8192,salt="MTIzNDU2Nzg5MA==",saltedpassword="MTIzNDU2Nzg5MA=="]"#,
         );
         let bob = bob.unwrap();
@@ -209,15 +209,15 @@ mod tests {
             ("SCRAM-SHA-256=[name=a,password=hush,color=red]", "color"),
             ("SCRAM-SHA-256=[name=a,hush]", "No equals sign"),
         ] {
-            let refused = made(argument).unwrap_err();
-            assert!(refused.contains(word), "{argument}: {refused}");
-            assert!(!refused.contains("hush"), "{refused}");
+            let error = parse(argument).unwrap_err();
+            assert!(error.contains(word), "{argument}: {error}");
+            assert!(!error.contains("hush"), "{error}");
         }
     }
 
     #[test]
     fn a_random_salt_is_used_if_none_is_given() {
-        let record = made("SCRAM-SHA-256=[name=a,password=hush]").unwrap();
+        let record = parse("SCRAM-SHA-256=[name=a,password=hush]").unwrap();
         assert_eq!(record.salt.len(), SALT_BYTES);
         assert_eq!(record.iterations, ITERATIONS_DEFAULT);
     }

@@ -109,7 +109,7 @@ mod tests {
             second.key.directory,
             Some("hF4SXCrPyl2i6YyEf8gAKg".parse().unwrap())
         );
-        for (wrong, word) in [
+        for (input, word) in [
             ("", "No voters"),
             ("1", "No @"),
             ("@h:1:x", "Invalid @"),
@@ -126,8 +126,8 @@ mod tests {
                 "more than once",
             ),
         ] {
-            let refused = parse_initial_controllers(wrong, "C").unwrap_err();
-            assert!(refused.contains(word), "{wrong}: {refused}");
+            let error = parse_initial_controllers(input, "C").unwrap_err();
+            assert!(error.contains(word), "{input}: {error}");
         }
     }
 }

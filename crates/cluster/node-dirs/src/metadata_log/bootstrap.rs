@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_disk::{Disk, read_all};
 use milena_raft::{BOOTSTRAP_SNAPSHOT, Fault, walk};
 
-use super::{at, metadata_partition_dir, snapshot_file_name};
+use super::{io_fault, metadata_partition_dir, snapshot_file_name};
 
 /// Kafka before 4.4 wrote the bootstrap records into this file, in the log directory itself.
 pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
@@ -25,7 +25,7 @@ pub fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Bytes>, 
 }
 
 fn records_of(disk: &dyn Disk, path: &Path) -> Result<Vec<Bytes>, Fault> {
-    let bytes = read_all(disk, path, BYTES_MAX).map_err(|error| at(path, error))?;
+    let bytes = read_all(disk, path, BYTES_MAX).map_err(|error| io_fault(path, error))?;
     let mut records = Vec::new();
     for batch in walk(Bytes::from(bytes.unwrap_or_default())) {
         let batch =

@@ -101,10 +101,10 @@ impl MetadataLog {
         now: Now,
     ) -> Result<(MetadataLog, Opened), Fault> {
         let dir = metadata_partition_dir(log_dir);
-        make_durable_dir(&*disk, log_dir, &dir).map_err(|error| at(&dir, error))?;
+        make_durable_dir(&*disk, log_dir, &dir).map_err(|error| io_fault(&dir, error))?;
         let hints = OpenHints {
             clean: false,
-            recovery_point: recovery_point(&*disk, &dir).map_err(|error| at(&dir, error))?,
+            recovery_point: recovery_point(&*disk, &dir).map_err(|error| io_fault(&dir, error))?,
             log_start: Offset::ZERO,
         };
         let partition = TopicPartition::new(METADATA_TOPIC, 0);
@@ -188,12 +188,12 @@ fn recovery_point(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
     Ok(bases.iter().rev().nth(1).copied().unwrap_or(Offset::ZERO))
 }
 
-pub(crate) fn at(path: &Path, source: io::Error) -> Fault {
+pub(crate) fn io_fault(path: &Path, source: io::Error) -> Fault {
     Fault::io(path.display().to_string(), source)
 }
 
 fn log_fault(fault: milena_log::Fault) -> Fault {
-    at(&fault.dir, fault.source)
+    io_fault(&fault.dir, fault.source)
 }
 
 fn append_fault(error: AppendError) -> Fault {
@@ -271,7 +271,7 @@ impl ReplicatedLog for MetadataLog {
         self.log
             .truncate_fully_and_start_at(Offset::ZERO, now)
             .map_err(log_fault)?;
-        self.snapshots.forget_all(now)
+        self.snapshots.remove_all(now)
     }
 
     fn truncate_to_latest_snapshot(&mut self, now: Now) -> Result<bool, Fault> {
@@ -279,14 +279,14 @@ impl ReplicatedLog for MetadataLog {
             return Ok(false);
         };
         let epoch = self.reader.latest_epoch().unwrap_or(Epoch::ZERO);
-        let beyond = id.epoch > epoch || (id.epoch == epoch && id.offset > self.end_offset());
-        if beyond {
+        let is_ahead = id.epoch > epoch || (id.epoch == epoch && id.offset > self.end_offset());
+        if is_ahead {
             self.log
                 .truncate_fully_and_start_at(id.offset, now)
                 .map_err(log_fault)?;
-            self.snapshots.forget_before(id, now)?;
+            self.snapshots.remove_before(id, now)?;
         }
-        Ok(beyond)
+        Ok(is_ahead)
     }
 
     fn start_epoch(&mut self, epoch: Epoch) -> Result<(), Fault> {
@@ -314,12 +314,12 @@ impl ReplicatedLog for MetadataLog {
                     self.start_offset()
                 )));
             }
-            Err(ReadError::Corrupt(what)) => return Err(Fault::corrupt(what)),
+            Err(ReadError::Corrupt(reason)) => return Err(Fault::corrupt(reason)),
         };
         let Some(file) = slice.file else {
             return Ok(Bytes::new());
         };
-        let bytes = file.read().map_err(|error| at(&self.dir, error))?;
+        let bytes = file.read().map_err(|error| io_fault(&self.dir, error))?;
         Ok(Bytes::from(bytes))
     }
 
@@ -341,7 +341,7 @@ impl ReplicatedLog for MetadataLog {
     }
 
     fn snapshot_frozen(&mut self, id: SnapshotId) {
-        self.snapshots.frozen(id);
+        self.snapshots.add_frozen(id);
     }
 
     fn size(&self) -> u64 {
@@ -353,12 +353,12 @@ impl ReplicatedLog for MetadataLog {
         // The high watermark is at least the end of the snapshot, and only segments below the log start offset are
         // deleted.
         self.log.retention(now, id.offset).map_err(log_fault)?;
-        self.snapshots.forget_before(id, now)
+        self.snapshots.remove_before(id, now)
     }
 
     fn remove_deleted(&mut self, now: Now) -> Result<(), Fault> {
         for path in self.log.take_due_deletions(now.mono) {
-            snapshots::remove_if_there(&*self.disk, &path)?;
+            snapshots::remove_if_exists(&*self.disk, &path)?;
         }
         self.snapshots.remove_deleted(now)
     }

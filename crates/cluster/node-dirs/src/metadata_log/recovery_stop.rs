@@ -10,7 +10,7 @@ use milena_disk::Disk;
 use milena_raft::Fault;
 
 use super::at;
-use super::snapshots::remove_if_there;
+use super::snapshots::remove_if_exists;
 
 /// The name of the file in the metadata partition.
 pub const RECOVERY_STOP_FILE: &str = "stopped-after-recovery";
@@ -45,7 +45,7 @@ pub fn check_recovery_stop(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
 
 /// Removes the file durably, after the log in `dir` has itself been recovered.
 pub(crate) fn clear_recovery_stop(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
-    remove_if_there(disk, &dir.join(RECOVERY_STOP_FILE))?;
+    remove_if_exists(disk, &dir.join(RECOVERY_STOP_FILE))?;
     disk.sync_dir(dir).map_err(|error| at(dir, error))
 }
 

@@ -12,7 +12,7 @@ use milena_base::{Instant, Now, Offset};
 use milena_disk::{Disk, File, OpenMode, open_empty};
 use milena_raft::{BOOTSTRAP_SNAPSHOT, Fault, OffsetAndEpoch, SnapshotId};
 
-use super::at;
+use super::io_fault;
 
 const SUFFIX: &str = ".checkpoint";
 const PART: &str = ".checkpoint.part";
@@ -62,13 +62,13 @@ impl MetadataSnapshots {
         log_start: Offset,
     ) -> Result<MetadataSnapshots, Fault> {
         let mut ids = BTreeSet::new();
-        let mut useless = Vec::new();
-        for entry in disk.list(dir).map_err(|error| at(dir, error))? {
+        let mut obsolete = Vec::new();
+        for entry in disk.list(dir).map_err(|error| io_fault(dir, error))? {
             match parse(&entry.name) {
                 Some((id, true)) if id.offset >= log_start => {
                     ids.insert(id);
                 }
-                Some(_) => useless.push(dir.join(&entry.name)),
+                Some(_) => obsolete.push(dir.join(&entry.name)),
                 None => {}
             }
         }
@@ -78,8 +78,8 @@ impl MetadataSnapshots {
                 dir.display()
             )));
         }
-        for path in useless {
-            remove_if_there(&*disk, &path)?;
+        for path in obsolete {
+            remove_if_exists(&*disk, &path)?;
         }
         Ok(MetadataSnapshots {
             disk,
@@ -98,7 +98,7 @@ impl MetadataSnapshots {
         self.dir.join(snapshot_file_name(id))
     }
 
-    pub fn frozen(&mut self, id: SnapshotId) {
+    pub fn add_frozen(&mut self, id: SnapshotId) {
         self.ids.insert(id);
     }
 
@@ -107,7 +107,7 @@ impl MetadataSnapshots {
             return Ok(None);
         }
         let path = self.path(id);
-        let stat = self.disk.stat(&path).map_err(|error| at(&path, error))?;
+        let stat = self.disk.stat(&path).map_err(|error| io_fault(&path, error))?;
         Ok(stat.map(|stat| stat.len))
     }
 
@@ -115,37 +115,37 @@ impl MetadataSnapshots {
         let path = self.path(id);
         let read = || -> io::Result<Bytes> {
             let file = self.disk.open(&path, OpenMode::Read)?;
-            let left = file.len()?.saturating_sub(position);
-            let length = left.min(max_bytes as u64) as usize;
+            let remaining = file.len()?.saturating_sub(position);
+            let length = remaining.min(max_bytes as u64) as usize;
             let mut bytes = BytesMut::zeroed(length);
             file.read_exact_at(&mut bytes, position)?;
             Ok(bytes.freeze())
         };
-        read().map_err(|error| at(&path, error))
+        read().map_err(|error| io_fault(&path, error))
     }
 
     /// Removes the snapshots before `id`. They are renamed now and deleted later.
-    pub fn forget_before(&mut self, id: SnapshotId, now: Now) -> Result<(), Fault> {
-        let kept = self.ids.split_off(&id);
-        let old = std::mem::replace(&mut self.ids, kept);
-        self.give_up(old, now)
+    pub fn remove_before(&mut self, id: SnapshotId, now: Now) -> Result<(), Fault> {
+        let retained = self.ids.split_off(&id);
+        let old = std::mem::replace(&mut self.ids, retained);
+        self.schedule_deletion(old, now)
     }
 
     /// Removes all snapshots except the bootstrap snapshot.
-    pub fn forget_all(&mut self, now: Now) -> Result<(), Fault> {
+    pub fn remove_all(&mut self, now: Now) -> Result<(), Fault> {
         let mut all = std::mem::take(&mut self.ids);
         self.ids.extend(all.take(&BOOTSTRAP_SNAPSHOT));
-        self.give_up(all, now)
+        self.schedule_deletion(all, now)
     }
 
-    fn give_up(&mut self, ids: BTreeSet<SnapshotId>, now: Now) -> Result<(), Fault> {
+    fn schedule_deletion(&mut self, ids: BTreeSet<SnapshotId>, now: Now) -> Result<(), Fault> {
         for old in ids {
             let path = self.path(old);
             let name = format!("{:020}-{:010}{DELETED}", old.offset.0, old.epoch.0);
             let renamed = self.dir.join(name);
             match self.disk.rename(&path, &renamed) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(at(&path, error)),
+                Err(error) => return Err(io_fault(&path, error)),
                 Ok(()) => self.deleted.push((now.mono + DELETE_DELAY, renamed)),
             }
         }
@@ -153,12 +153,12 @@ impl MetadataSnapshots {
     }
 
     pub fn remove_deleted(&mut self, now: Now) -> Result<(), Fault> {
-        let (due, later) = std::mem::take(&mut self.deleted)
+        let (due, pending) = std::mem::take(&mut self.deleted)
             .into_iter()
-            .partition(|(at, _)| *at <= now.mono);
-        self.deleted = later;
+            .partition(|(due_at, _)| *due_at <= now.mono);
+        self.deleted = pending;
         for (_, path) in Vec::<(Instant, PathBuf)>::into_iter(due) {
-            remove_if_there(&*self.disk, &path)?;
+            remove_if_exists(&*self.disk, &path)?;
         }
         Ok(())
     }
@@ -171,7 +171,7 @@ impl MetadataSnapshots {
     ) -> Result<(), Fault> {
         let path = part_path(&self.dir, id);
         if position == 0 {
-            self.give_up_downloads()?;
+            self.abort_downloads()?;
         }
         let mut write = || -> io::Result<()> {
             if position == 0 {
@@ -182,13 +182,13 @@ impl MetadataSnapshots {
                 None => Err(io::Error::from(io::ErrorKind::NotFound)),
             }
         };
-        write().map_err(|error| at(&path, error))
+        write().map_err(|error| io_fault(&path, error))
     }
 
     /// Removes incomplete downloads. The leader has deleted the snapshot meanwhile, or there is another leader.
-    fn give_up_downloads(&mut self) -> Result<(), Fault> {
+    fn abort_downloads(&mut self) -> Result<(), Fault> {
         for id in std::mem::take(&mut self.downloads).into_keys() {
-            remove_if_there(&*self.disk, &part_path(&self.dir, id))?;
+            remove_if_exists(&*self.disk, &part_path(&self.dir, id))?;
         }
         Ok(())
     }
@@ -197,9 +197,9 @@ impl MetadataSnapshots {
         let path = part_path(&self.dir, id);
         let Some(file) = self.downloads.remove(&id) else {
             let missing = io::Error::from(io::ErrorKind::NotFound);
-            return Err(at(&path, missing));
+            return Err(io_fault(&path, missing));
         };
-        freeze(&*self.disk, &self.dir, id, &*file).map_err(|error| at(&path, error))
+        freeze(&*self.disk, &self.dir, id, &*file).map_err(|error| io_fault(&path, error))
     }
 }
 
@@ -213,9 +213,9 @@ fn part_path(dir: &Path, id: SnapshotId) -> PathBuf {
     dir.join(format!("{:020}-{:010}{PART}", id.offset.0, id.epoch.0))
 }
 
-pub(super) fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<(), Fault> {
+pub(super) fn remove_if_exists(disk: &dyn Disk, path: &Path) -> Result<(), Fault> {
     match disk.remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(path, error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_fault(path, error)),
         _ => Ok(()),
     }
 }
@@ -256,7 +256,7 @@ impl SnapshotWriter {
             }
             disk.open(&path, OpenMode::CreateNew)
         };
-        let file = create().map_err(|error| at(&path, error))?;
+        let file = create().map_err(|error| io_fault(&path, error))?;
         Ok(SnapshotWriter {
             disk,
             dir: dir.to_path_buf(),
@@ -270,7 +270,7 @@ impl SnapshotWriter {
         let parts: Vec<&[u8]> = batches.iter().map(|batch| &batch[..]).collect();
         self.file
             .write_all_at(&parts, self.position)
-            .map_err(|error| at(&part_path(&self.dir, self.id), error))?;
+            .map_err(|error| io_fault(&part_path(&self.dir, self.id), error))?;
         self.position += parts.iter().map(|part| part.len() as u64).sum::<u64>();
         Ok(())
     }
@@ -278,7 +278,7 @@ impl SnapshotWriter {
     /// Makes the snapshot durable and complete. The caller then reports [`milena_raft::Event::SnapshotFrozen`].
     pub fn freeze(self) -> Result<SnapshotId, Fault> {
         freeze(&*self.disk, &self.dir, self.id, &*self.file)
-            .map_err(|error| at(&part_path(&self.dir, self.id), error))?;
+            .map_err(|error| io_fault(&part_path(&self.dir, self.id), error))?;
         Ok(self.id)
     }
 }

@@ -13,7 +13,7 @@ use milena_protocol::{
 use super::advance::REMOTE_METADATA_TOPIC;
 use super::logs::LogList;
 use super::read::corrupt;
-use super::{RecoveryError, refuse};
+use super::{RecoveryError, reject};
 
 /// The internal topics whose logs are compacted.
 const COMPACTED: [&str; 3] = ["__consumer_offsets", "__transaction_state", "_schemas"];
@@ -31,7 +31,7 @@ pub(super) fn adopt(image: &mut Image, lists: &[LogList]) -> Result<Vec<String>,
     let mut topics: BTreeMap<&str, BTreeMap<Uuid, Holders>> = BTreeMap::new();
     for list in lists {
         if !adoption.listed.insert(list.broker) {
-            return refuse(format!("there are two lists of broker {}", list.broker));
+            return reject(format!("there are two lists of broker {}", list.broker));
         }
         adoption.register(list.broker)?;
         for log in &list.logs {
@@ -111,7 +111,7 @@ impl Adoption<'_> {
         // A broker that was down while the topic was recreated has the old id. The lists do not show which is newer.
         let (Some((id, holders)), 1) = (ids.first_key_value(), ids.len()) else {
             let ids: Vec<String> = ids.keys().map(Uuid::to_string).collect();
-            return refuse(format!(
+            return reject(format!(
                 "the logs of topic {name} have different topic ids ({}): delete the lines of the outdated id from the lists",
                 ids.join(", ")
             ));
@@ -163,7 +163,7 @@ impl Adoption<'_> {
                 .flat_map(|topic| topic.partitions.values());
             let mut replicas = partitions.flat_map(|partition| &partition.replicas);
             if let Some(broker) = replicas.find(|broker| !self.listed.contains(broker)) {
-                return refuse(format!(
+                return reject(format!(
                     "topic {name} has another id in the lists than in the metadata, and broker {broker} has no list to show which is current: add its list, which has no logs if the broker is lost"
                 ));
             }

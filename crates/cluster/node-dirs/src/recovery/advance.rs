@@ -123,9 +123,9 @@ pub(super) fn records(
     now: Timestamp,
     epochs: Epochs,
 ) -> Result<Vec<VersionedRecord>, Fault> {
-    let stepped = image.next_producer_id.unwrap_or(0);
-    let stepped = stepped.saturating_add(PRODUCER_ID_STEP);
-    image.next_producer_id = Some(stepped.max(now.0.saturating_mul(PRODUCER_IDS_PER_MS)));
+    let advanced = image.next_producer_id.unwrap_or(0);
+    let advanced = advanced.saturating_add(PRODUCER_ID_STEP);
+    image.next_producer_id = Some(advanced.max(now.0.saturating_mul(PRODUCER_IDS_PER_MS)));
     // Controllers register again when they start, possibly at other addresses.
     image.cluster.controllers.clear();
     let records = image.to_records(image.metadata_version());

@@ -68,7 +68,7 @@ impl Generation {
     }
 
     /// The generation that the metadata records.
-    pub fn of(image: &Image) -> Option<Generation> {
+    pub fn from_image(image: &Image) -> Option<Generation> {
         let cluster = ConfigResource::default_broker();
         Generation::parse(image.configs.value(&cluster, GENERATION)?)
     }

@@ -15,9 +15,9 @@ use milena_log::names::{
 use milena_log::{PartitionDir, checkpoint, clean_shutdown, partition_metadata};
 use milena_raft::METADATA_TOPIC;
 
-use super::{RecoveryError, lock, refuse};
+use super::{RecoveryError, lock, reject};
 use crate::format::{Ensemble, verify};
-use crate::metadata_log::at;
+use crate::metadata_log::io_fault;
 
 /// The first words of a list: the name of the format and its version.
 const HEADER: &str = "milena-logs 1";
@@ -121,12 +121,12 @@ impl<'a> StoppedBroker<'a> {
         config: &NodeConfig,
     ) -> Result<StoppedBroker<'a>, RecoveryError> {
         if !config.is_broker() {
-            return refuse("this node is not a broker, so it has no partition logs");
+            return reject("this node is not a broker, so it has no partition logs");
         }
         let ensemble = Ensemble::load(disk, config.log_dirs())?;
         verify(&ensemble, None, Some(config.node_id())).map_err(RecoveryError::Rejected)?;
         if let Some(dir) = ensemble.empty.first() {
-            return refuse(format!(
+            return reject(format!(
                 "{} has no meta.properties: mount it, or remove it from log.dirs",
                 dir.display()
             ));
@@ -155,7 +155,7 @@ impl<'a> StoppedBroker<'a> {
             let Ok(topic_id) = partition_metadata::parse(&id) else {
                 // A crash can leave a new log without its topic id.
                 if self.has_records(&dir.path)? {
-                    return refuse(format!(
+                    return reject(format!(
                         "{} has records but no valid {PARTITION_METADATA}: copy that file from another partition of the topic",
                         dir.path.display()
                     ));
@@ -193,7 +193,7 @@ impl<'a> StoppedBroker<'a> {
             .windows(2)
             .find(|pair| pair[0].partition == pair[1].partition)
         {
-            return refuse(format!(
+            return reject(format!(
                 "{} and {} are logs of the same partition: move one of them out of the log directories",
                 first.path.display(),
                 second.path.display()
@@ -206,7 +206,7 @@ impl<'a> StoppedBroker<'a> {
         replaced.retain(|current| strays.iter().any(|stray| name(stray) == current.partition));
         for current in &replaced {
             if self.has_records(&current.path)? {
-                return refuse(format!(
+                return reject(format!(
                     "{} has newer records: to serve the stray log instead, move that directory out of the log directories",
                     current.path.display()
                 ));
@@ -215,11 +215,11 @@ impl<'a> StoppedBroker<'a> {
         for current in &replaced {
             let removed = self.disk.remove_dir_all(&current.path);
             let synced = removed.and_then(|()| self.disk.sync_dir(log_dir_of(&current.path)));
-            synced.map_err(|error| at(&current.path, error))?;
+            synced.map_err(|error| io_fault(&current.path, error))?;
         }
         let restore = |stray: &PartitionDir| {
             let renamed = self.rename(&stray.path, &names::directory(&name(stray)));
-            Ok(renamed.map_err(|error| at(&stray.path, error))?)
+            Ok(renamed.map_err(|error| io_fault(&stray.path, error))?)
         };
         strays.iter().map(restore).collect()
     }
@@ -240,7 +240,7 @@ impl<'a> StoppedBroker<'a> {
 
     /// The bytes of a file; none if it is missing.
     fn read(&self, path: &Path) -> Result<Vec<u8>, RecoveryError> {
-        let bytes = read_all(self.disk, path, FILE_BYTES_MAX).map_err(|error| at(path, error))?;
+        let bytes = read_all(self.disk, path, FILE_BYTES_MAX).map_err(|error| io_fault(path, error))?;
         Ok(bytes.unwrap_or_default())
     }
 
@@ -257,7 +257,7 @@ impl<'a> StoppedBroker<'a> {
 
     /// The base offset of a log's first segment.
     fn local_start(&self, dir: &Path) -> Result<Option<Offset>, RecoveryError> {
-        let entries = self.disk.list(dir).map_err(|error| at(dir, error))?;
+        let entries = self.disk.list(dir).map_err(|error| io_fault(dir, error))?;
         let bases = entries
             .iter()
             .filter_map(|entry| match FileKind::parse(&entry.name) {
@@ -269,7 +269,7 @@ impl<'a> StoppedBroker<'a> {
 
     /// Whether records were ever written to a log.
     fn has_records(&self, dir: &Path) -> Result<bool, RecoveryError> {
-        let entries = self.disk.list(dir).map_err(|error| at(dir, error))?;
+        let entries = self.disk.list(dir).map_err(|error| io_fault(dir, error))?;
         Ok(entries.iter().any(|entry| {
             matches!(FileKind::parse(&entry.name), Some((FileKind::Log, base)) if entry.len > 0 || base.0 > 0)
         }))

@@ -26,7 +26,7 @@ use milena_raft::{
 
 use crate::format::{Ensemble, verify};
 use crate::metadata_log::{
-    SnapshotWriter, at, clear_recovery_stop, metadata_partition_dir, read_quorum_state,
+    SnapshotWriter, io_fault, clear_recovery_stop, metadata_partition_dir, read_quorum_state,
     snapshot_file_name,
 };
 
@@ -55,17 +55,17 @@ impl From<Fault> for RecoveryError {
     }
 }
 
-fn refuse<T>(reason: impl Into<String>) -> Result<T, RecoveryError> {
+fn reject<T>(reason: impl Into<String>) -> Result<T, RecoveryError> {
     Err(RecoveryError::Rejected(reason.into()))
 }
 
 fn lock(disk: &dyn Disk, log_dir: &Path) -> Result<Box<dyn DirLock>, RecoveryError> {
     match disk.lock(&log_dir.join(".lock")) {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => refuse(format!(
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => reject(format!(
             "{} is in use: stop the node first",
             log_dir.display()
         )),
-        locked => Ok(locked.map_err(|error| at(log_dir, error))?),
+        locked => Ok(locked.map_err(|error| io_fault(log_dir, error))?),
     }
 }
 
@@ -95,23 +95,23 @@ impl Recovery {
     /// Locks the node's metadata directory and reads its log, without changing the log.
     pub fn inspect(disk: Arc<dyn Disk>, config: &NodeConfig) -> Result<Recovery, RecoveryError> {
         let log_dir = config.metadata_log_dir();
-        let shown = log_dir.display();
+        let path = log_dir.display();
         let ensemble = Ensemble::load(&*disk, &[log_dir.to_path_buf()])?;
         verify(&ensemble, None, Some(config.node_id())).map_err(RecoveryError::Rejected)?;
         let directory_id = ensemble.formatted.first().and_then(|(_, m)| m.directory_id);
         let (Some(cluster_id), Some(directory_id)) = (ensemble.cluster_id(), directory_id) else {
-            return refuse(format!(
-                "{shown} has no meta.properties with a cluster.id and a directory.id"
+            return reject(format!(
+                "{path} has no meta.properties with a cluster.id and a directory.id"
             ));
         };
         let lock = lock(&*disk, log_dir)?;
         let dir = metadata_partition_dir(log_dir);
-        let contents = match disk.stat(&dir).map_err(|error| at(&dir, error))? {
+        let contents = match disk.stat(&dir).map_err(|error| io_fault(&dir, error))? {
             Some(_) => read::read(&*disk, &dir)?,
             None => LogContents::default(),
         };
         if contents.image.features.metadata_version().is_none() {
-            return refuse(format!(
+            return reject(format!(
                 "the metadata log in {} is missing or empty: copy that directory from another node or from a backup",
                 dir.display()
             ));
@@ -131,7 +131,7 @@ impl Recovery {
     /// a sentence about each change.
     pub fn adopt(&mut self, lists: &[LogList]) -> Result<Vec<String>, RecoveryError> {
         if let Some(foreign) = lists.iter().find(|list| list.cluster_id != self.cluster_id) {
-            return refuse(format!(
+            return reject(format!(
                 "the list of broker {} belongs to cluster {}",
                 foreign.broker, foreign.cluster_id
             ));
@@ -166,13 +166,13 @@ impl Recovery {
         };
         let mut image = self.contents.image;
         access.apply(&mut image)?;
-        if let Some(topic) = schemas::SchemaTopic::of(config) {
+        if let Some(topic) = schemas::SchemaTopic::from_config(config) {
             topic.add(&mut image, None, now)?;
         }
         let records = advance::records(image, now, epochs)?;
         // A log directory may only contain partitions, so the copy lies inside the metadata partition.
         let copy = self.dir.join(format!("before-recovery-{}", now.0));
-        copy_files(&*self.disk, &self.dir, &copy).map_err(|error| at(&copy, error))?;
+        copy_files(&*self.disk, &self.dir, &copy).map_err(|error| io_fault(&copy, error))?;
         let disk = self.disk.clone();
         let snapshot = write_snapshot(disk, &self.dir, id, voters.as_ref(), records, now)?;
         clear_recovery_stop(&*self.disk, &self.dir)?;
@@ -185,7 +185,7 @@ impl Recovery {
 
     /// The directory id and the time separate two recoveries of one log.
     fn next_generation(&self, now: Timestamp) -> Option<Generation> {
-        let parent = Generation::of(&self.contents.image)?.id;
+        let parent = Generation::from_image(&self.contents.image)?.id;
         let mut digest = Digest::default();
         digest.bytes(&self.directory_id.0);
         digest.bytes(parent.as_bytes());
@@ -202,12 +202,12 @@ fn sole_voter(
     was_dynamic: bool,
 ) -> Result<Option<VoterSet>, RecoveryError> {
     if !config.is_controller() {
-        return refuse(
+        return reject(
             "this node is not a controller: add controller to process.roles, and a controller listener to listeners",
         );
     }
     if config.voters().iter().any(|v| v.id != config.node_id()) {
-        return refuse(
+        return reject(
             "controller.quorum.voters names other nodes: replace it by controller.quorum.bootstrap.servers with this node's address",
         );
     }
@@ -215,7 +215,7 @@ fn sole_voter(
         return Ok(None);
     }
     if image.metadata_version() < MetadataVersion::V3_9_IV0 {
-        return refuse(
+        return reject(
             "a metadata.version before 3.9 has no dynamic quorum: set controller.quorum.voters to this node alone",
         );
     }
@@ -226,10 +226,10 @@ fn sole_voter(
         port: endpoint.port,
     });
     let endpoints: Vec<Endpoint> = endpoints.collect();
-    if let Some(vague) = endpoints.iter().find(|e| e.host.is_empty() || e.port == 0) {
-        return refuse(format!(
+    if let Some(unbound) = endpoints.iter().find(|e| e.host.is_empty() || e.port == 0) {
+        return reject(format!(
             "the listener {} has no fixed host and port: add it to advertised.listeners",
-            vague.name
+            unbound.name
         ));
     }
     Ok(Some(VoterSet::new([Voter {
@@ -269,7 +269,7 @@ fn copy_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     }
     disk.create_dir_all(&partial)?;
     // The metadata log can contain passwords.
-    disk.keep_private(&partial)?;
+    disk.make_private(&partial)?;
     for entry in disk.list(from)?.iter().filter(|entry| !entry.is_dir) {
         let source = disk.open(&from.join(&entry.name), OpenMode::Read)?;
         let target = open_empty(disk, &partial.join(&entry.name))?;

@@ -14,7 +14,7 @@ use milena_raft::{
     SnapshotId, VoterSet, walk,
 };
 
-use crate::metadata_log::{at, complete_snapshot, snapshot_file_name};
+use crate::metadata_log::{io_fault, complete_snapshot, snapshot_file_name};
 
 /// The base offset and the length that precede each batch.
 const PREFIX_BYTES: usize = 12;
@@ -35,7 +35,7 @@ pub struct LogContents {
 }
 
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
-    let entries = disk.list(dir).map_err(|error| at(dir, error))?;
+    let entries = disk.list(dir).map_err(|error| io_fault(dir, error))?;
     let snapshots = entries.iter().filter_map(|e| complete_snapshot(&e.name));
     let mut reader = Reader::default();
     if let Some(id) = snapshots.max().filter(|id| *id != BOOTSTRAP_SNAPSHOT) {
@@ -51,7 +51,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<LogContents, Fault> {
     // Segments that the snapshot covers completely are not needed, so damage in them does not matter.
     let covered = segments.partition_point(|(base, _)| *base <= reader.contents.end.offset);
     for (_, path) in &segments[covered.saturating_sub(1)..] {
-        reader.contents.damage = each_batch(disk, path, |batch| reader.batch(batch))?;
+        reader.contents.damage = for_each_batch(disk, path, |batch| reader.batch(batch))?;
         if reader.contents.damage.is_some() {
             break;
         }
@@ -70,7 +70,7 @@ impl Reader {
     fn snapshot(&mut self, disk: &dyn Disk, dir: &Path, id: SnapshotId) -> Result<(), Fault> {
         let path = dir.join(snapshot_file_name(id));
         let (mut image, mut is_complete) = (Image::default(), false);
-        let damage = each_batch(disk, &path, |batch| {
+        let damage = for_each_batch(disk, &path, |batch| {
             is_complete = batch.control.contains(&ControlRecord::SnapshotFooter);
             self.control(&batch.control);
             for record in decode(&batch.values)? {
@@ -131,12 +131,12 @@ impl Reader {
 }
 
 /// Passes on the batches of a file up to the first invalid one, and returns a description of that one.
-fn each_batch(
+fn for_each_batch(
     disk: &dyn Disk,
     path: &Path,
     mut visit: impl FnMut(&MetadataBatch) -> Result<(), Fault>,
 ) -> Result<Option<String>, Fault> {
-    let io = |error| at(path, error);
+    let io = |error| io_fault(path, error);
     let file = disk.open(path, OpenMode::Read).map_err(io)?;
     let (mut position, len) = (0, file.len().map_err(io)?);
     while position < len {

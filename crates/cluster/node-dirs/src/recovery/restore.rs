@@ -12,7 +12,7 @@ use milena_raft::{OffsetAndEpoch, VoterSet};
 
 use super::schemas::SchemaTopic;
 use super::{RecoveryError, StoreAccess, advance, sole_voter, write_snapshot};
-use crate::metadata_log::{at, metadata_partition_dir};
+use crate::metadata_log::{io_fault, metadata_partition_dir};
 
 /// A new controller that will be the only voter.
 pub struct RestoredQuorum {
@@ -31,7 +31,7 @@ impl RestoredQuorum {
         Ok(RestoredQuorum {
             log_dir: config.metadata_log_dir().to_owned(),
             voters: sole_voter(config, image, directory_id, false)?,
-            schema_topic: SchemaTopic::of(config),
+            schema_topic: SchemaTopic::from_config(config),
         })
     }
 
@@ -62,10 +62,10 @@ impl RestoredQuorum {
         let dir = metadata_partition_dir(&self.log_dir);
         let created = disk
             .create_dir_all(&dir)
-            .and_then(|()| disk.keep_private(&dir));
+            .and_then(|()| disk.make_private(&dir));
         created
             .and_then(|()| disk.sync_dir(&self.log_dir))
-            .map_err(|error| at(&dir, error))?;
+            .map_err(|error| io_fault(&dir, error))?;
         write_snapshot(disk, &dir, id, self.voters.as_ref(), records, now)?;
         Ok(())
     }

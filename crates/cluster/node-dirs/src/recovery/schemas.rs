@@ -16,7 +16,7 @@ pub(super) struct SchemaTopic {
 }
 
 impl SchemaTopic {
-    pub fn of(config: &NodeConfig) -> Option<SchemaTopic> {
+    pub fn from_config(config: &NodeConfig) -> Option<SchemaTopic> {
         let listener = config.text("schema.registry.listener");
         listener.filter(|listener| !listener.trim().is_empty())?;
         Some(SchemaTopic {

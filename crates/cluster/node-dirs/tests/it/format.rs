@@ -15,7 +15,7 @@ fn disk() -> Arc<dyn Disk> {
     Arc::new(SimDisk::new(1))
 }
 
-fn formatted(disk: &Arc<dyn Disk>, request: &FormatRequest) -> Result<Vec<String>, String> {
+fn format_lines(disk: &Arc<dyn Disk>, request: &FormatRequest) -> Result<Vec<String>, String> {
     format(
         disk,
         request,
@@ -36,7 +36,7 @@ fn checkpoint_size(disk: &Arc<dyn Disk>, dir: &Path) -> Option<u64> {
 #[test]
 fn static_voters() {
     let (disk, dir) = (disk(), Path::new("/data"));
-    let lines = formatted(&disk, &request(dir, InitialControllers::Unspecified)).unwrap();
+    let lines = format_lines(&disk, &request(dir, InitialControllers::Unspecified)).unwrap();
     assert_eq!(
         lines,
         [
@@ -91,7 +91,7 @@ fn static_voters() {
 #[test]
 fn a_standalone_voter_uses_its_own_directory_id() {
     let (disk, dir) = (disk(), Path::new("/deep/er/data"));
-    let lines = formatted(&disk, &request(dir, InitialControllers::Standalone)).unwrap();
+    let lines = format_lines(&disk, &request(dir, InitialControllers::Standalone)).unwrap();
     assert!(lines[1].starts_with("Formatting dynamic metadata voter directory /deep/er/data/one"));
     assert_eq!(checkpoint_size(&disk, dir), Some(494));
     let replica = Replica::open(&disk, dir, 1 << 20, at(0)).unwrap();
@@ -107,36 +107,36 @@ fn a_standalone_voter_uses_its_own_directory_id() {
 #[test]
 fn formatted_directories_are_not_modified() {
     let (disk, dir) = (disk(), Path::new("/data"));
-    let mut again = request(dir, InitialControllers::Standalone);
-    formatted(&disk, &again).unwrap();
+    let mut repeated = request(dir, InitialControllers::Standalone);
+    format_lines(&disk, &repeated).unwrap();
     let id = directory_id(&*disk, &dir.join("one"));
-    let refused = formatted(&disk, &again).unwrap_err();
+    let error = format_lines(&disk, &repeated).unwrap_err();
     assert_eq!(
-        refused,
+        error,
         "Log directory /data/one is already formatted. Use --ignore-formatted to ignore this directory and format the others."
     );
-    again.ignore_formatted = true;
-    let lines = formatted(&disk, &again).unwrap();
+    repeated.ignore_formatted = true;
+    let lines = format_lines(&disk, &repeated).unwrap();
     assert_eq!(lines, ["All of the log directories are already formatted."]);
     disk.remove_dir_all(&dir.join("two")).unwrap();
-    let lines = formatted(&disk, &again).unwrap();
+    let lines = format_lines(&disk, &repeated).unwrap();
     assert_eq!(
         lines[1..],
         ["Formatting data directory /data/two with metadata.version 4.4-IV2."]
     );
     assert_eq!(directory_id(&*disk, &dir.join("one")), id);
-    again.cluster_id = "another".to_owned();
-    let refused = formatted(&disk, &again).unwrap_err();
+    repeated.cluster_id = "another".to_owned();
+    let error = format_lines(&disk, &repeated).unwrap_err();
     assert!(
-        refused.contains("Expected another, but read AAAAAAAAAAAAAAAAAAABzg"),
-        "{refused}"
+        error.contains("Expected another, but read AAAAAAAAAAAAAAAAAAABzg"),
+        "{error}"
     );
-    again.cluster_id = crate::replica::CLUSTER.to_owned();
-    again.node = BrokerId(2);
-    let refused = formatted(&disk, &again).unwrap_err();
+    repeated.cluster_id = crate::replica::CLUSTER.to_owned();
+    repeated.node = BrokerId(2);
+    let error = format_lines(&disk, &repeated).unwrap_err();
     assert!(
-        refused.starts_with("Stored node id 1 doesn't match"),
-        "{refused}"
+        error.starts_with("Stored node id 1 doesn't match"),
+        "{error}"
     );
 }
 
@@ -147,44 +147,44 @@ fn incompatible_flags_are_rejected() {
         let disk = disk();
         let mut request = request(dir, InitialControllers::Standalone);
         change(&mut request);
-        let refused = formatted(&disk, &request).unwrap_err();
+        let error = format_lines(&disk, &request).unwrap_err();
         assert_eq!(disk.stat(dir).unwrap(), None, "nothing was written");
-        refused
+        error
     };
-    let refused = with(|r| r.has_static_voters = true);
+    let error = with(|r| r.has_static_voters = true);
     assert!(
-        refused.starts_with("You cannot specify controller.quorum.voters"),
-        "{refused}"
+        error.starts_with("You cannot specify controller.quorum.voters"),
+        "{error}"
     );
-    let refused = with(|r| r.is_controller = false);
-    assert_eq!(refused, "You can only use --standalone on a controller.");
-    let refused = with(|r| r.initial_controllers = InitialControllers::Unspecified);
+    let error = with(|r| r.is_controller = false);
+    assert_eq!(error, "You can only use --standalone on a controller.");
+    let error = with(|r| r.initial_controllers = InitialControllers::Unspecified);
     assert!(
-        refused.starts_with("Because controller.quorum.voters is not set"),
-        "{refused}"
+        error.starts_with("Because controller.quorum.voters is not set"),
+        "{error}"
     );
-    let refused = with(|r| r.release_version = Some("9.9".to_owned()));
+    let error = with(|r| r.release_version = Some("9.9".to_owned()));
     assert!(
-        refused.starts_with("Unknown metadata.version '9.9'."),
-        "{refused}"
+        error.starts_with("Unknown metadata.version '9.9'."),
+        "{error}"
     );
-    let refused = with(|r| {
+    let error = with(|r| {
         r.release_version = Some("3.4".to_owned());
         r.scram = vec!["SCRAM-SHA-256=[name=a,password=b]".to_owned()];
     });
-    assert!(refused.starts_with("SCRAM is only supported"), "{refused}");
+    assert!(error.starts_with("SCRAM is only supported"), "{error}");
 }
 
 #[test]
 fn no_initial_controllers_writes_kraft_version_without_voters() {
     let (disk, dir) = (disk(), Path::new("/data"));
-    formatted(&disk, &request(dir, InitialControllers::None)).unwrap();
+    format_lines(&disk, &request(dir, InitialControllers::None)).unwrap();
     // Header and KRaftVersion, 99 bytes, as Apache Kafka writes them.
     assert_eq!(checkpoint_size(&disk, dir), Some(99 + 253 + 75));
     let listed = "1@127.0.0.1:29193:uPYOdvyMTbiwS7CT1Juthg,2@localhost:9:hF4SXCrPyl2i6YyEf8gAKg";
     let other = Path::new("/other");
     let listed = request(other, InitialControllers::Listed(listed.to_owned()));
-    formatted(&disk, &listed).unwrap();
+    format_lines(&disk, &listed).unwrap();
     assert_eq!(checkpoint_size(&disk, other), Some(218 + 253 + 75));
     let id = directory_id(&*disk, &other.join("one"));
     assert_eq!(id.to_string(), "uPYOdvyMTbiwS7CT1Juthg");
@@ -196,23 +196,23 @@ fn a_broker_has_no_bootstrap_snapshot() {
     let mut broker = request(dir, InitialControllers::Unspecified);
     broker.is_controller = false;
     broker.has_static_voters = false;
-    let done = format(&disk, &broker, &mut Prng::new(7), Timestamp(1)).unwrap();
-    assert_eq!(done.directories[0].1, DirectoryType::StaticMetadata);
+    let result = format(&disk, &broker, &mut Prng::new(7), Timestamp(1)).unwrap();
+    assert_eq!(result.directories[0].1, DirectoryType::StaticMetadata);
     assert_eq!(checkpoint_size(&disk, dir), None);
 }
 
 #[test]
 fn a_legacy_bootstrap_file_is_read() {
     let (disk, dir) = (disk(), Path::new("/data"));
-    formatted(&disk, &request(dir, InitialControllers::Unspecified)).unwrap();
-    let one = dir.join("one");
-    let snapshot = one.join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
+    format_lines(&disk, &request(dir, InitialControllers::Unspecified)).unwrap();
+    let first_dir = dir.join("one");
+    let snapshot = first_dir.join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
     let bytes = read_all(&*disk, &snapshot, 1000).unwrap().unwrap();
     disk.remove_file(&snapshot).unwrap();
-    assert!(bootstrap_records(&*disk, &one).unwrap().is_empty());
+    assert!(bootstrap_records(&*disk, &first_dir).unwrap().is_empty());
     let file = disk
-        .open(&one.join("bootstrap.checkpoint"), OpenMode::Create)
+        .open(&first_dir.join("bootstrap.checkpoint"), OpenMode::Create)
         .unwrap();
     file.write_all_at(&[&bytes], 0).unwrap();
-    assert_eq!(bootstrap_records(&*disk, &one).unwrap().len(), 6);
+    assert_eq!(bootstrap_records(&*disk, &first_dir).unwrap().len(), 6);
 }

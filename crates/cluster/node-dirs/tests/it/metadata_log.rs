@@ -184,8 +184,8 @@ fn a_full_disk_is_not_fatal() {
     replica.append(&[value(0)], at(0)).unwrap();
     sim.set_quota(Some(1));
     let big: Vec<Bytes> = (0..200).map(value).collect();
-    let refused = replica.append(&big, at(1));
-    assert!(matches!(refused, Err(AppendError::Full(_))), "{refused:?}");
+    let result = replica.append(&big, at(1));
+    assert!(matches!(result, Err(AppendError::Full(_))), "{result:?}");
     sim.set_quota(None);
     replica.append(&[value(1)], at(2)).unwrap();
     let values = replica.values();

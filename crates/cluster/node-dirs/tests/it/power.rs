@@ -24,7 +24,7 @@ fn disk_of(sim: &SimDisk) -> Arc<dyn Disk> {
     Arc::new(sim.clone())
 }
 
-fn format_it(sim: &SimDisk, seed: u64) -> Result<(), String> {
+fn format_disk(sim: &SimDisk, seed: u64) -> Result<(), String> {
     let mut request = request(Path::new(DIR), InitialControllers::Standalone);
     request.ignore_formatted = true;
     format(&disk_of(sim), &request, &mut Prng::new(seed), Timestamp(1))
@@ -34,21 +34,21 @@ fn format_it(sim: &SimDisk, seed: u64) -> Result<(), String> {
 
 #[test]
 fn formatting_survives_power_cuts() {
-    let whole = SimDisk::new(1);
-    format_it(&whole, 1).unwrap();
-    let changes = whole.mutations();
-    assert!(changes > 10);
-    for point in 1..=changes {
+    let baseline = SimDisk::new(1);
+    format_disk(&baseline, 1).unwrap();
+    let writes = baseline.mutations();
+    assert!(writes > 10);
+    for point in 1..=writes {
         for outcome in 0..outcomes() {
             let sim = SimDisk::new(point * 100 + outcome);
             sim.crash_at(point);
-            let crashed = format_it(&sim, 1).is_err();
+            let crashed = format_disk(&sim, 1).is_err();
             sim.power_cut();
             // A directory is either completely formatted or can be formatted again.
-            format_it(&sim, 2).unwrap_or_else(|reason| panic!("{point}: {reason}"));
+            format_disk(&sim, 2).unwrap_or_else(|reason| panic!("{point}: {reason}"));
             let replica = Replica::open(&disk_of(&sim), Path::new(DIR), 1 << 20, at(0));
             let replica = replica.unwrap_or_else(|fault| panic!("{point}: {fault}"));
-            assert!(crashed, "{point} of {changes}");
+            assert!(crashed, "{point} of {writes}");
             assert_eq!(replica.raft.voters().len(), 1, "{point}");
             assert!(replica.active.is_some(), "{point}");
         }
@@ -65,22 +65,22 @@ struct Acknowledged {
 }
 
 /// Runs a node until the power cut causes the first error.
-fn live(sim: &SimDisk, promised: &mut Acknowledged, clock: u64) -> Result<(), Fault> {
+fn run_node(sim: &SimDisk, acknowledged: &mut Acknowledged, clock: u64) -> Result<(), Fault> {
     let disk = disk_of(sim);
     let mut replica = Replica::open(&disk, Path::new(DIR), 1500, at(clock))?;
-    check(&replica, promised, sim);
+    check(&replica, acknowledged, sim);
     let epoch = replica.active.expect("a lone voter is active at once");
-    assert!(promised.epochs.insert(epoch), "epoch {epoch} is led twice");
+    assert!(acknowledged.epochs.insert(epoch), "epoch {epoch} is led twice");
     for round in 0..30u64 {
         let value = Bytes::from(format!("{clock}.{round:>90}"));
-        promised.last = Some(value.clone());
+        acknowledged.last = Some(value.clone());
         match replica.append(std::slice::from_ref(&value), at(clock + round)) {
-            Ok(at) => assert!(at.last < replica.committed, "appended, flushed, committed"),
+            Ok(appended) => assert!(appended.last < replica.committed, "appended, flushed, committed"),
             Err(AppendError::Fault(fault) | AppendError::Full(fault)) => return Err(fault),
             Err(other) => panic!("{other:?}"),
         }
-        promised.values.push(value);
-        promised.last = None;
+        acknowledged.values.push(value);
+        acknowledged.last = None;
         if round % 10 == 9 {
             replica.snapshot(at(clock + round))?;
         }
@@ -95,50 +95,50 @@ fn live(sim: &SimDisk, promised: &mut Acknowledged, clock: u64) -> Result<(), Fa
     Ok(())
 }
 
-fn check(replica: &Replica, promised: &mut Acknowledged, sim: &SimDisk) {
+fn check(replica: &Replica, acknowledged: &mut Acknowledged, sim: &SimDisk) {
     let mut values = replica.values();
     values.drain(..6);
-    let kept = values.len() - promised.values.len();
+    let unacknowledged = values.len() - acknowledged.values.len();
     assert!(
-        kept <= 1,
+        unacknowledged <= 1,
         "{} values, {} promised",
         values.len(),
-        promised.values.len()
+        acknowledged.values.len()
     );
     assert_eq!(
-        values[..promised.values.len()],
-        promised.values,
+        values[..acknowledged.values.len()],
+        acknowledged.values,
         "{:?}",
         sim.crashed()
     );
-    if kept == 1 {
-        assert_eq!(values.last(), promised.last.as_ref());
-        promised.values = values;
+    if unacknowledged == 1 {
+        assert_eq!(values.last(), acknowledged.last.as_ref());
+        acknowledged.values = values;
     }
-    promised.last = None;
+    acknowledged.last = None;
 }
 
 #[test]
 fn a_running_node_survives_power_cuts() {
-    let born = SimDisk::new(1);
-    format_it(&born, 1).unwrap();
-    let whole = born.fork(1);
-    let before = whole.mutations();
-    live(&whole, &mut Acknowledged::default(), 0).unwrap();
-    let changes = whole.mutations() - before;
-    assert!(changes > 200, "{changes}");
-    for point in 1..=changes {
+    let formatted = SimDisk::new(1);
+    format_disk(&formatted, 1).unwrap();
+    let baseline = formatted.fork(1);
+    let before = baseline.mutations();
+    run_node(&baseline, &mut Acknowledged::default(), 0).unwrap();
+    let writes = baseline.mutations() - before;
+    assert!(writes > 200, "{writes}");
+    for point in 1..=writes {
         for outcome in 0..outcomes() {
-            let sim = born.fork(point * 100 + outcome);
-            let mut promised = Acknowledged::default();
+            let sim = formatted.fork(point * 100 + outcome);
+            let mut acknowledged = Acknowledged::default();
             sim.crash_at(point);
-            live(&sim, &mut promised, 0).unwrap_err();
+            run_node(&sim, &mut acknowledged, 0).unwrap_err();
             sim.power_cut();
             // Cut the power again during recovery.
             sim.crash_at(point % 23 + 1);
-            let _ = live(&sim, &mut promised, 1_000_000);
+            let _ = run_node(&sim, &mut acknowledged, 1_000_000);
             sim.power_cut();
-            live(&sim, &mut promised, 2_000_000)
+            run_node(&sim, &mut acknowledged, 2_000_000)
                 .unwrap_or_else(|fault| panic!("point {point}, outcome {outcome}: {fault}"));
         }
     }

@@ -20,10 +20,10 @@ use crate::replica::{Replica, at, request};
 const PARTITION: &str = "/data/one/__cluster_metadata-0";
 const TOPIC: milena_base::Uuid = milena_base::Uuid([9; 16]);
 
-fn config(more: &str) -> NodeConfig {
+fn config(extra: &str) -> NodeConfig {
     let text = format!(
         "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://restored:9093\nlog.dirs=/data/one\n\
-         controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=restored:9093\n{more}"
+         controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=restored:9093\n{extra}"
     );
     let properties = Properties::parse(text.as_bytes()).unwrap();
     NodeConfig::from_properties(&properties).unwrap().0
@@ -38,7 +38,7 @@ fn stopped_controller() -> SimDisk {
     stopped_controller_with(&[])
 }
 
-fn stopped_controller_with(more: &[MetadataRecord]) -> SimDisk {
+fn stopped_controller_with(extra: &[MetadataRecord]) -> SimDisk {
     let sim = SimDisk::new(1);
     let (disk, dir) = (shared(&sim), Path::new("/data"));
     let request = request(dir, InitialControllers::Standalone);
@@ -59,7 +59,7 @@ fn stopped_controller_with(more: &[MetadataRecord]) -> SimDisk {
     let mut replica = Replica::open(&disk, dir, 1 << 20, at(0)).unwrap();
     let bootstrap = bootstrap_records(&*disk, &dir.join("one")).unwrap();
     replica.append(&bootstrap, at(1)).unwrap();
-    let records = [&[topic, partition], more].concat();
+    let records = [&[topic, partition], extra].concat();
     let values: Vec<_> = records
         .iter()
         .map(|record| record.encode(0).unwrap())
@@ -156,8 +156,8 @@ fn a_damaged_log_is_reported_and_not_truncated() {
 fn other_static_voters_are_refused() {
     let config = config("controller.quorum.voters=1@restored:9093,2@other:9093");
     let recovery = Recovery::inspect(shared(&stopped_controller()), &config).unwrap();
-    let refused = recovery.apply(&config, Timestamp(5)).unwrap_err();
-    assert!(refused.to_string().contains("names other nodes"));
+    let error = recovery.apply(&config, Timestamp(5)).unwrap_err();
+    assert!(error.to_string().contains("names other nodes"));
 }
 
 fn image_of(sim: &SimDisk) -> Image {
@@ -226,7 +226,7 @@ fn each_recovery_begins_its_own_generation() {
     let [first, second] = [5, 6].map(|now| {
         let sim = backup.fork(1);
         recover(&sim, now).unwrap();
-        Generation::of(&image_of(&sim)).unwrap()
+        Generation::from_image(&image_of(&sim)).unwrap()
     });
     assert!(first.is_child_of(&parent.id) && second.is_child_of(&parent.id));
     assert!(first.id != second.id && first.origin == Origin::Recovered);
@@ -325,10 +325,10 @@ fn a_log_that_starts_before_its_first_segment_is_listed_as_tiered() {
 
 #[test]
 fn a_recreated_topic_is_replaced_only_if_the_lists_prove_it() {
-    let refusal = |lists| adopt(lists).unwrap_err().to_string();
-    assert!(refusal(&[(1, "t 0 U 0\n"), (2, "t 0 T 0\n")]).contains("different topic ids"));
-    assert!(refusal(&[(1, "t 0 U 0\n")]).contains("broker 2 has no list"));
-    assert!(refusal(&[(1, ""), (1, "")]).contains("two lists"));
+    let rejection = |lists| adopt(lists).unwrap_err().to_string();
+    assert!(rejection(&[(1, "t 0 U 0\n"), (2, "t 0 T 0\n")]).contains("different topic ids"));
+    assert!(rejection(&[(1, "t 0 U 0\n")]).contains("broker 2 has no list"));
+    assert!(rejection(&[(1, ""), (1, "")]).contains("two lists"));
     let image = adopt(&[(1, "t 0 U 0\n"), (2, "")]).unwrap();
     assert_ne!(image.topics.id("t"), Some(TOPIC));
 }

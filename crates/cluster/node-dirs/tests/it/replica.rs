@@ -97,11 +97,11 @@ impl Replica {
             committed: Offset::ZERO,
             active: None,
         };
-        replica.carry_out(effects, now)?;
+        replica.execute(effects, now)?;
         Ok(replica)
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>, now: Now) -> Result<(), Fault> {
+    fn execute(&mut self, effects: Vec<Effect>, now: Now) -> Result<(), Fault> {
         let mut flush = false;
         for effect in effects {
             match effect {
@@ -119,7 +119,7 @@ impl Replica {
         if flush {
             let mut effects = Vec::new();
             self.raft.flush(now, &mut effects)?;
-            self.carry_out(effects, now)?;
+            self.execute(effects, now)?;
         }
         Ok(())
     }
@@ -128,7 +128,7 @@ impl Replica {
         let mut effects = Vec::new();
         let epoch = self.active.expect("a lone voter is active at once");
         let appended = self.raft.append(epoch, values, now, &mut effects)?;
-        self.carry_out(effects, now)?;
+        self.execute(effects, now)?;
         Ok(appended)
     }
 
@@ -150,7 +150,7 @@ impl Replica {
         let mut effects = Vec::new();
         self.raft
             .step(Event::SnapshotFrozen(id), now, &mut effects)?;
-        self.carry_out(effects, now)?;
+        self.execute(effects, now)?;
         Ok(id)
     }
 

@@ -26,8 +26,8 @@ impl Raft {
         if !known {
             return every_partition_unknown(request);
         }
-        let leads = matches!(self.role, Role::Leader(_));
-        let (partition, nodes) = if leads {
+        let is_leader = matches!(self.role, Role::Leader(_));
+        let (partition, nodes) = if is_leader {
             (
                 self.quorum_partition(version, now),
                 self.quorum_nodes(version),

@@ -55,33 +55,33 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<bool, Fault> {
         let end = self.log.end_offset();
-        let Some(theirs) = batches
+        let Some(remote) = batches
             .first()
             .filter(|batch| batch.header().base_offset() < end)
         else {
             return Ok(true);
         };
-        let ours = self.last_batch()?;
-        if ours.as_ref().map(ValidBatch::to_bytes) == Some(theirs.to_bytes()) {
+        let local = self.last_batch()?;
+        if local.as_ref().map(ValidBatch::to_bytes) == Some(remote.to_bytes()) {
             batches.remove(0);
             self.set_last_batch_matches(true);
             return Ok(true);
         }
-        let (theirs, ours) = (theirs.header(), ours.map(|ours| *ours.header()));
-        let at = match ours {
-            Some(ours)
-                if ours.base_offset() == theirs.base_offset()
-                    && ours.leader_epoch() < theirs.leader_epoch() =>
+        let (remote, local) = (remote.header(), local.map(|local| *local.header()));
+        let at = match local {
+            Some(local)
+                if local.base_offset() == remote.base_offset()
+                    && local.leader_epoch() < remote.leader_epoch() =>
             {
-                ours.base_offset()
+                local.base_offset()
             }
-            Some(ours) => {
+            Some(local) => {
                 reached("a metadata epoch was used twice");
-                self.start_of(ours.leader_epoch()).min(ours.base_offset())
+                self.start_of(local.leader_epoch()).min(local.base_offset())
             }
             None => Offset::ZERO,
         };
-        self.cut(at, now, out)?;
+        self.truncate_log(at, now, out)?;
         Ok(false)
     }
 
@@ -95,27 +95,27 @@ impl Raft {
     /// Truncates the log to the point where it diverges from the leader's, according to the leader epochs.
     pub(super) fn truncate_to(
         &mut self,
-        leaders: OffsetAndEpoch,
+        leader_end: OffsetAndEpoch,
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
-        self.check_leader_is_recovered(leaders.epoch)?;
-        let here = self.log.end_offset_for_epoch(leaders.epoch);
-        let offset = if leaders.epoch == Epoch::ZERO {
-            leaders.offset.min(self.log.end_offset())
-        } else if here.epoch == leaders.epoch {
-            here.offset.min(leaders.offset)
+        self.check_leader_is_recovered(leader_end.epoch)?;
+        let local = self.log.end_offset_for_epoch(leader_end.epoch);
+        let offset = if leader_end.epoch == Epoch::ZERO {
+            leader_end.offset.min(self.log.end_offset())
+        } else if local.epoch == leader_end.epoch {
+            local.offset.min(leader_end.offset)
         } else {
-            here.offset
+            local.offset
         };
         // The leader has lost committed records. What it wrote since then in the same epoch differs from this log, so
         // the whole epoch is truncated.
-        let offset = if offset < self.committed_here() {
-            self.start_of(leaders.epoch).min(offset)
+        let offset = if offset < self.local_committed_offset() {
+            self.start_of(leader_end.epoch).min(offset)
         } else {
             offset
         };
-        self.cut(offset, now, out)
+        self.truncate_log(offset, now, out)
     }
 
     fn start_of(&self, epoch: Epoch) -> Offset {
@@ -124,7 +124,7 @@ impl Raft {
     }
 
     /// All records below this offset were committed, as far as this replica knows.
-    fn committed_here(&self) -> Offset {
+    fn local_committed_offset(&self) -> Offset {
         match self.high_watermark {
             Some(high_watermark) => high_watermark,
             // A single voter sends only committed records, except after a power cut.
@@ -152,17 +152,17 @@ impl Raft {
         if id > self.end() {
             Ok(())
         } else {
-            self.cut(Offset::ZERO, now, out)
+            self.truncate_log(Offset::ZERO, now, out)
         }
     }
 
     /// Removes the records from `at` on. If a snapshot holds some of them, the whole log is removed.
-    fn cut(&mut self, at: Offset, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
+    fn truncate_log(&mut self, at: Offset, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         let end = self.log.end_offset();
         if at < end {
             reached("a metadata follower truncates records that its leader does not have");
         }
-        let committed = self.committed_here();
+        let committed = self.local_committed_offset();
         if at < self.snapshot_end() || at < self.log.start_offset() {
             reached("the leader has lost records that a metadata snapshot of this node holds");
             self.log.clear(now)?;
@@ -189,8 +189,8 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
-        let leads = matches!(self.role, Role::Leader(_));
-        if leads && epoch > self.epoch && epoch <= EPOCH_MAX {
+        let is_leader = matches!(self.role, Role::Leader(_));
+        if is_leader && epoch > self.epoch && epoch <= EPOCH_MAX {
             reached("a follower knows a later epoch than its leader");
             self.become_unattached(epoch, now, out)?;
         }

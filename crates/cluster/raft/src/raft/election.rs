@@ -32,7 +32,7 @@ impl Raft {
             _ => 0,
         };
         let fetch_until = match &self.role {
-            Role::Follower(role) => role.given_up_until,
+            Role::Follower(role) => role.leader_lost_until,
             _ => None,
         };
         let voted = self.role.voted();
@@ -153,7 +153,7 @@ impl Raft {
         let (leader, voted) = (role.leader.clone(), role.voted);
         let fetch_until = role.fetch_until.filter(|until| *until > now.mono);
         let mut role = match leader {
-            Some(leader) => self.follower(leader, voted, now.mono),
+            Some(leader) => self.follower_role(leader, voted, now.mono),
             None => Role::Unattached(Unattached {
                 leader: None,
                 voted,
@@ -165,7 +165,7 @@ impl Raft {
                 reached("a lost pre-vote goes back to the fetch timeout that still runs");
                 follower.fetch_at = until;
             }
-            follower.given_up_until = Some(follower.fetch_at);
+            follower.leader_lost_until = Some(follower.fetch_at);
         }
         self.become_role(role, out)
     }
@@ -189,11 +189,11 @@ impl Raft {
     }
 
     fn send_votes(&mut self, pre_vote: bool, now: Now, out: &mut Vec<Effect>) {
-        let open = match &self.role {
+        let pending = match &self.role {
             Role::Prospective(role) | Role::Candidate(role) => self.pending_voters(role),
             _ => return,
         };
-        for peer in open
+        for peer in pending
             .into_iter()
             .filter_map(|id| self.voter_peer(id))
             .collect::<Vec<_>>()
@@ -264,11 +264,11 @@ impl Raft {
         let Some(offset) = self.control.voters_offset().filter(|_| version > 0) else {
             return Vec::new();
         };
-        let (voters, own) = (self.control.voters(), self.config.voter());
-        if offset >= Offset::ZERO && voters.get(self.config.node) == Some(&own) {
+        let (voters, local_voter) = (self.control.voters(), self.config.voter());
+        if offset >= Offset::ZERO && voters.get(self.config.node) == Some(&local_voter) {
             return Vec::new();
         }
-        let Some(updated) = voters.with_updated(own) else {
+        let Some(updated) = voters.with_updated(local_voter) else {
             return Vec::new();
         };
         vec![
@@ -285,7 +285,7 @@ impl Raft {
     ) -> Result<VoteResponse, Fault> {
         let requested = match self.vote_partition(&request) {
             Ok(partition) => partition.clone(),
-            Err(error) => return Ok(self.vote_refused(error)),
+            Err(error) => return Ok(self.vote_error(error)),
         };
         let epoch = Epoch(requested.replica_epoch);
         let last = OffsetAndEpoch::new(requested.last_offset, requested.last_offset_epoch);
@@ -302,7 +302,7 @@ impl Raft {
         if epoch > self.epoch {
             self.become_unattached(epoch, now, out)?;
         }
-        if !self.is_meant(request.voter_id, requested.voter_directory_id) {
+        if !self.is_addressed_to_self(request.voter_id, requested.voter_directory_id) {
             return Ok(self.vote_response(ErrorCode::InvalidVoterKey, false));
         }
         let candidate = ReplicaKey::new(BrokerId(requested.replica_id), requested.replica_directory_id);
@@ -345,7 +345,7 @@ impl Raft {
             return Ok(false);
         }
         if let Role::Follower(role) = &self.role
-            && role.given_up_until.is_some()
+            && role.leader_lost_until.is_some()
         {
             self.become_prospective(Some(role.leader.clone()), now, out)?;
         }
@@ -364,12 +364,12 @@ impl Raft {
     /// voter is always preferred.
     fn has_precedence_over(&self, other: BrokerId) -> bool {
         let voters = self.control.voters();
-        let place = |id| {
-            let place = voters.ids().position(|voter| voter == id)?;
-            Some((place + self.epoch.0.unsigned_abs() as usize) % voters.len())
+        let position = |id| {
+            let position = voters.ids().position(|voter| voter == id)?;
+            Some((position + self.epoch.0.unsigned_abs() as usize) % voters.len())
         };
-        match (place(self.config.node), place(other)) {
-            (Some(own), Some(others)) => own < others,
+        match (position(self.config.node), position(other)) {
+            (Some(local), Some(remote)) => local < remote,
             _ => false,
         }
     }
@@ -411,7 +411,7 @@ impl Raft {
         self.become_role(role, out)
     }
 
-    fn vote_refused(&self, error: ErrorCode) -> VoteResponse {
+    fn vote_error(&self, error: ErrorCode) -> VoteResponse {
         VoteResponse {
             error_code: error.code(),
             ..VoteResponse::default()
@@ -444,7 +444,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_vote_response(&mut self, from: BrokerId, granted: bool) {
+    pub(super) fn record_vote(&mut self, from: BrokerId, granted: bool) {
         if let Role::Prospective(role) | Role::Candidate(role) = &mut self.role {
             if granted {
                 role.granted.insert(from)

@@ -17,7 +17,7 @@ use crate::voters::ReplicaKey;
 impl Raft {
     /// Updates the leader and epoch from a message. Returns `false` and ignores a message that contradicts the known
     /// leader of this epoch.
-    pub(super) fn learn(
+    pub(super) fn update_leader_and_epoch(
         &mut self,
         epoch: Epoch,
         leader: Option<BrokerId>,
@@ -57,13 +57,13 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<BeginQuorumEpochResponse, Fault> {
         if let Err(error) = self.check_cluster(request.cluster_id.as_deref()) {
-            return Ok(begin_refused(error));
+            return Ok(begin_error(error));
         }
         let Some(requested) = begin_partition(&request) else {
-            return Ok(begin_refused(ErrorCode::InvalidRequest));
+            return Ok(begin_error(ErrorCode::InvalidRequest));
         };
         let (epoch, leader) = (Epoch(requested.leader_epoch), BrokerId(requested.leader_id));
-        if let Some(error) = self.refuse_from_voter(leader, epoch) {
+        if let Some(error) = self.leader_request_error(leader, epoch) {
             return Ok(self.begin_response(error));
         }
         let endpoint = request
@@ -75,11 +75,11 @@ impl Raft {
             host: endpoint.host.to_string(),
             port: endpoint.port,
         });
-        if !self.learn(epoch, Some(leader), endpoint, now, out)? {
+        if !self.update_leader_and_epoch(epoch, Some(leader), endpoint, now, out)? {
             return Ok(self.begin_response(ErrorCode::InvalidRequest));
         }
-        let meant = self.is_meant(request.voter_id, requested.voter_directory_id);
-        let error = if meant {
+        let is_addressed = self.is_addressed_to_self(request.voter_id, requested.voter_directory_id);
+        let error = if is_addressed {
             ErrorCode::None
         } else {
             ErrorCode::InvalidVoterKey
@@ -114,12 +114,12 @@ impl Raft {
 
     /// Announces this replica's leadership to the other voters.
     pub(super) fn send_begin_quorum(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let own = self.config.node;
+        let local = self.config.node;
         let others: Vec<BrokerId> = self
             .control
             .voters()
             .ids()
-            .filter(|&id| id != own)
+            .filter(|&id| id != local)
             .collect();
         for id in others {
             let Some(peer) = self.voter_peer(id) else {
@@ -161,13 +161,13 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<EndQuorumEpochResponse, Fault> {
         if let Err(error) = self.check_cluster(request.cluster_id.as_deref()) {
-            return Ok(end_refused(error));
+            return Ok(end_error(error));
         }
         let Some(requested) = end_partition(&request) else {
-            return Ok(end_refused(ErrorCode::InvalidRequest));
+            return Ok(end_error(ErrorCode::InvalidRequest));
         };
         let (epoch, leader) = (Epoch(requested.leader_epoch), BrokerId(requested.leader_id));
-        if let Some(error) = self.refuse_from_voter(leader, epoch) {
+        if let Some(error) = self.leader_request_error(leader, epoch) {
             return Ok(self.end_response(error));
         }
         let endpoint = request
@@ -179,10 +179,10 @@ impl Raft {
             host: endpoint.host.to_string(),
             port: endpoint.port,
         });
-        if !self.learn(epoch, Some(leader), endpoint, now, out)? {
+        if !self.update_leader_and_epoch(epoch, Some(leader), endpoint, now, out)? {
             return Ok(self.end_response(ErrorCode::InvalidRequest));
         }
-        let pause = self.succession_pause(requested);
+        let pause = self.succession_backoff(requested);
         if let Role::Follower(role) = &mut self.role
             && role.leader.id == leader
         {
@@ -196,29 +196,29 @@ impl Raft {
 
     /// How long this replica waits before it becomes candidate. The first successor in the list waits the shortest
     /// time.
-    fn succession_pause(&self, requested: &end_quorum_epoch_request::PartitionData) -> Duration {
+    fn succession_backoff(&self, requested: &end_quorum_epoch_request::PartitionData) -> Duration {
         let max = self.config.election_backoff_max;
-        let (place, count) = if requested.preferred_candidates.is_empty() {
-            let own = self.config.node.0;
+        let (position, count) = if requested.preferred_candidates.is_empty() {
+            let local = self.config.node.0;
             let list = &requested.preferred_successors;
-            (list.iter().position(|&id| id == own), list.len())
+            (list.iter().position(|&id| id == local), list.len())
         } else {
             let list = &requested.preferred_candidates;
-            let own = self.config.key();
-            let place = list.iter().position(|candidate| {
+            let local = self.config.key();
+            let position = list.iter().position(|candidate| {
                 let key = ReplicaKey::new(
                     BrokerId(candidate.candidate_id),
                     candidate.candidate_directory_id,
                 );
-                key.id == own.id && (key.directory.is_none() || key.directory == own.directory)
+                key.id == local.id && (key.directory.is_none() || key.directory == local.directory)
             });
-            (place, list.len())
+            (position, list.len())
         };
-        match place {
+        match position {
             Some(0) => Duration::ZERO,
-            Some(place) if place < 31 && count < 31 => {
+            Some(position) if position < 31 && count < 31 => {
                 let unit = max.as_millis() as u64 >> (count - 1);
-                Duration::from_millis(unit << (place - 1)).min(max)
+                Duration::from_millis(unit << (position - 1)).min(max)
             }
             _ => max,
         }
@@ -298,7 +298,7 @@ impl Raft {
     }
 
     /// The error, if any, with which to reject a leader's message.
-    fn refuse_from_voter(&self, leader: BrokerId, epoch: Epoch) -> Option<ErrorCode> {
+    fn leader_request_error(&self, leader: BrokerId, epoch: Epoch) -> Option<ErrorCode> {
         if epoch < self.epoch {
             Some(ErrorCode::FencedLeaderEpoch)
         } else if leader.0 < 0 {
@@ -333,14 +333,14 @@ fn end_partition(
     }
 }
 
-fn begin_refused(error: ErrorCode) -> BeginQuorumEpochResponse {
+fn begin_error(error: ErrorCode) -> BeginQuorumEpochResponse {
     BeginQuorumEpochResponse {
         error_code: error.code(),
         ..BeginQuorumEpochResponse::default()
     }
 }
 
-fn end_refused(error: ErrorCode) -> EndQuorumEpochResponse {
+fn end_error(error: ErrorCode) -> EndQuorumEpochResponse {
     EndQuorumEpochResponse {
         error_code: error.code(),
         ..EndQuorumEpochResponse::default()

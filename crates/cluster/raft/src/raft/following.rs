@@ -21,12 +21,12 @@ use crate::voters::ReplicaKey;
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 impl Raft {
-    pub(super) fn follower(&self, leader: Peer, voted: Option<ReplicaKey>, now: Instant) -> Role {
+    pub(super) fn follower_role(&self, leader: Peer, voted: Option<ReplicaKey>, now: Instant) -> Role {
         Role::Follower(Follower {
             leader,
             voted,
             fetch_at: now + self.scaled(self.config.fetch_timeout),
-            given_up_until: None,
+            leader_lost_until: None,
             has_fetched: false,
             has_leader_resigned: false,
             update_at: now + self.config.fetch_timeout,
@@ -47,7 +47,7 @@ impl Raft {
         // A vote is valid only in its own epoch.
         let voted = self.role.voted().filter(|_| epoch == self.epoch);
         self.epoch = epoch;
-        let role = self.follower(leader, voted, now.mono);
+        let role = self.follower_role(leader, voted, now.mono);
         self.become_role(role, out)
     }
 
@@ -147,12 +147,12 @@ impl Raft {
                 return Ok(false);
             }
             let id = OffsetAndEpoch::new(snapshot.end_offset, snapshot.epoch);
-            self.on_snapshot_named(id, now, out)?;
+            self.on_snapshot_id(id, now, out)?;
         } else {
             if !self.append_fetched(partition.records, now, out)? {
                 return Ok(false);
             }
-            self.take_high_watermark(Offset(partition.high_watermark), out);
+            self.update_high_watermark(Offset(partition.high_watermark), out);
         }
         self.on_leader_response(now);
         Ok(true)
@@ -162,7 +162,7 @@ impl Raft {
         let fetch_at = now.mono + self.scaled(self.config.fetch_timeout);
         if let Role::Follower(role) = &mut self.role {
             role.fetch_at = fetch_at;
-            role.given_up_until = None;
+            role.leader_lost_until = None;
             role.has_fetched = true;
         }
     }
@@ -179,7 +179,7 @@ impl Raft {
         // The leader may restart with a different log.
         role.last_batch_matches = false;
         if role.has_fetched && reason == CallError::Refused {
-            role.given_up_until = Some(role.fetch_at);
+            role.leader_lost_until = Some(role.fetch_at);
             role.fetch_at = role.fetch_at.min(now.mono);
         }
     }
@@ -228,16 +228,16 @@ impl Raft {
     }
 
     /// Adopts the leader's high watermark, capped at the log end offset.
-    fn take_high_watermark(&mut self, leaders: Offset, out: &mut Vec<Effect>) {
+    fn update_high_watermark(&mut self, leader_offset: Offset, out: &mut Vec<Effect>) {
         let end = self.log.end_offset();
         if self.fetch_offset() < end {
             return; // The leader may have a different log.
         }
-        let high_watermark = leaders.min(end);
-        let rises = self
+        let high_watermark = leader_offset.min(end);
+        let advances = self
             .high_watermark
             .is_none_or(|before| high_watermark > before);
-        if leaders >= Offset::ZERO && rises {
+        if leader_offset >= Offset::ZERO && advances {
             self.high_watermark = Some(high_watermark);
             self.log.set_high_watermark(high_watermark);
             out.push(Effect::Committed { high_watermark });
@@ -246,7 +246,7 @@ impl Raft {
 
     /// The leader's log begins after the fetch offset. If this replica fetched its own last batch to compare it, the
     /// leader may still have its log end offset.
-    fn on_snapshot_named(
+    fn on_snapshot_id(
         &mut self,
         id: SnapshotId,
         now: Now,
@@ -335,7 +335,7 @@ impl Raft {
         self.flushed = self.log.end_offset();
         self.control.reload(self.log.as_ref())?;
         out.push(Effect::SnapshotLoaded(id));
-        self.take_high_watermark(id.offset, out);
+        self.update_high_watermark(id.offset, out);
         Ok(())
     }
 }

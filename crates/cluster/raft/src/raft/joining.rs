@@ -24,7 +24,7 @@ impl Raft {
         if busy || now.mono < role.update_at || !self.peers.is_ready(leader.id, now.mono) {
             return;
         }
-        self.has_voted |= self.is_voter() && self.are_voters_committed();
+        self.was_voter |= self.is_voter() && self.are_voters_committed();
         let Some(request) = self.due_report() else {
             return self.set_next_report(now);
         };
@@ -52,14 +52,14 @@ impl Raft {
         let dynamic = self.control.kraft_version() > 0;
         let known = self.control.voters().get(self.config.node);
         if self.is_voter() {
-            let news = if dynamic {
+            let needs_update = if dynamic {
                 known != Some(&self.config.voter())
             } else {
                 !role.has_updated
             };
-            return news.then(|| self.update_request());
+            return needs_update.then(|| self.update_request());
         }
-        if !dynamic || !self.config.auto_join || self.has_voted {
+        if !dynamic || !self.config.auto_join || self.was_voter {
             return None;
         }
         // A node id can be a voter with only one directory. After a disk replacement, the voter with the old directory
@@ -120,15 +120,15 @@ impl Raft {
 
     /// Handles the response to AddRaftVoter or RemoveRaftVoter. Returns `false` for an error.
     pub(super) fn on_change_response(&mut self, error: i16, expected: ErrorCode, now: Now) -> bool {
-        let good = [ErrorCode::None, ErrorCode::RequestTimedOut, expected];
-        let good = good.iter().any(|code| code.code() == error);
-        if good {
+        let accepted = [ErrorCode::None, ErrorCode::RequestTimedOut, expected];
+        let accepted = accepted.iter().any(|code| code.code() == error);
+        if accepted {
             self.set_next_report(now);
         }
-        good
+        accepted
     }
 
-    pub(super) fn on_updated(
+    pub(super) fn on_update_response(
         &mut self,
         response: &UpdateRaftVoterResponse,
         now: Now,
@@ -143,17 +143,17 @@ impl Raft {
         });
         let epoch = Epoch(leader.leader_epoch);
         if epoch > self.epoch {
-            self.learn(epoch, id, endpoint, now, out)?;
+            self.update_leader_and_epoch(epoch, id, endpoint, now, out)?;
             return Ok(true);
         }
-        let settled = [ErrorCode::None, ErrorCode::UnsupportedVersion];
-        let settled = settled
+        let is_done = [ErrorCode::None, ErrorCode::UnsupportedVersion];
+        let is_done = is_done
             .iter()
             .any(|code| code.code() == response.error_code);
-        if settled && let Role::Follower(role) = &mut self.role {
+        if is_done && let Role::Follower(role) = &mut self.role {
             role.has_updated = true;
             self.on_leader_response(now);
         }
-        Ok(settled)
+        Ok(is_done)
     }
 }

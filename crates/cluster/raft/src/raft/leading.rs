@@ -49,7 +49,7 @@ impl Raft {
         let partition = match self.fetch_partition(version, &request) {
             Ok(partition) => partition.clone(),
             Err(error) => {
-                respond(token, fetch_refused(error), out);
+                respond(token, fetch_request_error(error), out);
                 return Ok(());
             }
         };
@@ -117,7 +117,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<(FetchResponse, bool), Fault> {
         let requested = &fetch.partition;
-        if let Some(error) = self.refuse_to_follower(Epoch(requested.current_leader_epoch)) {
+        if let Some(error) = self.follower_request_error(Epoch(requested.current_leader_epoch)) {
             return Ok((self.fetch_error(fetch.version, error), true));
         }
         let (offset, epoch) = (Offset(requested.fetch_offset), Epoch(requested.last_fetched_epoch));
@@ -134,7 +134,7 @@ impl Raft {
             if !self.is_withheld(offset) {
                 records = self.log.read(offset, BATCH_BYTES_MAX)?;
             }
-            self.note_fetch(fetch.replica, offset, now, out)?;
+            self.record_fetch(fetch.replica, offset, now, out)?;
         }
         let high_watermark = self.high_watermark;
         let complete = !records.is_empty()
@@ -149,12 +149,12 @@ impl Raft {
     /// election.
     pub(super) fn is_withheld(&self, offset: Offset) -> bool {
         let voters = self.control.voters_offset();
-        let is_gathered = self.collects_until.is_some() && offset >= self.flushed;
-        is_gathered || voters.is_some_and(|at| at >= self.flushed && at >= Offset::ZERO)
+        let is_lingering = self.linger_until.is_some() && offset >= self.flushed;
+        is_lingering || voters.is_some_and(|at| at >= self.flushed && at >= Offset::ZERO)
     }
 
     /// A replica has fetched from this offset, so it has everything below on its disk.
-    fn note_fetch(
+    fn record_fetch(
         &mut self,
         replica: ReplicaKey,
         offset: Offset,
@@ -187,7 +187,7 @@ impl Raft {
         self.high_watermark = Some(high_watermark);
         self.log.set_high_watermark(high_watermark);
         out.push(Effect::Committed { high_watermark });
-        self.settle_change(out);
+        self.complete_change(out);
         self.complete_parked(now, out)
     }
 
@@ -231,7 +231,7 @@ impl Raft {
         Ok(())
     }
 
-    pub(super) fn refuse_parked(&mut self, error: ErrorCode, out: &mut Vec<Effect>) {
+    pub(super) fn reject_parked(&mut self, error: ErrorCode, out: &mut Vec<Effect>) {
         for fetch in std::mem::take(&mut self.parked) {
             let response = self.fetch_error(fetch.version, error);
             respond(fetch.token, response, out);
@@ -239,7 +239,7 @@ impl Raft {
     }
 
     /// The error, if any, with which to reject a follower's request.
-    pub(super) fn refuse_to_follower(&self, epoch: Epoch) -> Option<ErrorCode> {
+    pub(super) fn follower_request_error(&self, epoch: Epoch) -> Option<ErrorCode> {
         if epoch < self.epoch {
             Some(ErrorCode::FencedLeaderEpoch)
         } else if epoch > self.epoch {
@@ -325,16 +325,16 @@ impl Raft {
         request: FetchSnapshotRequest,
         now: Now,
     ) -> Result<FetchSnapshotResponse, Fault> {
-        let refuse = |error: ErrorCode| FetchSnapshotResponse {
+        let error_response = |error: ErrorCode| FetchSnapshotResponse {
             error_code: error.code(),
             ..FetchSnapshotResponse::default()
         };
         if let Err(error) = self.check_cluster(request.cluster_id.as_deref()) {
-            return Ok(refuse(error));
+            return Ok(error_response(error));
         }
         let requested = match request.topics.as_slice() {
             [topic] if topic.partitions.len() == 1 => (&topic.name, &topic.partitions[0]),
-            _ => return Ok(refuse(ErrorCode::InvalidRequest)),
+            _ => return Ok(error_response(ErrorCode::InvalidRequest)),
         };
         let (name, requested) = requested;
         let mut partition = fetch_snapshot_response::PartitionSnapshot {
@@ -377,7 +377,7 @@ impl Raft {
             leader_id,
             leader_epoch,
         };
-        if let Some(error) = self.refuse_to_follower(Epoch(requested.current_leader_epoch)) {
+        if let Some(error) = self.follower_request_error(Epoch(requested.current_leader_epoch)) {
             return Ok(error);
         }
         let id = OffsetAndEpoch::new(requested.snapshot_id.end_offset, requested.snapshot_id.epoch);
@@ -416,7 +416,7 @@ fn respond(token: u64, response: FetchResponse, out: &mut Vec<Effect>) {
     });
 }
 
-fn fetch_refused(error: ErrorCode) -> FetchResponse {
+fn fetch_request_error(error: ErrorCode) -> FetchResponse {
     FetchResponse {
         error_code: error.code(),
         ..FetchResponse::default()

@@ -17,12 +17,12 @@ impl Raft {
         // Each response has an endpoint type of its own.
         macro_rules! replace {
             ($endpoints:expr, $port:path) => {
-                $endpoints.retain_mut(|named| {
-                    let Some(endpoint) = self.endpoint_on(named.node_id, listener) else {
+                $endpoints.retain_mut(|entry| {
+                    let Some(endpoint) = self.endpoint_on(entry.node_id, listener) else {
                         return false;
                     };
-                    named.host = endpoint.host.clone().into();
-                    named.port = $port(endpoint.port);
+                    entry.host = endpoint.host.clone().into();
+                    entry.port = $port(endpoint.port);
                     true
                 })
             };

@@ -2,7 +2,7 @@
 
 mod responses;
 mod backoff;
-mod changing;
+mod voter_changes;
 mod describe;
 mod divergence;
 mod election;
@@ -13,7 +13,7 @@ mod leading;
 mod listeners;
 mod superseded;
 mod timers;
-mod updating;
+mod update_voter;
 
 use std::time::Duration;
 
@@ -97,12 +97,12 @@ pub struct Raft {
     /// The log end offset at the last flush.
     flushed: Offset,
     /// The end of the leader's append linger, or `None` if it is not lingering.
-    collects_until: Option<Instant>,
+    linger_until: Option<Instant>,
     stopping: bool,
     stopped: bool,
     /// Whether it has been a voter since it started. Its removal is then deliberate, so it does not rejoin
     /// automatically.
-    has_voted: bool,
+    was_voter: bool,
 }
 
 impl Raft {
@@ -145,9 +145,9 @@ impl Raft {
             // After a process crash, the log may be only in the page cache, so it must be flushed first.
             flush_requested: log.end_offset() > log.start_offset(),
             flushed: Offset::NONE,
-            collects_until: None,
+            linger_until: None,
             stopping: false,
-            has_voted: false,
+            was_voter: false,
             stopped: false,
             control,
             log,
@@ -190,9 +190,9 @@ impl Raft {
         self.epoch = state.epoch;
         let leader = state.leader.filter(|&leader| leader != self.config.node);
         let role = if state.leader == Some(self.config.node) {
-            self.resigned(Vec::new(), now.mono)
+            self.resigned_role(Vec::new(), now.mono)
         } else if let Some(peer) = leader.and_then(|leader| self.voter_peer(leader)) {
-            self.follower(peer, state.voted, now.mono)
+            self.follower_role(peer, state.voted, now.mono)
         } else {
             unattached(leader, state.voted)
         };
@@ -248,7 +248,7 @@ impl Raft {
         let (first, last) = self.log.append_as_leader(batch.build(), epoch, now)?;
         match self.config.append_linger {
             Duration::ZERO => self.after_append(now, out)?,
-            linger => drop(self.collects_until.get_or_insert(now.mono + linger)),
+            linger => drop(self.linger_until.get_or_insert(now.mono + linger)),
         }
         Ok(AppendedRecords { first, last })
     }
@@ -258,13 +258,13 @@ impl Raft {
     pub fn flush(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         self.flush_requested = false;
         let withheld = self.is_withheld(self.flushed);
-        self.collects_until = None;
+        self.linger_until = None;
         let end = self.log.end_offset();
         if self.flushed != end {
             self.log.flush(now)?;
             self.flushed = end;
         }
-        let risen = match &mut self.role {
+        let advanced = match &mut self.role {
             Role::Leader(leader) => leader.on_flushed(end, self.control.voters()),
             Role::Follower(follower) => {
                 follower.unflushed = false;
@@ -272,7 +272,7 @@ impl Raft {
             }
             _ => false,
         };
-        if risen {
+        if advanced {
             self.on_high_watermark(now, out)?;
         } else if withheld {
             self.complete_parked(now, out)?;
@@ -353,7 +353,7 @@ impl Raft {
     }
 
     /// Whether the newest voter set may not be committed yet.
-    pub fn changes_voters(&self) -> bool {
+    pub fn has_uncommitted_voters(&self) -> bool {
         let set = self.control.voters_offset();
         set.is_some_and(|at| self.high_watermark.is_none_or(|hw| at >= hw))
     }
@@ -367,9 +367,9 @@ impl Raft {
     }
 
     /// Whether this node leads, and other voters or observers read its log.
-    pub fn is_followed(&mut self, now: Now) -> bool {
+    pub fn has_followers(&mut self, now: Now) -> bool {
         match &mut self.role {
-            Role::Leader(leader) => leader.is_followed(now.mono),
+            Role::Leader(leader) => leader.has_followers(now.mono),
             _ => false,
         }
     }
@@ -403,12 +403,12 @@ impl Raft {
     /// 4.2.2). Its own vote does not count.
     fn may_become_candidate(&self) -> bool {
         let before = self.control.voters_before();
-        let perhaps =
-            self.changes_voters() && before.is_some_and(|set| set.contains(self.config.key()));
-        if perhaps && !self.is_voter() {
+        let may_be_voter =
+            self.has_uncommitted_voters() && before.is_some_and(|set| set.contains(self.config.key()));
+        if may_be_voter && !self.is_voter() {
             reached("a voter whose removal may not be committed can become candidate");
         }
-        (self.is_voter() || perhaps) && !self.is_superseded()
+        (self.is_voter() || may_be_voter) && !self.is_superseded()
     }
 
     fn end(&self) -> OffsetAndEpoch {
@@ -456,7 +456,7 @@ impl Raft {
         }
         if was_leader {
             // The responses name the leader, so parked fetches are rejected after the role transition.
-            self.refuse_parked(ErrorCode::NotLeaderOrFollower, out);
+            self.reject_parked(ErrorCode::NotLeaderOrFollower, out);
         }
         Ok(())
     }
@@ -478,7 +478,7 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role
             && self.control.voters_offset() != voters_before
         {
-            leader.take_voters(self.control.voters());
+            leader.update_voters(self.control.voters());
         }
         self.request_flush(out);
         self.complete_parked(now, out)
@@ -491,7 +491,7 @@ impl Raft {
         }
     }
 
-    fn resigned(&mut self, successors: Vec<ReplicaKey>, now: Instant) -> Role {
+    fn resigned_role(&mut self, successors: Vec<ReplicaKey>, now: Instant) -> Role {
         let others = self.control.voters().ids();
         Role::Resigned(Resigned {
             unacknowledged: others.filter(|&id| id != self.config.node).collect(),
@@ -505,7 +505,7 @@ impl Raft {
             Role::Leader(leader) if leader.epoch == epoch => leader.successors(),
             _ => return Ok(()),
         };
-        let role = self.resigned(successors, now.mono);
+        let role = self.resigned_role(successors, now.mono);
         self.become_role(role, out)
     }
 
@@ -548,7 +548,7 @@ impl Raft {
             RaftRequest::ApiVersions(_) => return Ok(()),
         };
         if version == 0 {
-            response.leave_out_endpoints();
+            response.clear_endpoints();
         }
         out.push(Effect::Respond { token, response });
         Ok(())

@@ -57,20 +57,20 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
-        let Some(from) = self.peers.settle(correlation, result.is_err(), now.mono) else {
+        let Some(from) = self.peers.complete(correlation, result.is_err(), now.mono) else {
             return Ok(());
         };
         if let Ok(response) = &result {
             self.report_foreign_peer(from, response, out);
         }
         let before = self.leader_and_epoch();
-        let understood = match result {
-            Ok(RaftResponse::Vote(response)) => self.on_voted(from, response, now, out)?,
+        let is_valid = match result {
+            Ok(RaftResponse::Vote(response)) => self.handle_vote_response(from, response, now, out)?,
             Ok(RaftResponse::BeginQuorumEpoch(response)) => {
-                self.on_begun(from, response, now, out)?
+                self.on_begin_quorum_response(from, response, now, out)?
             }
             Ok(RaftResponse::EndQuorumEpoch(response)) => {
-                self.on_ended(from, response, now, out)?
+                self.on_end_quorum_response(from, response, now, out)?
             }
             Ok(RaftResponse::Fetch(response)) => {
                 self.on_fetch_response(from, response, now, out)?
@@ -88,7 +88,7 @@ impl Raft {
             Ok(RaftResponse::RemoveRaftVoter(response)) => {
                 self.on_change_response(response.error_code, ErrorCode::VoterNotFound, now)
             }
-            Ok(RaftResponse::UpdateRaftVoter(response)) => self.on_updated(&response, now, out)?,
+            Ok(RaftResponse::UpdateRaftVoter(response)) => self.on_update_response(&response, now, out)?,
             Err(reason) => {
                 self.on_vote_failed(from, reason);
                 self.on_leader_call_failed(from, reason, now);
@@ -98,8 +98,8 @@ impl Raft {
             }
         };
         // After a leader change, the next request is sent immediately.
-        if !understood && self.leader_and_epoch() == before {
-            self.peers.pause(from, now.mono);
+        if !is_valid && self.leader_and_epoch() == before {
+            self.peers.back_off(from, now.mono);
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Raft {
     }
 
     /// Updates the leader and epoch from a response. Returns whether the rest of the response is still relevant.
-    fn take_common(
+    fn apply_common(
         &mut self,
         common: CommonFields,
         now: Now,
@@ -156,15 +156,15 @@ impl Raft {
             Some(ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower)
         );
         let current = self.epoch;
-        let news = epoch > current || stale || leader.is_some();
-        if news && !self.learn(epoch, leader, endpoint, now, out)? {
+        let has_update = epoch > current || stale || leader.is_some();
+        if has_update && !self.update_leader_and_epoch(epoch, leader, endpoint, now, out)? {
             return Ok(false);
         }
         // A response to a request from an older epoch is stale.
         Ok(epoch == current && !stale)
     }
 
-    fn on_voted(
+    fn handle_vote_response(
         &mut self,
         from: BrokerId,
         response: VoteResponse,
@@ -189,13 +189,13 @@ impl Raft {
         let granted = partition.vote_granted;
         let refused = common.error != Some(ErrorCode::None);
         // A rejection counts even from an older epoch. A response from a newer epoch only updates the epoch.
-        if self.take_common(common, now, out)? && !refused {
-            self.on_vote_response(from, granted);
+        if self.apply_common(common, now, out)? && !refused {
+            self.record_vote(from, granted);
         }
         Ok(!refused)
     }
 
-    fn on_begun(
+    fn on_begin_quorum_response(
         &mut self,
         from: BrokerId,
         response: BeginQuorumEpochResponse,
@@ -218,16 +218,16 @@ impl Raft {
             endpoints,
         );
         let accepted = common.error == Some(ErrorCode::None);
-        if self.take_common(common, now, out)?
+        if self.apply_common(common, now, out)?
             && let Role::Leader(leader) = &mut self.role
             && accepted
         {
-            leader.acknowledged(from);
+            leader.mark_acknowledged(from);
         }
         Ok(accepted)
     }
 
-    fn on_ended(
+    fn on_end_quorum_response(
         &mut self,
         from: BrokerId,
         response: EndQuorumEpochResponse,
@@ -250,7 +250,7 @@ impl Raft {
             endpoints,
         );
         let accepted = common.error == Some(ErrorCode::None);
-        if self.take_common(common, now, out)?
+        if self.apply_common(common, now, out)?
             && let Role::Resigned(role) = &mut self.role
             && accepted
         {
@@ -285,7 +285,7 @@ impl Raft {
             endpoints,
         );
         let accepted = common.error == Some(ErrorCode::None);
-        if !self.take_common(common, now, out)? {
+        if !self.apply_common(common, now, out)? {
             return Ok(accepted);
         }
         self.on_fetched(from, partition, now, out)
@@ -313,7 +313,7 @@ impl Raft {
             endpoints,
         );
         let accepted = common.error == Some(ErrorCode::None);
-        if !self.take_common(common, now, out)? {
+        if !self.apply_common(common, now, out)? {
             return Ok(accepted);
         }
         self.on_snapshot_fetched(part, now, out)
@@ -330,7 +330,7 @@ impl Raft {
     }
 
     /// Whether a request is meant for this node and this directory.
-    pub(super) fn is_meant(&self, voter: i32, directory: Uuid) -> bool {
+    pub(super) fn is_addressed_to_self(&self, voter: i32, directory: Uuid) -> bool {
         voter < 0
             || (voter == self.config.node.0
                 && (directory.is_zero() || directory == self.config.directory))

@@ -59,8 +59,8 @@ impl Raft {
 
     /// Fails instead of truncating recovered metadata for a leader that does not have it. Former voters that run Apache
     /// Kafka can elect such a leader.
-    pub(super) fn check_leader_is_recovered(&self, leaders: Epoch) -> Result<(), Fault> {
-        if !spans_recovery(leaders, self.log.last_epoch()) {
+    pub(super) fn check_leader_is_recovered(&self, leader_epoch: Epoch) -> Result<(), Fault> {
+        if !spans_recovery(leader_epoch, self.log.last_epoch()) {
             return Ok(());
         }
         Err(Fault::corrupt(

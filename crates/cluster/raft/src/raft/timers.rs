@@ -42,7 +42,7 @@ impl Raft {
             }
             Role::Follower(role) => {
                 let paused = self.peers.busy_until(role.leader.id);
-                let awaited = self.peers.awaited_until(role.leader.id);
+                let awaited = self.peers.in_flight_until(role.leader.id);
                 let next = awaited.unwrap_or_else(|| {
                     let paused = paused.unwrap_or(Instant::NEVER);
                     paused.min(self.next_bootstrap_fetch())
@@ -54,7 +54,7 @@ impl Raft {
                     .endpoint_checks
                     .values()
                     .filter(|check| check.token.is_some());
-                let change = role.change.iter().map(|change| change.until);
+                let change = role.change.iter().map(|change| change.deadline);
                 let change = change.chain(updates.map(|check| check.respond_at)).min();
                 let others = if role.has_other_voters() {
                     role.check_quorum_at.min(role.begin_quorum_at)
@@ -69,10 +69,10 @@ impl Raft {
             }
         };
         let parked = self.parked.iter().map(|fetch| fetch.until).min();
-        let gathered = self.collects_until.filter(|_| !self.flush_requested);
+        let linger = self.linger_until.filter(|_| !self.flush_requested);
         let never = Instant::NEVER;
         role.min(parked.unwrap_or(never))
-            .min(gathered.unwrap_or(never))
+            .min(linger.unwrap_or(never))
     }
 
     fn next_bootstrap_fetch(&self) -> Instant {
@@ -92,11 +92,11 @@ impl Raft {
                 break;
             }
         }
-        if self.collects_until.is_some_and(|until| until <= now.mono) {
+        if self.linger_until.is_some_and(|until| until <= now.mono) {
             self.request_flush(out);
         }
         self.expire_parked(now, out)?;
-        self.peers.end_pauses(now.mono);
+        self.peers.expire_backoffs(now.mono);
         self.announce(out);
         self.announce_active(out);
         self.maybe_stop(out);
@@ -118,8 +118,8 @@ impl Raft {
         let Role::Unattached(role) = &self.role else {
             return Ok(false);
         };
-        let alone = self.control.voters().is_only(self.config.key());
-        let due = alone || role.election_at <= now.mono;
+        let is_only_voter = self.control.voters().is_only(self.config.key());
+        let due = is_only_voter || role.election_at <= now.mono;
         if self.may_become_candidate() && due && !self.stopping {
             self.become_prospective(None, now, out)?;
             return Ok(true);
@@ -139,7 +139,7 @@ impl Raft {
         if self.may_become_candidate() {
             if timed_out && !self.stopping {
                 // A leader that resigned or exited did not time out.
-                if role.given_up_until.is_none() && !role.has_leader_resigned {
+                if role.leader_lost_until.is_none() && !role.has_leader_resigned {
                     self.on_timeout(now.mono);
                 }
                 self.become_prospective(Some(leader), now, out)?;
@@ -151,11 +151,11 @@ impl Raft {
             self.stop_fetching_from_leader();
             self.fetch_from_bootstrap(now, out);
         } else if self.peers.timed_out(leader.id, now.mono) {
-            self.peers.forget(leader.id);
+            self.peers.cancel(leader.id);
             self.fetch_from_bootstrap(now, out);
         } else if self.peers.is_backing_off(leader.id, now.mono) {
             self.fetch_from_bootstrap(now, out);
-        } else if !self.peers.any_awaited(now.mono) {
+        } else if !self.peers.any_in_flight(now.mono) {
             self.report_to_leader(&leader, now, out);
             self.fetch_from(leader, now, out);
         }
@@ -167,7 +167,7 @@ impl Raft {
         if let Role::Follower(role) = &mut self.role {
             role.fetch_at = Instant::NEVER;
             let leader = role.leader.id;
-            self.peers.forget(leader);
+            self.peers.cancel(leader);
         }
     }
 
@@ -175,19 +175,19 @@ impl Raft {
         self.expire_change(now, out);
         self.expire_updates(now, out);
         let removed = self.is_removed() && !planted(Plant::Kafka17608);
-        self.has_voted |= removed;
+        self.was_voter |= removed;
         let Role::Leader(role) = &mut self.role else {
             return Ok(false);
         };
-        let gives_up = removed || (self.stopping && role.has_other_voters());
+        let steps_down = removed || (self.stopping && role.has_other_voters());
         if removed {
             reached("a leader that is no voter any more resigns");
-        } else if !gives_up && role.lost_quorum(now.mono) {
+        } else if !steps_down && role.lost_quorum(now.mono) {
             reached("a leader that no majority follows resigns");
         }
-        if gives_up || role.lost_quorum(now.mono) {
+        if steps_down || role.lost_quorum(now.mono) {
             let epoch = role.epoch;
-            if !gives_up {
+            if !steps_down {
                 self.on_timeout(now.mono);
             }
             self.resign(epoch, now, out)?;
@@ -265,11 +265,11 @@ impl Raft {
         if !self.stopping || self.stopped {
             return;
         }
-        let alone = self.control.voters().is_only(self.config.key());
-        let other_leads = matches!(self.role, Role::Follower(_));
+        let is_only_voter = self.control.voters().is_only(self.config.key());
+        let is_follower = matches!(self.role, Role::Follower(_));
         let all_acknowledged =
             matches!(&self.role, Role::Resigned(role) if role.unacknowledged.is_empty());
-        if !self.is_voter() || self.is_superseded() || alone || other_leads || all_acknowledged {
+        if !self.is_voter() || self.is_superseded() || is_only_voter || is_follower || all_acknowledged {
             self.stopped = true;
             out.push(Effect::Stopped);
         }

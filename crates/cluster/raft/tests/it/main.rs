@@ -1,9 +1,9 @@
-mod beside_kafka;
+mod with_kafka;
 mod chaos;
 mod memory_log;
 mod overload;
 mod snapshots;
 mod superseded;
 mod transcripts;
-mod words;
+mod messages;
 mod world;

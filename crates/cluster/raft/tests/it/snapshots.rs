@@ -48,14 +48,14 @@ fn a_snapshot_matches_kafkas_encoding() {
         builder.append(value.clone(), times[1]);
     }
     // The time at which a batch is closed differs between the records and the footer.
-    let mut ours = builder.take();
+    let mut actual = builder.take();
     let (records, footer) = {
-        let mut two = builder.finish(times[1]);
-        let footer = two.pop().unwrap();
-        (two, footer)
+        let mut remaining = builder.finish(times[1]);
+        let footer = remaining.pop().unwrap();
+        (remaining, footer)
     };
-    ours.extend(records);
-    assert_eq!(ours.concat(), kafka[..336]);
+    actual.extend(records);
+    assert_eq!(actual.concat(), kafka[..336]);
     assert_eq!(footer.len(), 75);
 }
 

@@ -8,7 +8,7 @@ use milena_raft::{
 };
 
 use crate::memory_log::MemoryLog;
-use crate::words::endpoint;
+use crate::messages::endpoint;
 
 const OLD: i32 = 7;
 const RECOVERED: i32 = OLD + RECOVERY_EPOCH_STEP;

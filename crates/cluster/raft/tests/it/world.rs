@@ -15,7 +15,7 @@ use milena_raft::{
 use milena_testkit::Command;
 
 use crate::memory_log::{Disk, MemoryLog};
-use crate::words::{endpoint, node_at, request_text, supports_reconfiguration};
+use crate::messages::{endpoint, node_at, request_text, supports_reconfiguration};
 
 const LATENCY: Duration = Duration::from_millis(1);
 const STEPS_MAX: usize = 200_000;
@@ -46,14 +46,14 @@ pub struct World {
     /// The bootstrap servers.
     servers: Vec<i32>,
     dynamic: bool,
-    mail: BTreeMap<(Instant, u64), (i32, Message)>,
+    in_transit: BTreeMap<(Instant, u64), (i32, Message)>,
     next: u64,
     /// Pending requests by token: the sender, its correlation id, and the receiver.
     pending: BTreeMap<u64, (i32, u64, i32)>,
     cut: BTreeSet<(i32, i32)>,
     trace: bool,
     /// Nodes whose flushes are delayed.
-    held: BTreeSet<i32>,
+    flush_held: BTreeSet<i32>,
     /// The ports that nodes advertise from their next start.
     moved: BTreeMap<i32, u16>,
     /// Whether a connection to a dead node is refused instead of timing out.
@@ -88,12 +88,12 @@ impl World {
             voters: VoterSet::default(),
             servers: Vec::new(),
             dynamic: false,
-            mail: BTreeMap::new(),
+            in_transit: BTreeMap::new(),
             next: 0,
             pending: BTreeMap::new(),
             cut: BTreeSet::new(),
             trace: false,
-            held: BTreeSet::new(),
+            flush_held: BTreeSet::new(),
             moved: BTreeMap::new(),
             refuses: false,
             keeps_odd: false,
@@ -127,10 +127,10 @@ impl World {
             "heal" => self.set_cut(command.word(0), command.word(1), false),
             "trace" => self.trace = command.word::<String>(0) == "on",
             "hold-flush" => {
-                self.held.insert(command.word(0));
+                self.flush_held.insert(command.word(0));
             }
             "flush" => {
-                self.held.remove(&command.word(0));
+                self.flush_held.remove(&command.word(0));
                 self.flush(command.word(0));
             }
             "snapshot" => self.snapshot(command.word(0)),
@@ -146,7 +146,7 @@ impl World {
             "join" => self.start_to_join(command.word(0)),
             "move" => _ = self.moved.insert(command.word(0), command.get("port")),
             "copy-disk" => self.copy_disk(command.word(0)),
-            "put-back" => self.put_back(command.word(0)),
+            "put-back" => self.restore_disk(command.word(0)),
             "lose-disk" => self.lose_disk(command.word(0)),
             "add-voter" => self.add_voter(command.word(0), command.word(1)),
             "remove-voter" => self.remove_voter(command.word(0), command.word(1)),
@@ -225,7 +225,7 @@ impl World {
     }
 
     /// Restores the node's disk from its backup.
-    fn put_back(&mut self, id: i32) {
+    fn restore_disk(&mut self, id: i32) {
         let copy = self.copies[&id].clone();
         *self.nodes[&id].log.disk() = copy;
         self.may_lose = true;
@@ -266,7 +266,7 @@ impl World {
         let node = self.nodes.get_mut(&id).unwrap();
         node.raft = Some(raft.unwrap());
         node.high_watermark = Offset::ZERO;
-        self.carry_out(id, effects);
+        self.run_effects(id, effects);
     }
 
     fn kill(&mut self, id: i32) {
@@ -279,12 +279,12 @@ impl World {
             .as_ref()
             .expect("it was started");
         if self.refuses || !self.refused.is_empty() {
-            self.hang_up(id);
+            self.disconnect(id);
         }
     }
 
     /// Closes the connections of a dead process and fails the requests that wait for it.
-    fn hang_up(&mut self, id: i32) {
+    fn disconnect(&mut self, id: i32) {
         let lost: Vec<u64> = self
             .pending
             .iter()
@@ -327,16 +327,16 @@ impl World {
         };
         let mut effects = Vec::new();
         raft.step(event, now, &mut effects).unwrap();
-        self.carry_out(id, effects);
+        self.run_effects(id, effects);
     }
 
-    fn carry_out(&mut self, id: i32, effects: Vec<Effect>) {
+    fn run_effects(&mut self, id: i32, effects: Vec<Effect>) {
         let mut flush = false;
         for effect in effects {
             match effect {
                 Effect::Persist(bytes) => {
                     let text = String::from_utf8(bytes.clone()).unwrap();
-                    self.note_trace(id, &format!("persist {text}"));
+                    self.print_trace(id, &format!("persist {text}"));
                     self.nodes[&id].log.disk().quorum_state = Some(bytes);
                 }
                 Effect::Flush => flush = true,
@@ -345,7 +345,7 @@ impl World {
                     correlation,
                     request,
                 } => {
-                    self.note_trace(
+                    self.print_trace(
                         id,
                         &format!("send {} to {}", request_text(&request), to.host),
                     );
@@ -361,10 +361,10 @@ impl World {
                 }
                 Effect::Respond { token, response } => self.respond(id, token, response),
                 Effect::Leader(leader) => {
-                    let who = leader
+                    let name = leader
                         .leader
                         .map_or("nobody".to_string(), |l| l.to_string());
-                    self.note(id, &format!("leader {who} epoch {}", leader.epoch));
+                    self.print(id, &format!("leader {name} epoch {}", leader.epoch));
                     if leader.leader == Some(BrokerId(id)) {
                         let other = self.leaders.insert(leader.epoch, id);
                         assert!(other.is_none_or(|o| o == id), "one leader in an epoch");
@@ -374,28 +374,28 @@ impl World {
                 }
                 Effect::Committed { high_watermark } => self.on_committed(id, high_watermark),
                 Effect::Active { epoch, next_offset } => {
-                    self.note(id, &format!("active epoch {epoch} next {next_offset}"));
+                    self.print(id, &format!("active epoch {epoch} next {next_offset}"));
                     self.nodes.get_mut(&id).unwrap().active = Some(epoch);
                 }
                 Effect::SnapshotLoaded(snapshot) => {
-                    self.note(id, &format!("snapshot {snapshot}"));
+                    self.print(id, &format!("snapshot {snapshot}"));
                 }
                 Effect::Lost { from, end } => {
                     // A single voter may also have sent records that it had not flushed before a power cut.
                     let mut up = self.nodes.values().flat_map(|node| &node.raft);
-                    let alone = up.any(|raft| raft.voters().len() == 1);
-                    assert!(self.may_lose || alone, "committed records stay");
-                    self.note(id, &format!("lost {from} to {end}"));
+                    let is_only_voter = up.any(|raft| raft.voters().len() == 1);
+                    assert!(self.may_lose || is_only_voter, "committed records stay");
+                    self.print(id, &format!("lost {from} to {end}"));
                     self.nodes.get_mut(&id).unwrap().high_watermark = Offset::ZERO;
                 }
-                Effect::Notice(text) => self.note(id, &text),
+                Effect::Notice(text) => self.print(id, &text),
                 Effect::Stopped => {
-                    self.note(id, "stopped");
+                    self.print(id, "stopped");
                     self.nodes.get_mut(&id).unwrap().raft = None;
                 }
             }
         }
-        if flush && !self.held.contains(&id) {
+        if flush && !self.flush_held.contains(&id) {
             self.flush(id);
         }
     }
@@ -407,16 +407,16 @@ impl World {
         };
         let mut effects = Vec::new();
         match raft.flush(now, &mut effects) {
-            Ok(()) => self.carry_out(id, effects),
+            Ok(()) => self.run_effects(id, effects),
             Err(fault) => {
-                self.note(id, &format!("halts: {fault}"));
+                self.print(id, &format!("halts: {fault}"));
                 self.nodes.get_mut(&id).unwrap().raft = None;
             }
         }
     }
 
     fn on_committed(&mut self, id: i32, high_watermark: Offset) {
-        self.note(id, &format!("committed {high_watermark}"));
+        self.print(id, &format!("committed {high_watermark}"));
         let node = self.nodes.get_mut(&id).unwrap();
         assert!(high_watermark >= node.high_watermark, "it never goes back");
         node.high_watermark = high_watermark;
@@ -435,13 +435,13 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: i32, to: i32, mail: Message) {
+    fn send(&mut self, from: i32, to: i32, message: Message) {
         self.next += 1;
         let at = Instant::from_millis(self.now) + LATENCY;
         if self.cut.contains(&(from, to)) {
-            if let Message::Request { correlation, .. } = mail {
+            if let Message::Request { correlation, .. } = message {
                 let result = Err(CallError::Unreachable);
-                self.mail.insert(
+                self.in_transit.insert(
                     (at, self.next),
                     (
                         from,
@@ -454,14 +454,14 @@ impl World {
             }
             return;
         }
-        self.mail.insert((at, self.next), (to, mail));
+        self.in_transit.insert((at, self.next), (to, message));
     }
 
     fn respond(&mut self, id: i32, token: u64, response: RaftResponse) {
         if let RaftResponse::DescribeQuorum(response) = &response {
             let partition = &response.topics[0].partitions[0];
             let text = format!("{partition:?} nodes={:?}", response.nodes);
-            self.note(id, &text);
+            self.print(id, &text);
             return;
         }
         let Some((requester, correlation, _)) = self.pending.remove(&token) else {
@@ -479,14 +479,14 @@ impl World {
     }
 
     fn respond_to_client(&mut self, id: i32, response: RaftResponse) {
-        let (what, code, reason) = match response {
+        let (api, code, reason) = match response {
             RaftResponse::AddRaftVoter(r) => ("add-voter", r.error_code, r.error_message),
             RaftResponse::RemoveRaftVoter(r) => ("remove-voter", r.error_code, r.error_message),
             other => panic!("answered twice: {other:?}"),
         };
         let code = ErrorCode::from_code(code).unwrap();
         let reason = reason.unwrap_or_default();
-        self.note(id, format!("{what} {code:?} {reason}").trim_end());
+        self.print(id, format!("{api} {code:?} {reason}").trim_end());
     }
 
     fn add_voter(&mut self, leader: i32, id: i32) {
@@ -536,8 +536,8 @@ impl World {
         let error = raft.dynamic_voters().err();
         let mut effects = Vec::new();
         let done = raft.become_dynamic(now, &mut effects).unwrap();
-        self.note(id, &format!("dynamic {done} {}", error.unwrap_or_default()));
-        self.carry_out(id, effects);
+        self.print(id, &format!("dynamic {done} {}", error.unwrap_or_default()));
+        self.run_effects(id, effects);
     }
 
     fn show_voters(&mut self, id: i32) {
@@ -549,15 +549,15 @@ impl World {
             format!("{}@{}:{}", voter.key, endpoint.host, endpoint.port)
         });
         let voters: Vec<String> = voters.collect();
-        self.note(id, &voters.join(" "));
+        self.print(id, &voters.join(" "));
     }
 
     /// Advances the clock, event by event.
     fn run(&mut self, millis: u64) {
         let end = self.now + millis;
         for _ in 0..STEPS_MAX {
-            let mail = self
-                .mail
+            let message = self
+                .in_transit
                 .first_key_value()
                 .map(|((at, _), _)| at.as_millis());
             let timers = self.nodes.iter().filter_map(|(id, node)| {
@@ -565,15 +565,15 @@ impl World {
                 (deadline != Instant::NEVER).then(|| (deadline.as_millis().max(self.now), *id))
             });
             let timer = timers.min();
-            let next = mail.into_iter().chain(timer.map(|(at, _)| at)).min();
+            let next = message.into_iter().chain(timer.map(|(at, _)| at)).min();
             let Some(next) = next.filter(|&at| at <= end) else {
                 self.now = end;
                 return;
             };
             self.now = self.now.max(next);
-            if mail.is_some_and(|at| at <= next) {
-                let ((_, _), (to, mail)) = self.mail.pop_first().unwrap();
-                self.deliver(to, mail);
+            if message.is_some_and(|at| at <= next) {
+                let ((_, _), (to, message)) = self.in_transit.pop_first().unwrap();
+                self.deliver(to, message);
             } else if let Some((_, id)) = timer {
                 self.now += u64::from(self.is_idle(id));
                 self.event(id, Event::Tick);
@@ -603,8 +603,8 @@ impl World {
         raft.is_some_and(|raft| raft.deadline().as_millis() < self.now)
     }
 
-    fn deliver(&mut self, to: i32, mail: Message) {
-        match mail {
+    fn deliver(&mut self, to: i32, message: Message) {
+        match message {
             Message::Request {
                 from,
                 correlation,
@@ -679,10 +679,10 @@ impl World {
             .collect();
         let mut effects = Vec::new();
         match raft.append(epoch, &values, now, &mut effects) {
-            Ok(at) => self.note(id, &format!("appended {}-{}", at.first, at.last)),
-            Err(reason) => self.note(id, &format!("not appended: {reason:?}")),
+            Ok(at) => self.print(id, &format!("appended {}-{}", at.first, at.last)),
+            Err(reason) => self.print(id, &format!("not appended: {reason:?}")),
         }
-        self.carry_out(id, effects);
+        self.run_effects(id, effects);
     }
 
     fn snapshot(&mut self, id: i32) {
@@ -700,9 +700,9 @@ impl World {
                 let bytes = Bytes::from(builder.finish(now.wall).concat());
                 node.log.disk().snapshots.insert(at, bytes);
                 self.event(id, Event::SnapshotFrozen(at));
-                self.note(id, &format!("snapshot {at}"));
+                self.print(id, &format!("snapshot {at}"));
             }
-            Err(reason) => self.note(id, &format!("no snapshot {at}: {reason:?}")),
+            Err(reason) => self.print(id, &format!("no snapshot {at}: {reason:?}")),
         }
     }
 
@@ -714,7 +714,7 @@ impl World {
             age_ms_max: -1,
         };
         let cleaned = retention.clean(raft.log_mut(), now).unwrap();
-        self.note(id, &format!("cleaned {cleaned}"));
+        self.print(id, &format!("cleaned {cleaned}"));
     }
 
     fn resign(&mut self, id: i32) {
@@ -768,7 +768,7 @@ impl World {
 
     fn show_log(&mut self, id: i32) {
         let dump = self.nodes[&id].log.disk().dump();
-        self.note(id, &dump);
+        self.print(id, &dump);
     }
 
     fn show_roles(&mut self) {
@@ -782,16 +782,16 @@ impl World {
 
     fn show_state(&mut self, id: i32) {
         let state = self.nodes[&id].log.disk().quorum_state.clone().unwrap();
-        self.note(id, &String::from_utf8(state).unwrap());
+        self.print(id, &String::from_utf8(state).unwrap());
     }
 
-    fn note(&mut self, id: i32, text: &str) {
+    fn print(&mut self, id: i32, text: &str) {
         let _ = writeln!(self.out, "{id}: {text}");
     }
 
-    fn note_trace(&mut self, id: i32, text: &str) {
+    fn print_trace(&mut self, id: i32, text: &str) {
         if self.trace {
-            self.note(id, text);
+            self.print(id, text);
         }
     }
 }

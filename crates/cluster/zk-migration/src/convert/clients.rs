@@ -12,7 +12,7 @@ use milena_zookeeper::nodes::{ADDRESSES, CLIENTS, DEFAULT, USERS};
 
 use super::Conversion;
 use super::configs::values;
-use super::tree::{OldNode, OldTree, not_understood};
+use super::tree::{OldNode, OldTree, invalid_znode};
 
 const CLIENT_QUOTAS: &[&str] = &[
     "consumer_byte_rate",
@@ -23,27 +23,27 @@ const CLIENT_QUOTAS: &[&str] = &[
 const ADDRESS_QUOTAS: &[&str] = &["connection_creation_rate"];
 
 /// Decodes a percent-encoded name. As in Java, a plus is a space.
-pub(super) fn decoded(name: &str) -> Option<String> {
+pub(super) fn decode_name(name: &str) -> Option<String> {
     percent::decode(&name.replace('+', " "))
 }
 
 /// A quota entity: types and names, where `None` is the default.
 type Entity = Vec<(&'static str, Option<String>)>;
 
-pub(super) fn take(tree: &OldTree, found: &mut Conversion) {
-    let each = |folder: &str, kind: &'static str, of: &Entity, found: &mut Conversion| {
-        for (name, node) in tree.below(folder) {
-            let taken = take_one(&format!("{folder}/{name}"), node, kind, name, of, found);
-            found.or_stop(taken);
+pub(super) fn convert(tree: &OldTree, conversion: &mut Conversion) {
+    let convert_folder = |folder: &str, kind: &'static str, parent: &Entity, conversion: &mut Conversion| {
+        for (name, node) in tree.children(folder) {
+            let result = convert_entity(&format!("{folder}/{name}"), node, kind, name, parent, conversion);
+            conversion.record_error(result);
         }
     };
-    each(USERS, "user", &Entity::new(), found);
-    each(CLIENTS, "client-id", &Entity::new(), found);
-    each(ADDRESSES, "ip", &Entity::new(), found);
-    for (user, _) in tree.below(USERS) {
-        if let Some(name) = found.or_stop(entity_name(USERS, user)) {
+    convert_folder(USERS, "user", &Entity::new(), conversion);
+    convert_folder(CLIENTS, "client-id", &Entity::new(), conversion);
+    convert_folder(ADDRESSES, "ip", &Entity::new(), conversion);
+    for (user, _) in tree.children(USERS) {
+        if let Some(name) = conversion.record_error(entity_name(USERS, user)) {
             let folder = format!("{USERS}/{user}/clients");
-            each(&folder, "client-id", &vec![("user", name)], found);
+            convert_folder(&folder, "client-id", &vec![("user", name)], conversion);
         }
     }
 }
@@ -51,43 +51,43 @@ pub(super) fn take(tree: &OldTree, found: &mut Conversion) {
 fn entity_name(folder: &str, name: &str) -> Result<Option<String>, String> {
     match name {
         DEFAULT => Ok(None),
-        name => match decoded(name) {
+        name => match decode_name(name) {
             Some(name) => Ok(Some(name)),
-            None => Err(not_understood(&format!("{folder}/{name}"))),
+            None => Err(invalid_znode(&format!("{folder}/{name}"))),
         },
     }
 }
 
-fn take_one(
+fn convert_entity(
     path: &str,
     node: &OldNode,
     kind: &'static str,
     name: &str,
-    of: &Entity,
-    found: &mut Conversion,
+    parent: &Entity,
+    conversion: &mut Conversion,
 ) -> Result<(), String> {
     let name = entity_name(path, name)?;
-    let mut entity = of.clone();
+    let mut entity = parent.clone();
     entity.push((kind, name.clone()));
-    let known = match kind {
+    let quota_keys = match kind {
         "ip" => ADDRESS_QUOTAS,
         _ => CLIENT_QUOTAS,
     };
-    let is_user = of.is_empty() && kind == "user";
+    let is_user = parent.is_empty() && kind == "user";
     for (key, value) in values(path, node)? {
         let mechanism = ScramMechanism::from_name(&key);
         if let (true, Some(mechanism), Some(user)) = (is_user, mechanism, &name) {
             let credential = credential(user, mechanism, &value);
-            let credential = credential.ok_or_else(|| not_understood(path))?;
-            found.records.push(credential.into());
+            let credential = credential.ok_or_else(|| invalid_znode(path))?;
+            conversion.records.push(credential.into());
             continue;
         }
-        if !known.contains(&&*key) {
+        if !quota_keys.contains(&&*key) {
             let name = name.as_deref().unwrap_or(DEFAULT);
-            found.leave_out(&key, kind, name);
+            conversion.omit(&key, kind, name);
             continue;
         }
-        let value = value.parse().map_err(|_| not_understood(path))?;
+        let value = value.parse().map_err(|_| invalid_znode(path))?;
         let entity = entity.iter().map(|(kind, name)| EntityData {
             entity_type: Str::from_static(kind),
             entity_name: name.clone().map(Str::from),
@@ -98,7 +98,7 @@ fn take_one(
             value,
             remove: false,
         };
-        found.records.push(quota.into());
+        conversion.records.push(quota.into());
     }
     Ok(())
 }

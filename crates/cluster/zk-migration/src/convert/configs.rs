@@ -7,7 +7,7 @@ use milena_metadata::ConfigResource;
 use milena_protocol::{ConfigRecord, MetadataRecord};
 use milena_zookeeper::nodes::{BROKER_CONFIGS, DEFAULT, TOPIC_CONFIGS, config_values};
 
-use super::tree::{OldNode, OldTree, not_understood};
+use super::tree::{OldNode, OldTree, invalid_znode};
 use super::{Conversion, Options, password};
 
 /// Keys that have since been split in two.
@@ -39,12 +39,12 @@ pub(super) fn values(path: &str, node: &OldNode) -> Result<BTreeMap<String, Stri
     if node.data.is_empty() {
         Ok(BTreeMap::new())
     } else {
-        config_values(&node.data).ok_or_else(|| not_understood(path))
+        config_values(&node.data).ok_or_else(|| invalid_znode(path))
     }
 }
 
 /// The current key for a topic or broker config. Configs without one are not migrated.
-pub fn key_of_today(scope: Scope, key: &str) -> Option<&'static Key> {
+pub fn current_key(scope: Scope, key: &str) -> Option<&'static Key> {
     match scope {
         Scope::Broker => {
             let known = broker_key(key)?;
@@ -54,15 +54,15 @@ pub fn key_of_today(scope: Scope, key: &str) -> Option<&'static Key> {
     }
 }
 
-fn today(values: BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let mut today = BTreeMap::new();
+fn with_current_keys(values: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut current = BTreeMap::new();
     for (key, value) in values {
         match RENAMED.iter().find(|(old, _)| *old == key) {
-            Some((_, new)) => today.extend(new.map(|key| (key.to_owned(), value.clone()))),
-            None => _ = today.insert(key, value),
+            Some((_, new)) => current.extend(new.map(|key| (key.to_owned(), value.clone()))),
+            None => _ = current.insert(key, value),
         }
     }
-    today
+    current
 }
 
 fn record(resource_type: i8, name: &str, key: String, value: String) -> MetadataRecord {
@@ -74,31 +74,31 @@ fn record(resource_type: i8, name: &str, key: String, value: String) -> Metadata
     })
 }
 
-pub(super) fn take_topics(
+pub(super) fn convert_topics(
     tree: &OldTree,
     topics: &BTreeSet<String>,
     options: &Options,
-    found: &mut Conversion,
+    conversion: &mut Conversion,
 ) {
-    for (name, node) in tree.below(TOPIC_CONFIGS) {
+    for (name, node) in tree.children(TOPIC_CONFIGS) {
         // A deleted topic may have left its configs behind.
         if !topics.contains(name) {
             continue;
         }
         let path = format!("{TOPIC_CONFIGS}/{name}");
         let values = values(&path, node);
-        for (key, value) in today(found.or_stop(values).unwrap_or_default()) {
-            if key == "remote.storage.enable" && value == "true" && !options.takes_remote_storage {
-                found.stops.push(format!(
+        for (key, value) in with_current_keys(conversion.record_error(values).unwrap_or_default()) {
+            if key == "remote.storage.enable" && value == "true" && !options.supports_remote_storage {
+                conversion.errors.push(format!(
                     "topic {name} has records in remote storage, which is not supported: move them back to the \
                      brokers first"
                 ));
             }
-            let known = key_of_today(Scope::Topic, &key);
+            let known = current_key(Scope::Topic, &key);
             match known.map(|known| known.parse(&value)) {
-                None => found.leave_out(&key, "topic", name),
+                None => conversion.omit(&key, "topic", name),
                 Some(Err(_)) => {
-                    found.leave_out(
+                    conversion.omit(
                         &format!("{key}={value}, which is no longer valid,"),
                         "topic",
                         name,
@@ -106,25 +106,25 @@ pub(super) fn take_topics(
                 }
                 Some(Ok(_)) => {
                     let record = record(ConfigResource::TOPIC, name, key, value);
-                    found.records.push(record);
+                    conversion.records.push(record);
                 }
             }
         }
     }
 }
 
-pub(super) fn take_brokers(tree: &OldTree, options: &Options, found: &mut Conversion) {
-    for (name, node) in tree.below(BROKER_CONFIGS) {
+pub(super) fn convert_brokers(tree: &OldTree, options: &Options, conversion: &mut Conversion) {
+    for (name, node) in tree.children(BROKER_CONFIGS) {
         let path = format!("{BROKER_CONFIGS}/{name}");
         let values = values(&path, node);
         let resource = if name == DEFAULT { "" } else { name };
-        for (key, value) in today(found.or_stop(values).unwrap_or_default()) {
-            match key_of_today(Scope::Broker, &key) {
-                None => found.leave_out(&key, "broker", name),
+        for (key, value) in with_current_keys(conversion.record_error(values).unwrap_or_default()) {
+            match current_key(Scope::Broker, &key) {
+                None => conversion.omit(&key, "broker", name),
                 Some(known) => {
-                    if let Some(value) = broker_value(known, &path, &key, value, options, found) {
+                    if let Some(value) = broker_value(known, &path, &key, value, options, conversion) {
                         let record = record(ConfigResource::BROKER, resource, key, value);
-                        found.records.push(record);
+                        conversion.records.push(record);
                     }
                 }
             }
@@ -138,16 +138,16 @@ fn broker_value(
     key: &str,
     value: String,
     options: &Options,
-    found: &mut Conversion,
+    conversion: &mut Conversion,
 ) -> Option<String> {
     if known.is_sensitive() {
         let decoded = password::decode(&value, &options.password_secrets);
         let decoded = decoded.map_err(|reason| format!("{key} in {path}: {reason}"));
-        return found.or_stop(decoded);
+        return conversion.record_error(decoded);
     }
     if known.parse(&value).is_err() {
         let name = path.rsplit('/').next().unwrap_or_default();
-        found.leave_out(
+        conversion.omit(
             &format!("{key}={value}, which is no longer valid,"),
             "broker",
             name,

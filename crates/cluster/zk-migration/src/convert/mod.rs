@@ -14,7 +14,7 @@ mod tests;
 mod topics;
 mod tree;
 pub mod unfinished;
-pub mod way_back;
+pub mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,7 +27,7 @@ use milena_protocol::{MetadataRecord, ProducerIdsRecord};
 use milena_zookeeper::nodes::{self, CLUSTER_ID, CONSUMERS, PRODUCER_IDS};
 use serde_json::Value;
 
-pub use configs::key_of_today;
+pub use configs::current_key;
 pub use tree::{OldTree, TreeReadError};
 
 /// The options from the old brokers' properties file.
@@ -40,7 +40,7 @@ pub struct Options {
     /// `delete.topic.enable`.
     pub deletes_topics: bool,
     /// Whether tiered storage is supported.
-    pub takes_remote_storage: bool,
+    pub supports_remote_storage: bool,
     pub now: Timestamp,
 }
 
@@ -51,7 +51,7 @@ impl Options {
             password_secrets,
             has_token_key: config.token_secret().is_some(),
             deletes_topics: config.boolean("delete.topic.enable"),
-            takes_remote_storage: false,
+            supports_remote_storage: false,
             now,
         }
     }
@@ -61,7 +61,7 @@ impl Options {
 pub struct MigratedMetadata {
     pub cluster_id: String,
     pub records: Vec<MetadataRecord>,
-    pub left_out: OmittedData,
+    pub omitted: OmittedData,
     /// Brokers that have replicas.
     pub brokers: BTreeSet<i32>,
 }
@@ -86,18 +86,18 @@ pub struct OmittedData(BTreeMap<(String, &'static str), BTreeSet<String>>);
 #[derive(Default)]
 struct Conversion {
     records: Vec<MetadataRecord>,
-    left_out: OmittedData,
-    stops: Vec<String>,
+    omitted: OmittedData,
+    errors: Vec<String>,
 }
 
 impl Conversion {
-    fn leave_out(&mut self, what: &str, kind: &'static str, name: &str) {
-        let of = self.left_out.0.entry((what.to_owned(), kind));
-        of.or_default().insert(name.to_owned());
+    fn omit(&mut self, item: &str, kind: &'static str, name: &str) {
+        let entry = self.omitted.0.entry((item.to_owned(), kind));
+        entry.or_default().insert(name.to_owned());
     }
 
-    fn or_stop<T>(&mut self, read: Result<T, String>) -> Option<T> {
-        read.map_err(|reason| self.stops.push(reason)).ok()
+    fn record_error<T>(&mut self, result: Result<T, String>) -> Option<T> {
+        result.map_err(|reason| self.errors.push(reason)).ok()
     }
 }
 
@@ -106,35 +106,35 @@ impl Conversion {
 /// # Errors
 /// Everything that would be lost or wrong, each with its remedy.
 pub fn metadata(tree: &OldTree, options: &Options) -> Result<MigratedMetadata, Vec<String>> {
-    let mut found = Conversion::default();
+    let mut conversion = Conversion::default();
     let id = tree.0.get(CLUSTER_ID);
     let id = id.and_then(|node| nodes::read_cluster_id(&node.data));
     let Some(cluster_id) = id else {
         return Err(vec![format!("there is no cluster id in {CLUSTER_ID}")]);
     };
-    let topics = topics::take(tree, &cluster_id, options, &mut found);
-    configs::take_topics(tree, &topics, options, &mut found);
-    configs::take_brokers(tree, options, &mut found);
-    clients::take(tree, &mut found);
-    security::take_acls(tree, &mut found);
-    security::take_tokens(tree, options, &mut found);
+    let topics = topics::convert(tree, &cluster_id, options, &mut conversion);
+    configs::convert_topics(tree, &topics, options, &mut conversion);
+    configs::convert_brokers(tree, options, &mut conversion);
+    clients::convert(tree, &mut conversion);
+    security::convert_acls(tree, &mut conversion);
+    security::convert_tokens(tree, options, &mut conversion);
     let next = producer_ids(tree);
-    let next = found.or_stop(next).flatten().map(MetadataRecord::from);
-    found.records.extend(next);
-    for (path, _) in tree.under(CONSUMERS) {
+    let next = conversion.record_error(next).flatten().map(MetadataRecord::from);
+    conversion.records.extend(next);
+    for (path, _) in tree.descendants(CONSUMERS) {
         let group = path.split('/').next().unwrap_or_default();
-        found.leave_out("offsets of clients before Kafka 0.9", "group", group);
+        conversion.omit("offsets of clients before Kafka 0.9", "group", group);
     }
-    found.records.push(unfinished::record());
-    if found.stops.is_empty() {
+    conversion.records.push(unfinished::record());
+    if conversion.errors.is_empty() {
         Ok(MigratedMetadata {
             cluster_id,
-            brokers: brokers(&found.records),
-            records: found.records,
-            left_out: found.left_out,
+            brokers: brokers(&conversion.records),
+            records: conversion.records,
+            omitted: conversion.omitted,
         })
     } else {
-        Err(found.stops)
+        Err(conversion.errors)
     }
 }
 
@@ -159,7 +159,7 @@ fn producer_ids(tree: &OldTree) -> Result<Option<ProducerIdsRecord>, String> {
     Ok(Some(ProducerIdsRecord {
         broker_id: -1,
         broker_epoch: -1,
-        next_producer_id: next.ok_or_else(|| tree::not_understood(PRODUCER_IDS))?,
+        next_producer_id: next.ok_or_else(|| tree::invalid_znode(PRODUCER_IDS))?,
     }))
 }
 
@@ -172,8 +172,8 @@ fn brokers(records: &[MetadataRecord]) -> BTreeSet<i32> {
 }
 
 impl MigratedMetadata {
-    fn count(&self, is_one: impl Fn(&MetadataRecord) -> bool) -> usize {
-        self.records.iter().filter(|record| is_one(record)).count()
+    fn count(&self, matches: impl Fn(&MetadataRecord) -> bool) -> usize {
+        self.records.iter().filter(|record| matches(record)).count()
     }
 
     /// `3 brokers, 42 topics, 310 partitions`.
@@ -182,9 +182,9 @@ impl MigratedMetadata {
         let topics = self.count(|record| matches!(record, R::Topic(_)));
         let partitions = self.count(|record| matches!(record, R::Partition(_)));
         let counts = [
-            number(self.brokers.len(), "broker"),
-            number(topics, "topic"),
-            number(partitions, "partition"),
+            counted(self.brokers.len(), "broker"),
+            counted(topics, "topic"),
+            counted(partitions, "partition"),
         ];
         counts.join(", ")
     }
@@ -209,16 +209,16 @@ impl MigratedMetadata {
             ),
         ];
         let counts = counts.into_iter();
-        let counts = counts.filter(|(count, what)| *count > 0 || *what == "topic");
-        let counts: Vec<String> = counts.map(|(count, what)| number(count, what)).collect();
+        let counts = counts.filter(|(count, noun)| *count > 0 || *noun == "topic");
+        let counts: Vec<String> = counts.map(|(count, noun)| counted(count, noun)).collect();
         counts.join(", ")
     }
 }
 
-fn number(count: usize, what: &str) -> String {
+fn counted(count: usize, noun: &str) -> String {
     match count {
-        1 => format!("1 {what}"),
-        _ => format!("{count} {what}s"),
+        1 => format!("1 {noun}"),
+        _ => format!("{count} {noun}s"),
     }
 }
 
@@ -229,10 +229,10 @@ impl OmittedData {
 
     /// One line per omitted item, with the names of all affected resources.
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|((what, kind), names)| {
+        self.0.iter().map(|((item, kind), names)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             let s = if names.len() == 1 { "" } else { "s" };
-            format!("{what} of {kind}{s} {}", names.join(", "))
+            format!("{item} of {kind}{s} {}", names.join(", "))
         })
     }
 }
@@ -240,11 +240,11 @@ impl OmittedData {
 /// `message.format.version of 2 topics`.
 impl fmt::Display for OmittedData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, ((what, kind), names)) in self.0.iter().enumerate() {
+        for (at, ((item, kind), names)) in self.0.iter().enumerate() {
             let comma = if at == 0 { "" } else { ", " };
             match names.first().filter(|_| names.len() == 1) {
-                Some(name) => write!(f, "{comma}{what} of {kind} {name}")?,
-                None => write!(f, "{comma}{what} of {}", number(names.len(), kind))?,
+                Some(name) => write!(f, "{comma}{item} of {kind} {name}")?,
+                None => write!(f, "{comma}{item} of {}", counted(names.len(), kind))?,
             }
         }
         Ok(())

@@ -29,8 +29,8 @@ pub(super) fn decode(text: &str, secrets: &[Secret]) -> Result<String, String> {
         );
     }
     let encrypted = Encrypted::read(&fields)?;
-    let mut tries = secrets.iter().filter_map(|secret| encrypted.decode(secret));
-    tries.next().ok_or_else(|| {
+    let mut attempts = secrets.iter().filter_map(|secret| encrypted.decode(secret));
+    attempts.next().ok_or_else(|| {
         "the password can't be decrypted: it was encrypted with a different password.encoder.secret".into()
     })
 }

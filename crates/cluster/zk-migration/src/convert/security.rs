@@ -5,26 +5,26 @@ use milena_protocol::{AccessControlEntryRecord, DelegationTokenRecord, Str};
 use milena_zookeeper::nodes::{LITERAL_ACLS, PREFIXED_ACLS, TOKENS};
 use serde_json::Value;
 
-use super::clients::decoded;
-use super::topics::hashed;
-use super::tree::{OldNode, OldTree, not_understood, parse};
+use super::clients::decode_name;
+use super::topics::uuid_from_hash;
+use super::tree::{OldNode, OldTree, invalid_znode, parse};
 use super::{Conversion, Options};
 
-pub(super) fn take_acls(tree: &OldTree, found: &mut Conversion) {
+pub(super) fn convert_acls(tree: &OldTree, conversion: &mut Conversion) {
     for (root, pattern) in [
         (LITERAL_ACLS, PatternType::Literal),
         (PREFIXED_ACLS, PatternType::Prefixed),
     ] {
-        for (below, node) in tree.under(root) {
-            let path = format!("{root}/{below}");
+        for (relative_path, node) in tree.descendants(root) {
+            let path = format!("{root}/{relative_path}");
             // The resource type has its Java name, for example `TransactionalId`.
-            let resource = below.split_once('/');
+            let resource = relative_path.split_once('/');
             let resource = resource
                 .and_then(|(kind, name)| Some((ResourceType::from_name(kind)?, name)))
-                .ok_or_else(|| not_understood(&path));
+                .ok_or_else(|| invalid_znode(&path));
             let acls = resource.and_then(|(kind, name)| acls(&path, node, kind, name, pattern));
-            let acls = found.or_stop(acls).unwrap_or_default();
-            found.records.extend(acls.into_iter().map(Into::into));
+            let acls = conversion.record_error(acls).unwrap_or_default();
+            conversion.records.extend(acls.into_iter().map(Into::into));
         }
     }
 }
@@ -46,7 +46,7 @@ fn acls(
         let (kind, pattern) = (kind.code(), pattern.code());
         let (operation, permission) = (operation.code(), permission.code());
         // The id is deterministic, so every node that reads the tree derives the same one.
-        let id = hashed(&format!(
+        let id = uuid_from_hash(&format!(
             "{kind}/{pattern}/{resource}/{principal}/{host}/{operation}/{permission}"
         ));
         Some(AccessControlEntryRecord {
@@ -61,35 +61,35 @@ fn acls(
         })
     };
     let acls: Option<Vec<_>> = entries.map(read).collect();
-    acls.ok_or_else(|| not_understood(path))
+    acls.ok_or_else(|| invalid_znode(path))
 }
 
-pub(super) fn take_tokens(tree: &OldTree, options: &Options, found: &mut Conversion) {
-    for (id, node) in tree.below(TOKENS) {
+pub(super) fn convert_tokens(tree: &OldTree, options: &Options, conversion: &mut Conversion) {
+    for (id, node) in tree.children(TOKENS) {
         let path = format!("{TOKENS}/{id}");
         let token = parse(&path, node).and_then(|value| {
             let token = token(id, &value);
-            token.ok_or_else(|| not_understood(&path))
+            token.ok_or_else(|| invalid_znode(&path))
         });
-        let Some(token) = found.or_stop(token) else {
+        let Some(token) = conversion.record_error(token) else {
             continue;
         };
         if token.max_timestamp.min(token.expiration_timestamp) < options.now.0 {
             continue;
         }
         if !options.has_token_key {
-            found.stops.push(format!(
+            conversion.errors.push(format!(
                 "delegation tokens are in use ({id}): set the old brokers' delegation.token.master.key in the \
                  properties file"
             ));
             return;
         }
-        found.records.push(token.into());
+        conversion.records.push(token.into());
     }
 }
 
 fn token(id: &str, value: &Value) -> Option<DelegationTokenRecord> {
-    let name = |value: &Value| Some(Str::from(decoded(value.as_str()?)?));
+    let name = |value: &Value| Some(Str::from(decode_name(value.as_str()?)?));
     let time = |key: &str| match &value[key] {
         Value::String(text) => text.parse().ok(),
         number => number.as_i64(),

@@ -7,7 +7,7 @@ use milena_config::Secret;
 use milena_metadata::{ConfigResource, Image, NO_LEADER, Partition};
 
 use super::tree::OldNode;
-use super::way_back::{FOLDERS, nodes_of};
+use super::rollback::{FOLDERS, nodes_of};
 use super::{MigratedMetadata, OldTree, Options, features, metadata};
 
 const TREE: &str = r#"
@@ -52,14 +52,14 @@ fn options(secret: &str) -> Options {
         password_secrets: vec![Secret::new("later"), Secret::new(secret)],
         has_token_key: false,
         deletes_topics: true,
-        takes_remote_storage: false,
+        supports_remote_storage: false,
         now: Timestamp(600),
     }
 }
 
-fn image(taken: &MigratedMetadata) -> Image {
+fn image(migrated: &MigratedMetadata) -> Image {
     let mut image = Image::default();
-    for record in &taken.records {
+    for record in &migrated.records {
         // Round-trip the record through the encoding of the bootstrap snapshot.
         let encoded = record.encode(0).expect("version 0 has room for it");
         let record = milena_protocol::MetadataRecord::decode(&encoded).expect("it is whole");
@@ -75,10 +75,10 @@ fn partition(image: &Image, topic: &str, index: i32) -> Partition {
 
 #[test]
 fn an_old_cluster_becomes_metadata() {
-    let taken = metadata(&tree(TREE), &options("sesame")).expect("nothing is in its way");
-    let image = image(&taken);
+    let migrated = metadata(&tree(TREE), &options("sesame")).expect("nothing is in its way");
+    let image = image(&migrated);
     assert_eq!(
-        taken.counts(),
+        migrated.counts(),
         "2 topics, 3 configs, 2 ACLs, 1 user, 4 quotas"
     );
     let known = partition(&image, "plain", 0);
@@ -93,7 +93,7 @@ fn an_old_cluster_becomes_metadata() {
     assert_eq!(id("named").to_string(), "T_oMDxF5R_6I84KrvSkDbQ");
     let again = metadata(&tree(TREE), &options("sesame")).expect("nothing is in its way");
     assert_eq!(
-        again.records, taken.records,
+        again.records, migrated.records,
         "on every node and at every try"
     );
     assert!(image.topics.named("doomed").is_none());
@@ -106,7 +106,7 @@ fn an_old_cluster_becomes_metadata() {
     for name in ["b@b c", "c*1", "10.0.0.7"] {
         assert!(quotas.contains(name), "{quotas}");
     }
-    let left_out: Vec<String> = taken.left_out.lines().collect();
+    let omitted: Vec<String> = migrated.omitted.lines().collect();
     let expected = [
         "listeners of broker <default>",
         "message.format.version of topic plain",
@@ -114,44 +114,44 @@ fn an_old_cluster_becomes_metadata() {
         "segment.bytes=14, which is no longer valid, of topic plain",
         "the remains of an unfinished deletion of topic doomed",
     ];
-    assert_eq!(left_out, expected);
+    assert_eq!(omitted, expected);
     assert!(features().iter().all(|(_, level)| *level == 0));
 }
 
 #[test]
 fn users_quotas_acls_and_tokens_survive_a_rollback() {
     let old = || {
-        let by_another = TOKEN.replace("X6IY7d", "other").replace(
+        let other_requester = TOKEN.replace("X6IY7d", "other").replace(
             "\"version\":1,",
             "\"version\":3,\"tokenRequester\":\"User%3Abob\",",
         );
-        tree(&format!("{TREE}\n{TOKEN}\n{by_another}"))
+        tree(&format!("{TREE}\n{TOKEN}\n{other_requester}"))
     };
     let mut options = options("sesame");
     (options.now, options.has_token_key) = (Timestamp(400), true);
-    let taken = metadata(&old(), &options).expect("nothing is in its way");
-    let written = nodes_of(&image(&taken));
+    let migrated = metadata(&old(), &options).expect("nothing is in its way");
+    let written = nodes_of(&image(&migrated));
     let json = |data: &[u8]| -> serde_json::Value {
         let mut value: serde_json::Value = serde_json::from_slice(data).expect("it is JSON");
         // It does not matter which broker allocated the last producer id block.
         value.as_object_mut().expect("an object").remove("broker");
         value
     };
-    let known = old().0.into_iter().filter(|(path, node)| {
-        let goes_back = FOLDERS.iter().any(|folder| path.starts_with(folder));
-        (goes_back || path.ends_with("_block")) && !node.data.is_empty()
+    let original = old().0.into_iter().filter(|(path, node)| {
+        let is_rolled_back = FOLDERS.iter().any(|folder| path.starts_with(folder));
+        (is_rolled_back || path.ends_with("_block")) && !node.data.is_empty()
     });
-    let known: BTreeMap<_, _> = known.map(|(path, node)| (path, json(&node.data))).collect();
+    let original: BTreeMap<_, _> = original.map(|(path, node)| (path, json(&node.data))).collect();
     let written: BTreeMap<_, _> = written
         .into_iter()
         .map(|(path, data)| (path, json(&data)))
         .collect();
-    assert_eq!(written, known);
+    assert_eq!(written, original);
 }
 
 #[test]
 fn data_that_must_not_be_lost_aborts_the_migration() {
-    let with = |more: &str| tree(&format!("{TREE}\n{more}"));
+    let with = |extra: &str| tree(&format!("{TREE}\n{extra}"));
     let mut valid = options("sesame");
     valid.now = Timestamp(400);
     for (tree, options, word) in [
@@ -178,8 +178,8 @@ fn data_that_must_not_be_lost_aborts_the_migration() {
             "remote storage",
         ),
     ] {
-        let stops = metadata(&tree, &options).map(|_| ()).expect_err(word);
-        assert!(stops.len() == 1 && stops[0].contains(word), "{stops:?}");
+        let errors = metadata(&tree, &options).map(|_| ()).expect_err(word);
+        assert!(errors.len() == 1 && errors[0].contains(word), "{errors:?}");
     }
     assert!(
         metadata(&with(TOKEN), &options("sesame")).is_ok(),
@@ -191,8 +191,8 @@ fn data_that_must_not_be_lost_aborts_the_migration() {
 #[test]
 fn ongoing_reassignments_continue() {
     let reassignment = r#"/admin/reassign_partitions {"version":1,"partitions":[{"topic":"named","partition":0,"replicas":[2,3]}]}"#;
-    let taken = metadata(&tree(&format!("{TREE}\n{reassignment}")), &options("sesame"));
-    let moving = partition(&image(&taken.expect("nothing is in its way")), "named", 0);
+    let migrated = metadata(&tree(&format!("{TREE}\n{reassignment}")), &options("sesame"));
+    let moving = partition(&image(&migrated.expect("nothing is in its way")), "named", 0);
     assert_eq!(moving.replicas, [2, 3, 1]);
     assert_eq!(
         (&*moving.adding_replicas, &*moving.removing_replicas),

@@ -9,7 +9,7 @@ use milena_protocol::{PartitionRecord, TopicRecord};
 use milena_zookeeper::nodes::{BROKER_TOPICS, DELETIONS, REASSIGNMENTS};
 use serde_json::Value;
 
-use super::tree::{OldNode, OldTree, not_understood, parse, state_path};
+use super::tree::{OldNode, OldTree, invalid_znode, parse, state_path};
 use super::{Conversion, Options};
 
 /// Replicas by partition index.
@@ -19,29 +19,29 @@ type Replicas = BTreeMap<i32, Vec<i32>>;
 type Reassignments = BTreeMap<(String, i32), Vec<i32>>;
 
 /// Converts all topics and returns the names of those that are migrated.
-pub(super) fn take(
+pub(super) fn convert(
     tree: &OldTree,
     cluster_id: &str,
     options: &Options,
-    found: &mut Conversion,
+    conversion: &mut Conversion,
 ) -> BTreeSet<String> {
-    let reassignments = found.or_stop(read_reassignments(tree)).unwrap_or_default();
-    let mut taken = BTreeSet::new();
-    for (name, node) in tree.below(BROKER_TOPICS) {
-        let is_doomed = tree.0.contains_key(&format!("{DELETIONS}/{name}"));
-        if is_doomed && options.deletes_topics {
-            found.leave_out("the remains of an unfinished deletion", "topic", name);
+    let reassignments = conversion.record_error(read_reassignments(tree)).unwrap_or_default();
+    let mut migrated = BTreeSet::new();
+    for (name, node) in tree.children(BROKER_TOPICS) {
+        let is_being_deleted = tree.0.contains_key(&format!("{DELETIONS}/{name}"));
+        if is_being_deleted && options.deletes_topics {
+            conversion.omit("the remains of an unfinished deletion", "topic", name);
             continue;
         }
         let read = topic(tree, cluster_id, name, node, &reassignments);
-        if let Some((topic, partitions)) = found.or_stop(read) {
-            found.records.push(topic.into());
+        if let Some((topic, partitions)) = conversion.record_error(read) {
+            conversion.records.push(topic.into());
             let partitions = partitions.into_iter().map(Into::into);
-            found.records.extend(partitions);
-            taken.insert(name.to_owned());
+            conversion.records.extend(partitions);
+            migrated.insert(name.to_owned());
         }
     }
-    taken
+    migrated
 }
 
 fn topic(
@@ -53,14 +53,14 @@ fn topic(
 ) -> Result<(TopicRecord, Vec<PartitionRecord>), String> {
     let path = format!("{BROKER_TOPICS}/{name}");
     let value = parse(&path, node)?;
-    let wrong = || not_understood(&path);
+    let invalid = || invalid_znode(&path);
     let topic_id = match value["topic_id"].as_str() {
-        Some(id) => id.parse().map_err(|_| wrong())?,
+        Some(id) => id.parse().map_err(|_| invalid())?,
         None => id_of(cluster_id, name, node.created_zxid),
     };
-    let replicas = replicas(&value["partitions"]).ok_or_else(wrong)?;
-    let adding = replicas_or_none(&value["adding_replicas"]).ok_or_else(wrong)?;
-    let removing = replicas_or_none(&value["removing_replicas"]).ok_or_else(wrong)?;
+    let replicas = replicas(&value["partitions"]).ok_or_else(invalid)?;
+    let adding = replicas_or_none(&value["adding_replicas"]).ok_or_else(invalid)?;
+    let removing = replicas_or_none(&value["removing_replicas"]).ok_or_else(invalid)?;
     let mut partitions = Vec::new();
     for (index, replicas) in replicas {
         let mut record = PartitionRecord {
@@ -87,11 +87,11 @@ fn topic(
 
 /// Derives a topic id, since brokers before 2.8 assigned none. Every node and every attempt must derive the same one.
 fn id_of(cluster_id: &str, name: &str, created_zxid: i64) -> Uuid {
-    hashed(&format!("{cluster_id}/{name}/{created_zxid}"))
+    uuid_from_hash(&format!("{cluster_id}/{name}/{created_zxid}"))
 }
 
 /// Derives an id from the hash of `text`.
-pub(super) fn hashed(text: &str) -> Uuid {
+pub(super) fn uuid_from_hash(text: &str) -> Uuid {
     let hash = ScramMechanism::Sha256.hash(text.as_bytes());
     let mut bytes = [0; 16];
     bytes.copy_from_slice(&hash[..16]);
@@ -114,15 +114,15 @@ fn read_state(
         return Ok(());
     };
     let value = parse(&path, node)?;
-    let wrong = || not_understood(&path);
+    let invalid = || invalid_znode(&path);
     let epoch = value["leader_epoch"].as_i64();
     let epoch = epoch.and_then(|epoch| i32::try_from(epoch).ok());
     let next = epoch.and_then(|epoch| epoch.checked_add(1));
-    let mut isr = ids(&value["isr"]).ok_or_else(wrong)?;
+    let mut isr = ids(&value["isr"]).ok_or_else(invalid)?;
     isr.retain(|id| replicas.contains(id));
     record.isr = isr;
-    record.leader_epoch = next.ok_or_else(wrong)?;
-    record.partition_epoch = node.version.checked_add(1).ok_or_else(wrong)?;
+    record.leader_epoch = next.ok_or_else(invalid)?;
+    record.partition_epoch = node.version.checked_add(1).ok_or_else(invalid)?;
     record.leader_recovery_state = value["leader_recovery_state"].as_i64().unwrap_or(0) as i8;
     Ok(())
 }
@@ -134,8 +134,8 @@ fn begin_reassignment(record: &mut PartitionRecord, target: &[i32]) {
         return;
     }
     let without = |all: &[i32], others: &[i32]| -> Vec<i32> {
-        let left = all.iter().filter(|id| !others.contains(id));
-        left.copied().collect()
+        let remaining = all.iter().filter(|id| !others.contains(id));
+        remaining.copied().collect()
     };
     let removing = without(&record.replicas, target);
     let new = without(target, &record.replicas);
@@ -156,7 +156,7 @@ fn read_reassignments(tree: &OldTree) -> Result<Reassignments, String> {
         let partition = entry["partition"].as_i64();
         let partition = partition.and_then(|partition| i32::try_from(partition).ok());
         let entry = topic.zip(partition).zip(ids(&entry["replicas"]));
-        let ((topic, partition), replicas) = entry.ok_or_else(|| not_understood(REASSIGNMENTS))?;
+        let ((topic, partition), replicas) = entry.ok_or_else(|| invalid_znode(REASSIGNMENTS))?;
         reassignments.insert((topic.to_owned(), partition), replicas);
     }
     Ok(reassignments)
@@ -171,12 +171,12 @@ fn replicas_or_none(value: &Value) -> Option<Replicas> {
 }
 
 fn replicas(value: &Value) -> Option<Replicas> {
-    let each = value.as_object()?.iter();
-    let each = each.map(|(index, replicas)| {
+    let entries = value.as_object()?.iter();
+    let entries = entries.map(|(index, replicas)| {
         let index = index.parse().ok().filter(|index| *index >= 0)?;
         Some((index, ids(replicas)?))
     });
-    each.collect()
+    entries.collect()
 }
 
 fn ids(value: &Value) -> Option<Vec<i32>> {

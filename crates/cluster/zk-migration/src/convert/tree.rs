@@ -45,16 +45,16 @@ impl fmt::Display for TreeReadError {
 impl OldTree {
     /// Reads the tree in a few rounds, each of which waits for ZooKeeper once.
     pub fn read(tree: &mut dyn Tree) -> Result<OldTree, TreeReadError> {
-        let mut reading = TreeReader {
+        let mut reader = TreeReader {
             tree,
-            found: OldTree::default(),
+            nodes: OldTree::default(),
         };
         let single = [CLUSTER_ID, PRODUCER_IDS, REASSIGNMENTS];
-        reading.get(single.map(str::to_owned).to_vec())?;
-        let topics = reading.children(&[BROKER_TOPICS.to_owned()])?;
-        reading.get(topics)?;
-        let states = reading.found.states();
-        reading.get(states)?;
+        reader.get(single.map(str::to_owned).to_vec())?;
+        let topics = reader.children(&[BROKER_TOPICS.to_owned()])?;
+        reader.get(topics)?;
+        let states = reader.nodes.states();
+        reader.get(states)?;
         let folders = [
             TOPIC_CONFIGS,
             BROKER_CONFIGS,
@@ -63,27 +63,27 @@ impl OldTree {
             TOKENS,
             DELETIONS,
         ];
-        let listed = reading.children(&folders.map(str::to_owned))?;
-        reading.get(listed)?;
-        let users = reading.children(&[USERS.to_owned()])?;
+        let listed = reader.children(&folders.map(str::to_owned))?;
+        reader.get(listed)?;
+        let users = reader.children(&[USERS.to_owned()])?;
         let clients: Vec<String> = users.iter().map(|user| format!("{user}/clients")).collect();
-        reading.get(users)?;
-        let clients = reading.children(&clients)?;
-        reading.get(clients)?;
-        let types = reading.children(&[LITERAL_ACLS, PREFIXED_ACLS].map(str::to_owned))?;
-        let resources = reading.children(&types)?;
-        reading.get(resources)?;
-        let groups = reading.children(&[CONSUMERS.to_owned()])?;
+        reader.get(users)?;
+        let clients = reader.children(&clients)?;
+        reader.get(clients)?;
+        let types = reader.children(&[LITERAL_ACLS, PREFIXED_ACLS].map(str::to_owned))?;
+        let resources = reader.children(&types)?;
+        reader.get(resources)?;
+        let groups = reader.children(&[CONSUMERS.to_owned()])?;
         let offsets: Vec<String> = groups.iter().map(|g| format!("{g}/offsets")).collect();
-        let offsets = reading.children(&offsets)?;
-        reading.get(offsets)?;
-        Ok(reading.found)
+        let offsets = reader.children(&offsets)?;
+        reader.get(offsets)?;
+        Ok(reader.nodes)
     }
 
     /// The paths of all partition states. Invalid topics are reported during conversion.
     fn states(&self) -> Vec<String> {
         let mut states = Vec::new();
-        for (name, node) in self.below(BROKER_TOPICS) {
+        for (name, node) in self.children(BROKER_TOPICS) {
             let topic: Value = serde_json::from_slice(&node.data).unwrap_or_default();
             let partitions = topic["partitions"].as_object();
             let partitions = partitions.into_iter().flat_map(|all| all.keys());
@@ -93,17 +93,17 @@ impl OldTree {
     }
 
     /// All descendants of a znode, by relative path.
-    pub(super) fn under(&self, folder: &str) -> impl Iterator<Item = (&str, &OldNode)> {
+    pub(super) fn descendants(&self, folder: &str) -> impl Iterator<Item = (&str, &OldNode)> {
         let prefix = format!("{folder}/");
         let length = prefix.len();
         let from = self.0.range(prefix.clone()..);
-        let under = from.take_while(move |(path, _)| path.starts_with(&prefix));
-        under.map(move |(path, node)| (&path[length..], node))
+        let descendants = from.take_while(move |(path, _)| path.starts_with(&prefix));
+        descendants.map(move |(path, node)| (&path[length..], node))
     }
 
     /// The direct children of a znode, by name.
-    pub(super) fn below(&self, folder: &str) -> impl Iterator<Item = (&str, &OldNode)> {
-        self.under(folder).filter(|(name, _)| !name.contains('/'))
+    pub(super) fn children(&self, folder: &str) -> impl Iterator<Item = (&str, &OldNode)> {
+        self.descendants(folder).filter(|(name, _)| !name.contains('/'))
     }
 
     /// The JSON of a znode, or null if the znode is missing or empty.
@@ -120,11 +120,11 @@ pub(super) fn parse(path: &str, node: &OldNode) -> Result<Value, String> {
     if node.data.is_empty() {
         Ok(Value::Null)
     } else {
-        serde_json::from_slice(&node.data).map_err(|_| not_understood(path))
+        serde_json::from_slice(&node.data).map_err(|_| invalid_znode(path))
     }
 }
 
-pub(super) fn not_understood(path: &str) -> String {
+pub(super) fn invalid_znode(path: &str) -> String {
     format!("{path} in ZooKeeper is not in the format that Apache Kafka brokers write")
 }
 
@@ -134,7 +134,7 @@ pub(super) fn state_path(topic: &str, partition: &str) -> String {
 
 struct TreeReader<'a> {
     tree: &'a mut dyn Tree,
-    found: OldTree,
+    nodes: OldTree,
 }
 
 impl TreeReader<'_> {
@@ -153,7 +153,7 @@ impl TreeReader<'_> {
                         version: stat.version,
                         created_zxid: stat.created_zxid,
                     };
-                    self.found.0.insert(path, node);
+                    self.nodes.0.insert(path, node);
                 }
                 Ok(_) | Err(Code::NoNode) => {}
                 Err(code) => return Err(TreeReadError { path, code }),
@@ -169,11 +169,11 @@ impl TreeReader<'_> {
             watch: false,
         };
         let responses = self.tree.call_all(folders.iter().map(request).collect());
-        let mut below = Vec::new();
+        let mut paths = Vec::new();
         for (folder, response) in folders.iter().zip(responses) {
             match response {
                 Ok(Response::Children(names, _)) => {
-                    below.extend(names.iter().map(|name| format!("{folder}/{name}")));
+                    paths.extend(names.iter().map(|name| format!("{folder}/{name}")));
                 }
                 Ok(_) | Err(Code::NoNode) => {}
                 Err(code) => {
@@ -182,6 +182,6 @@ impl TreeReader<'_> {
                 }
             }
         }
-        Ok(below)
+        Ok(paths)
     }
 }

@@ -35,9 +35,9 @@ pub struct NewNode {
     /// `reserved.broker.max.id`.
     pub reserved_id_max: i32,
     /// The id of a cluster whose disks are lost and that may be replaced.
-    pub forget: Option<String>,
+    pub lost_cluster_id: Option<String>,
     /// Whether the wait for a stopped single-node cluster has timed out, so that it may be replaced.
-    pub replaces_left: bool,
+    pub replaces_stopped: bool,
 }
 
 /// A node of a cluster.
@@ -52,7 +52,7 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinResult {
     pub member: Member,
-    /// Whether this is the cluster's first node. It must call [`Member::appear`] before it serves.
+    /// Whether this is the cluster's first node. It must call [`Member::register`] before it serves.
     pub is_founder: bool,
     pub controllers: Addresses,
 }
@@ -86,25 +86,25 @@ impl fmt::Display for MembershipError {
     }
 }
 
-pub(super) fn busy() -> MembershipError {
+pub(super) fn contention_error() -> MembershipError {
     MembershipError::Retriable("its tree keeps being modified concurrently".into())
 }
 
 /// Founds a cluster or joins the existing one. A generated node id is kept for the next attempt.
 pub fn enter(
     tree: &mut dyn Tree,
-    newcomer: &mut NewNode,
+    new_node: &mut NewNode,
     now_ms: i64,
 ) -> Result<JoinResult, MembershipError> {
     for _ in 0..TRIES_MAX {
         let known = read_cluster(tree)?;
         if let Some((cluster, _)) = &known {
-            let is_own = cluster.founder == newcomer.running.identity;
-            if is_own && cluster.state == State::Founding {
-                return go_on(tree, newcomer, cluster);
+            let is_founder = cluster.founder == new_node.running.identity;
+            if is_founder && cluster.state == State::Founding {
+                return resume_founding(tree, new_node, cluster);
             }
-            if !may_replace(tree, newcomer, cluster)? {
-                return join(tree, newcomer, cluster);
+            if !may_replace(tree, new_node, cluster)? {
+                return join(tree, new_node, cluster);
             }
         } else if let Some(id) = old_cluster(tree)? {
             return Err(MembershipError::Retriable(format!(
@@ -113,11 +113,11 @@ pub fn enter(
                  separate path, as in zookeeper.connect=HOST:2181/milena"
             )));
         }
-        let node = match newcomer.node {
+        let node = match new_node.node {
             Some(node) => node,
-            None => generate_id(tree, newcomer, &BTreeSet::new())?,
+            None => generate_id(tree, new_node, &BTreeSet::new())?,
         };
-        let member = newcomer.member(node, &newcomer.cluster_id);
+        let member = new_node.member(node, &new_node.cluster_id);
         let version = known.map(|(_, version)| version);
         if member.establish(tree, State::Founding, version, now_ms)? {
             return Ok(JoinResult {
@@ -127,7 +127,7 @@ pub fn enter(
             });
         }
     }
-    Err(busy())
+    Err(contention_error())
 }
 
 /// Reads the cluster that owns this tree, and the version of its znode.
@@ -136,12 +136,12 @@ pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>
         return Ok(None);
     };
     let cluster = Cluster::read(&data);
-    let unread = || MembershipError::Rejected(format!("{} there can't be read", nodes::CLUSTER));
-    Ok(Some((cluster.ok_or_else(unread)?, stat.version)))
+    let unreadable = || MembershipError::Rejected(format!("{} there can't be read", nodes::CLUSTER));
+    Ok(Some((cluster.ok_or_else(unreadable)?, stat.version)))
 }
 
 /// Whether the tree belongs to this cluster.
-pub(super) fn is_of(tree: &mut dyn Tree, cluster_id: &str) -> Result<bool, MembershipError> {
+pub(super) fn belongs_to(tree: &mut dyn Tree, cluster_id: &str) -> Result<bool, MembershipError> {
     let known = read_cluster(tree)?;
     Ok(known.is_some_and(|(cluster, _)| cluster.id == cluster_id))
 }
@@ -173,12 +173,12 @@ fn old_cluster(tree: &mut dyn Tree) -> Result<Option<String>, MembershipError> {
 }
 
 /// Resumes founding after a restart. The founder may not have formatted its disk yet.
-pub(super) fn go_on(
+pub(super) fn resume_founding(
     tree: &mut dyn Tree,
-    newcomer: &NewNode,
+    new_node: &NewNode,
     cluster: &Cluster,
 ) -> Result<JoinResult, MembershipError> {
-    let member = newcomer.member(cluster.founder_id, &cluster.id);
+    let member = new_node.member(cluster.founder_id, &cluster.id);
     member.claim(tree)?;
     Ok(JoinResult {
         member,
@@ -191,21 +191,21 @@ pub(super) fn go_on(
 /// served, its only node stopped and did not return, or the operator declared its disks lost.
 pub(super) fn may_replace(
     tree: &mut dyn Tree,
-    newcomer: &NewNode,
+    new_node: &NewNode,
     cluster: &Cluster,
 ) -> Result<bool, MembershipError> {
-    let is_over = match cluster.state {
+    let has_ended = match cluster.state {
         State::Founding => true,
         State::Running | State::Formatted => false,
-        State::Left => newcomer.replaces_left,
+        State::Left => new_node.replaces_stopped,
     };
-    let is_forgotten = newcomer.forget.as_ref() == Some(&cluster.id);
-    Ok((is_over || is_forgotten) && tree.children(nodes::RUNNING, false)?.is_empty())
+    let is_declared_lost = new_node.lost_cluster_id.as_ref() == Some(&cluster.id);
+    Ok((has_ended || is_declared_lost) && tree.children(nodes::RUNNING, false)?.is_empty())
 }
 
 pub(super) fn join(
     tree: &mut dyn Tree,
-    newcomer: &mut NewNode,
+    new_node: &mut NewNode,
     cluster: &Cluster,
 ) -> Result<JoinResult, MembershipError> {
     let id = &cluster.id;
@@ -232,14 +232,14 @@ pub(super) fn join(
             )),
         });
     }
-    let node = match newcomer.node {
+    let node = match new_node.node {
         Some(node) => node,
         None => {
             let used = used_ids::read(tree)?;
-            generate_id(tree, newcomer, &used)?
+            generate_id(tree, new_node, &used)?
         }
     };
-    let member = newcomer.member(node, id);
+    let member = new_node.member(node, id);
     member.claim(tree)?;
     Ok(JoinResult {
         member,
@@ -252,10 +252,10 @@ pub(super) fn join(
 /// ids in `used`.
 fn generate_id(
     tree: &mut dyn Tree,
-    newcomer: &mut NewNode,
+    new_node: &mut NewNode,
     used: &BTreeSet<i32>,
 ) -> Result<i32, MembershipError> {
-    tree.make(nodes::BROKER_SEQUENCE)?;
+    tree.ensure_path(nodes::BROKER_SEQUENCE)?;
     for _ in 0..=used.len() {
         let next = Request::Set {
             path: nodes::BROKER_SEQUENCE.to_owned(),
@@ -265,9 +265,9 @@ fn generate_id(
         let Response::Stat(stat) = tree.call(next)? else {
             return Err(MembershipError::ZooKeeper(Code::NoNode));
         };
-        let node = newcomer.reserved_id_max.saturating_add(stat.version);
+        let node = new_node.reserved_id_max.saturating_add(stat.version);
         if !used.contains(&node) {
-            newcomer.node = Some(node);
+            new_node.node = Some(node);
             return Ok(node);
         }
     }
@@ -310,7 +310,7 @@ pub(super) fn set(path: &str, data: Vec<u8>, version: i32) -> Request {
 }
 
 /// Whether a conditional write succeeded. Returns `false` if another client changed the znodes first.
-pub(super) fn decided(result: Result<Response, Code>) -> Result<bool, MembershipError> {
+pub(super) fn was_applied(result: Result<Response, Code>) -> Result<bool, MembershipError> {
     match result {
         Ok(_) => Ok(true),
         Err(Code::NodeExists | Code::BadVersion | Code::NoNode) => Ok(false),
@@ -333,17 +333,17 @@ impl Member {
     /// ZooKeeper has lost them.
     ///
     /// # Errors The tree belongs to another cluster, so this node must not serve.
-    pub fn appear(&self, tree: &mut dyn Tree, now_ms: i64) -> Result<Addresses, MembershipError> {
+    pub fn register(&self, tree: &mut dyn Tree, now_ms: i64) -> Result<Addresses, MembershipError> {
         for _ in 0..TRIES_MAX {
             let is_established = match read_cluster(tree)? {
                 None => {
                     if let Some(id) = old_cluster(tree)? {
-                        return Err(self.is_elsewhere(&format!("a cluster of Apache Kafka{id}")));
+                        return Err(self.foreign_tree_error(&format!("a cluster of Apache Kafka{id}")));
                     }
                     self.establish(tree, State::Running, None, now_ms)?
                 }
                 Some((cluster, _)) if cluster.id != self.cluster_id => {
-                    return Err(self.is_elsewhere(&format!("cluster {}", cluster.id)));
+                    return Err(self.foreign_tree_error(&format!("cluster {}", cluster.id)));
                 }
                 Some((cluster, _)) if cluster.state == State::Running => true,
                 // A migrated cluster keeps its id regardless of which node migrates it.
@@ -356,17 +356,17 @@ impl Member {
                         "broker {founder} is migrating the cluster"
                     )));
                 }
-                Some((cluster, version)) => mark(tree, cluster, version, State::Running)?,
+                Some((cluster, version)) => set_state(tree, cluster, version, State::Running)?,
             };
             if is_established {
                 self.claim(tree)?;
                 return read_running(tree);
             }
         }
-        Err(busy())
+        Err(contention_error())
     }
 
-    fn is_elsewhere(&self, other: &str) -> MembershipError {
+    fn foreign_tree_error(&self, other: &str) -> MembershipError {
         MembershipError::Rejected(format!(
             "it belongs to {other}, and this node's disk to cluster {}. Set zookeeper.connect to that cluster's \
              ZooKeeper and path. An unused path also works, as in HOST:2181/again, because the disk has all \
@@ -385,7 +385,7 @@ impl Member {
         now_ms: i64,
     ) -> Result<bool, MembershipError> {
         for folder in nodes::FOLDERS.iter().chain(&["/cluster"]) {
-            tree.make(folder)?;
+            tree.ensure_path(folder)?;
         }
         let cluster = Cluster {
             id: self.cluster_id.clone(),
@@ -425,17 +425,17 @@ impl Member {
             // The cluster is older than this tree. New nodes wait until its ids are restored (`used_ids`).
             requests.push(create(nodes::USED_IDS, None, Mode::Persistent));
         }
-        requests.extend(self.claims(tree)?);
-        decided(tree.call(Request::Multi(requests)))
+        requests.extend(self.claim_requests(tree)?);
+        was_applied(tree.call(Request::Multi(requests)))
     }
 
     /// The requests that register this node as running, replacing any znode left by its previous session.
-    fn claims(&self, tree: &mut dyn Tree) -> Result<Vec<Request>, MembershipError> {
+    fn claim_requests(&self, tree: &mut dyn Tree) -> Result<Vec<Request>, MembershipError> {
         let path = running_path(self.node);
         let data = Some(self.running.write());
-        let own = create(&path, data, Mode::Ephemeral);
+        let create_request = create(&path, data, Mode::Ephemeral);
         let Some((earlier, stat)) = tree.get(&path)? else {
-            return Ok(vec![own]);
+            return Ok(vec![create_request]);
         };
         let earlier = Running::read(&earlier);
         if earlier.as_ref() == Some(&self.running) && stat.owner == tree.session() {
@@ -448,17 +448,17 @@ impl Member {
             )));
         }
         let version = stat.version;
-        Ok(vec![Request::Delete { path, version }, own])
+        Ok(vec![Request::Delete { path, version }, create_request])
     }
 
     fn claim(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         for _ in 0..TRIES_MAX {
-            let claims = self.claims(tree)?;
-            if claims.is_empty() || decided(tree.call(Request::Multi(claims)))? {
+            let claims = self.claim_requests(tree)?;
+            if claims.is_empty() || was_applied(tree.call(Request::Multi(claims)))? {
                 return Ok(());
             }
         }
-        Err(busy())
+        Err(contention_error())
     }
 
     /// Records the clean shutdown of the cluster's only node.
@@ -466,18 +466,18 @@ impl Member {
         if let Some((cluster, version)) = read_cluster(tree)?
             && cluster.id == self.cluster_id
         {
-            mark(tree, cluster, version, State::Left)?;
+            set_state(tree, cluster, version, State::Left)?;
         }
         Ok(())
     }
 }
 
-fn mark(
+fn set_state(
     tree: &mut dyn Tree,
     cluster: Cluster,
     version: i32,
     state: State,
 ) -> Result<bool, MembershipError> {
     let cluster = Cluster { state, ..cluster };
-    decided(tree.call(set(nodes::CLUSTER, cluster.write(), version)))
+    was_applied(tree.call(set(nodes::CLUSTER, cluster.write(), version)))
 }

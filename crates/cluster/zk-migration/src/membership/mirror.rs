@@ -9,7 +9,7 @@ use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};
 use milena_zookeeper::{ANY_VERSION, Response, Code, Mode, Request, Tree};
 
-use super::configs::{MirroredConfigs, of_topic, write_brokers, write_topics};
+use super::configs::{MirroredConfigs, topic_configs, write_brokers, write_topics};
 
 /// Limits on the requests and bytes of one transaction. ZooKeeper accepts messages of up to 1 MiB.
 const REQUESTS_MAX: usize = 200;
@@ -33,7 +33,7 @@ pub struct Mirror {
     topics: BTreeMap<Str, MirroredTopic>,
     brokers: Option<BTreeMap<String, MirroredConfigs>>,
     /// Whether the tree was scanned for znodes that do not belong to the cluster.
-    is_compared: bool,
+    is_scanned: bool,
 }
 
 impl Mirror {
@@ -46,59 +46,59 @@ impl Mirror {
         has_changed: bool,
     ) -> Result<bool, Code> {
         // A topic that was recreated with the same name must not keep znodes of its predecessor.
-        let deleted = self.topics.iter().filter(|(name, shown)| {
-            let today = image.topics.named(name);
-            today.is_none_or(|today| today.id != shown.topic.id)
+        let deleted = self.topics.iter().filter(|(name, mirrored)| {
+            let current = image.topics.named(name);
+            current.is_none_or(|current| current.id != mirrored.topic.id)
         });
         let deleted: Vec<Str> = deleted.map(|(name, _)| name.clone()).collect();
         for name in deleted {
             remove_topic(tree, &name)?;
             self.topics.remove(&name);
         }
-        if has_changed || !self.is_compared {
+        if has_changed || !self.is_scanned {
             remove_admin_requests(tree)?;
-            let removed = remove_strangers(tree, image)?;
-            if self.is_compared && !removed.is_empty() {
+            let removed = remove_unknown_topics(tree, image)?;
+            if self.is_scanned && !removed.is_empty() {
                 tracing::warn!(
                     "topics were written directly to ZooKeeper, where they are not read: {}. Create them through a \
                      broker: kafka-topics.sh --create --bootstrap-server …",
                     removed.join(", ")
                 );
             }
-            self.is_compared = true;
+            self.is_scanned = true;
         }
         write_brokers(tree, image, &mut self.brokers)?;
-        let mut piece = Vec::new();
+        let mut batch = Vec::new();
         for topic in image.topics.by_name() {
             let known = self.topics.get(&topic.name);
-            let config = of_topic(image, &topic.name);
+            let config = topic_configs(image, &topic.name);
             let is_current = known
-                .is_some_and(|shown| Arc::ptr_eq(&shown.topic, topic) && shown.config == config);
+                .is_some_and(|mirrored| Arc::ptr_eq(&mirrored.topic, topic) && mirrored.config == config);
             if is_current {
                 continue;
             }
-            if piece.len() == TOPICS_MAX {
-                self.write_batch(tree, piece)?;
+            if batch.len() == TOPICS_MAX {
+                self.write_batch(tree, batch)?;
                 return Ok(true);
             }
-            piece.push(MirroredTopic {
+            batch.push(MirroredTopic {
                 topic: topic.clone(),
                 config,
                 nodes: topic_nodes(topic, image.provenance.epoch.0),
             });
         }
-        self.write_batch(tree, piece)?;
+        self.write_batch(tree, batch)?;
         Ok(false)
     }
 
     /// Writes the changes to these topics.
-    fn write_batch(&mut self, tree: &mut dyn Tree, piece: Vec<MirroredTopic>) -> Result<(), Code> {
+    fn write_batch(&mut self, tree: &mut dyn Tree, batch: Vec<MirroredTopic>) -> Result<(), Code> {
         let mut changed = Vec::new();
         let mut configs = Vec::new();
-        for shown in &piece {
-            let known = self.topics.get(&shown.topic.name);
-            if known.is_none_or(|known| known.config != shown.config) {
-                configs.push((&*shown.topic.name, &shown.config));
+        for mirrored in &batch {
+            let known = self.topics.get(&mirrored.topic.name);
+            if known.is_none_or(|known| known.config != mirrored.config) {
+                configs.push((&*mirrored.topic.name, &mirrored.config));
             }
             let before: BTreeMap<&String, &Option<Vec<u8>>> = match known {
                 Some(known) => known
@@ -108,38 +108,38 @@ impl Mirror {
                     .collect(),
                 None => BTreeMap::new(),
             };
-            let nodes = shown.nodes.iter();
+            let nodes = mirrored.nodes.iter();
             changed.extend(nodes.filter(|(path, data)| before.get(path) != Some(&data)));
         }
         write_topics(tree, &configs)?;
         put_all(tree, &changed)?;
-        let written = piece.into_iter();
+        let written = batch.into_iter();
         self.topics
-            .extend(written.map(|shown| (shown.topic.name.clone(), shown)));
+            .extend(written.map(|mirrored| (mirrored.topic.name.clone(), mirrored)));
         Ok(())
     }
 }
 
-fn text(values: &[i32]) -> Vec<i32> {
+fn replica_list(values: &[i32]) -> Vec<i32> {
     values.to_vec()
 }
 
 fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
     let (mut all, mut adding, mut removing) = (Replicas::new(), Replicas::new(), Replicas::new());
     for (index, partition) in &topic.partitions {
-        all.insert(index.to_string(), text(&partition.replicas));
+        all.insert(index.to_string(), replica_list(&partition.replicas));
         for (list, replicas) in [
             (&mut adding, &partition.adding_replicas),
             (&mut removing, &partition.removing_replicas),
         ] {
             if !replicas.is_empty() {
-                list.insert(index.to_string(), text(replicas));
+                list.insert(index.to_string(), replica_list(replicas));
             }
         }
     }
     let path = format!("{}/{}", nodes::BROKER_TOPICS, topic.name);
     let data = nodes::topic(topic.id, &all, &adding, &removing);
-    let mut found = vec![
+    let mut znodes = vec![
         (path.clone(), Some(data)),
         (format!("{path}/partitions"), None),
     ];
@@ -147,10 +147,10 @@ fn topic_nodes(topic: &Topic, epoch: i32) -> Nodes {
         // Old brokers do not support ELR. Its members also have all committed records, so they replace an empty ISR.
         let isr = if p.isr.is_empty() { &p.elr } else { &p.isr };
         let state = nodes::partition(p.leader, p.leader_epoch, isr, epoch);
-        found.push((format!("{path}/partitions/{index}"), None));
-        found.push((format!("{path}/partitions/{index}/state"), Some(state)));
+        znodes.push((format!("{path}/partitions/{index}"), None));
+        znodes.push((format!("{path}/partitions/{index}/state"), Some(state)));
     }
-    found
+    znodes
 }
 
 /// Reads these znodes and writes those that differ.
@@ -166,25 +166,25 @@ pub(super) fn put_all(
             bytes <= BYTES_MAX
         };
         let count = rest.iter().take(REQUESTS_MAX).take_while(fits).count();
-        let (piece, others) = rest.split_at(count.max(1));
-        put_piece(tree, piece)?;
+        let (batch, others) = rest.split_at(count.max(1));
+        put_batch(tree, batch)?;
         rest = others;
     }
     Ok(())
 }
 
-fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Result<(), Code> {
-    let look = |path: &String| Request::Get {
+fn put_batch(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Result<(), Code> {
+    let read = |path: &String| Request::Get {
         path: path.clone(),
         watch: false,
     };
-    let known = tree.call_all(nodes.iter().map(|(path, _)| look(path)).collect());
+    let existing = tree.call_all(nodes.iter().map(|(path, _)| read(path)).collect());
     let mut requests = Vec::new();
-    for ((path, data), known) in nodes.iter().zip(known) {
+    for ((path, data), existing) in nodes.iter().zip(existing) {
         let (path, data) = (path.clone(), data.clone());
-        match known {
-            Ok(Response::Data(known, _))
-                if known.as_deref().unwrap_or_default() == data.as_deref().unwrap_or_default() => {}
+        match existing {
+            Ok(Response::Data(existing, _))
+                if existing.as_deref().unwrap_or_default() == data.as_deref().unwrap_or_default() => {}
             Ok(_) => requests.push(Request::Set {
                 path,
                 data,
@@ -207,10 +207,10 @@ fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
 
 /// Creates or overwrites a znode.
 pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Result<(), Code> {
-    let Some((known, _)) = tree.get(path)? else {
+    let Some((existing, _)) = tree.get(path)? else {
         return tree.create(path, data.clone(), Mode::Persistent);
     };
-    if known == data.as_deref().unwrap_or_default() {
+    if existing == data.as_deref().unwrap_or_default() {
         return Ok(());
     }
     let set = Request::Set {
@@ -223,7 +223,7 @@ pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Re
 
 /// Removes topics that the cluster does not have, which are stale or were created by an old tool. Sets a watch on
 /// `/brokers/topics`.
-fn remove_strangers(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, Code> {
+fn remove_unknown_topics(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, Code> {
     let mut removed = Vec::new();
     for folder in [nodes::TOPIC_CONFIGS, nodes::BROKER_TOPICS] {
         removed = tree.children(folder, folder == nodes::BROKER_TOPICS)?;

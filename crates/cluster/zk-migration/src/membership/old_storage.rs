@@ -14,8 +14,8 @@ use milena_zookeeper::Tree;
 use tracing::info;
 
 use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
-use super::storage::{NodeStorage, refused};
-use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
+use super::storage::{NodeStorage, rejected};
+use super::takeover::{check_cluster, check_stopped, enter, remove_fence, preview};
 use crate::convert::Options;
 use crate::properties::NodeSettings;
 
@@ -32,53 +32,53 @@ impl NodeStorage {
         prng: &mut Prng,
         now: Now,
     ) -> Result<(Member, Addresses), MembershipError> {
-        self.check_id(node).map_err(refused)?;
+        self.check_id(node).map_err(rejected)?;
         let locked = self.lock_all()?;
-        let options = self.old_options(now).map_err(refused)?;
+        let options = self.old_options(now).map_err(rejected)?;
         check_cluster(tree, &cluster_id)?;
         if read_cluster(tree)?.is_none() {
-            look(tree, &cluster_id, &options)?;
+            preview(tree, &cluster_id, &options)?;
             check_stopped(tree)?;
         }
-        self.own.founding = Some(cluster_id.clone());
-        self.keep()?;
-        let mut newcomer = NewNode {
+        self.local_state.founding = Some(cluster_id.clone());
+        self.persist()?;
+        let mut new_node = NewNode {
             running: self.running(),
             cluster_id: cluster_id.clone(),
             node: Some(node),
             reserved_id_max: self.start.reserved_id_max,
-            forget: self.start.forget.clone(),
-            replaces_left: false,
+            lost_cluster_id: self.start.lost_cluster_id.clone(),
+            replaces_stopped: false,
         };
-        let entered = enter(tree, &mut newcomer, now.wall.0)?;
+        let join_result = enter(tree, &mut new_node, now.wall.0)?;
         let mut old = OldBroker::default();
-        let mut taken_over = None;
-        if entered.is_founder {
+        let mut migrated = None;
+        if join_result.is_founder {
             // An old broker may have started before the fence was in place.
             check_stopped(tree)?;
-            let found = look(tree, &cluster_id, &options);
-            if matches!(found, Err(MembershipError::Rejected(_))) {
-                give_back(tree)?;
+            let metadata = preview(tree, &cluster_id, &options);
+            if matches!(metadata, Err(MembershipError::Rejected(_))) {
+                remove_fence(tree)?;
             }
-            let found = found?;
+            let metadata = metadata?;
             info!(
                 "found an Apache Kafka cluster (id {cluster_id}, {}) in {}; taking it over",
-                found.size(),
+                metadata.size(),
                 self.start.connect
             );
-            let found = Arc::new(found);
-            old.metadata = Some(found.clone());
-            taken_over = Some(found);
+            let metadata = Arc::new(metadata);
+            old.metadata = Some(metadata.clone());
+            migrated = Some(metadata);
         }
-        self.taken_over = taken_over;
-        self.format(&entered, Some(old), prng, now)?;
+        self.migrated = migrated;
+        self.format(&join_result, Some(old), prng, now)?;
         drop(locked);
-        self.settle(tree, entered.member, now)
+        self.complete_entry(tree, join_result.member, now)
     }
 
     /// Locks the directories, because an old broker that lost its ZooKeeper session may still be using them.
     fn lock_all(&self) -> Result<Vec<Box<dyn DirLock>>, MembershipError> {
-        let locked = self.dirs.iter().filter(|dir| self.is_there(dir));
+        let locked = self.dirs.iter().filter(|dir| self.exists(dir));
         let locked = locked.map(|dir| {
             self.disk.lock(&dir.join(LOCK)).map_err(|error| {
                 let dir = dir.display();
@@ -86,14 +86,14 @@ impl NodeStorage {
                     std::io::ErrorKind::WouldBlock => MembershipError::Retriable(format!(
                         "{dir} is in use by another process: stop the old broker"
                     )),
-                    _ => refused(format!("{dir}: {error}")),
+                    _ => rejected(format!("{dir}: {error}")),
                 }
             })
         });
         locked.collect()
     }
 
-    fn is_there(&self, path: &Path) -> bool {
+    fn exists(&self, path: &Path) -> bool {
         self.disk.stat(path).is_ok_and(|stat| stat.is_some())
     }
 
@@ -110,30 +110,30 @@ impl NodeStorage {
     /// has migrated the cluster since, this node's bootstrap metadata is invalid, and the directories are rolled back
     /// first.
     pub(super) fn undo_if_replaced(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
-        let kept = self
+        let migrated_dirs = self
             .dirs
             .iter()
-            .filter(|dir| self.is_there(&dir.join(OLD_META)));
-        let kept: Vec<PathBuf> = kept.cloned().collect();
-        if self.own.founding.is_none() || kept.is_empty() {
+            .filter(|dir| self.exists(&dir.join(OLD_META)));
+        let migrated_dirs: Vec<PathBuf> = migrated_dirs.cloned().collect();
+        if self.local_state.founding.is_none() || migrated_dirs.is_empty() {
             return Ok(());
         }
         let known = read_cluster(tree)?;
-        if known.is_some_and(|(cluster, _)| cluster.founder == self.own.identity) {
+        if known.is_some_and(|(cluster, _)| cluster.founder == self.local_state.identity) {
             return Ok(());
         }
         let undo = || -> std::io::Result<()> {
-            let begun = metadata_partition_dir(&self.metadata_dir);
-            if self.is_there(&begun) {
-                self.disk.remove_dir_all(&begun)?;
+            let metadata_log = metadata_partition_dir(&self.metadata_dir);
+            if self.exists(&metadata_log) {
+                self.disk.remove_dir_all(&metadata_log)?;
             }
-            for dir in &kept {
-                let (old, own) = (dir.join(OLD_META), dir.join(meta_properties::FILE));
-                self.disk.rename(&old, &own)?;
+            for dir in &migrated_dirs {
+                let (old, current) = (dir.join(OLD_META), dir.join(meta_properties::FILE));
+                self.disk.rename(&old, &current)?;
                 self.disk.sync_dir(dir)?;
             }
             Ok(())
         };
-        undo().map_err(refused)
+        undo().map_err(rejected)
     }
 }

@@ -14,7 +14,7 @@ use tracing::info;
 use super::entry::{Addresses, Member, MembershipError, read_running};
 use super::mirror::{Mirror, put};
 use super::used_ids;
-use super::way_back::raise_epoch;
+use super::rollback::raise_epoch;
 
 /// The node that a [`Registration`] keeps in ZooKeeper.
 pub trait RunningNode: Send {
@@ -39,7 +39,7 @@ pub struct NodeListener {
     pub advertised_port: u16,
 }
 
-/// When [`Registration::visit`] should be called next.
+/// When [`Registration::sync`] should be called next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextSync {
     Immediately,
@@ -83,36 +83,36 @@ impl Registration {
     ///
     /// [`MembershipError::Rejected`] if the tree belongs to another cluster, in which case this node must stop. All
     /// other errors are retriable.
-    pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<NextSync, MembershipError> {
-        let view = &self.node;
+    pub fn sync(&mut self, tree: &mut dyn Tree, now: Now) -> Result<NextSync, MembershipError> {
+        let node = &self.node;
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
             (self.written_broker, self.mirror) = (None, None);
             self.published_ids.clear();
-            let controllers = self.member.appear(tree, now.wall.0)?;
+            let controllers = self.member.register(tree, now.wall.0)?;
             self.session = tree.session();
-            view.set_controllers(controllers);
+            node.set_controllers(controllers);
         } else if has_changed {
-            view.set_controllers(read_running(tree)?);
+            node.set_controllers(read_running(tree)?);
         }
         self.publish_ids(tree)?;
         self.write_broker(tree, now)?;
         self.log_duplicate_address();
         match self.mirror_metadata(tree, has_changed, now)? {
             NextSync::Later if self.written_broker.is_none() => Ok(NextSync::Soon),
-            visit => Ok(visit),
+            next => Ok(next),
         }
     }
 
     /// Publishes the ids of all brokers. Metadata from before this process's registration may lack some of them.
     fn publish_ids(&mut self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
-        let view = &self.node;
-        let image = view.image();
-        let own = image.cluster.broker(self.member.node);
-        let is_current = own.is_some_and(|own| own.epoch == view.broker_epoch());
+        let node = &self.node;
+        let image = node.image();
+        let broker = image.cluster.broker(self.member.node);
+        let is_current = broker.is_some_and(|broker| broker.epoch == node.broker_epoch());
         let mut registered = image.cluster.brokers.keys();
         if is_current && !registered.all(|id| self.published_ids.contains(id)) {
-            let ids = used_ids::of(&image);
+            let ids = used_ids::from_image(&image);
             used_ids::add(tree, &ids)?;
             self.published_ids = ids;
         }
@@ -122,13 +122,13 @@ impl Registration {
     /// Writes `/brokers/ids/N` once this broker is serving.
     fn write_broker(&mut self, tree: &mut dyn Tree, now: Now) -> Result<(), Code> {
         let image = self.node.image();
-        let Some(own) = image.cluster.broker(self.member.node).filter(|b| !b.fenced) else {
+        let Some(broker) = image.cluster.broker(self.member.node).filter(|b| !b.fenced) else {
             return Ok(());
         };
         let listeners = self.node.listeners().into_iter();
         let listeners = listeners.filter(|l| l.is_broker);
         let listeners = listeners.filter_map(|listener| {
-            let endpoint = own.listeners.get(listener.name.as_str())?;
+            let endpoint = broker.listeners.get(listener.name.as_str())?;
             let all = SecurityProtocol::ALL.into_iter();
             let protocol = { all }.find(|p| p.id() == endpoint.security_protocol)?;
             Some(Listener {
@@ -139,10 +139,10 @@ impl Registration {
             })
         });
         let listeners: Vec<Listener> = listeners.collect();
-        let data = |time| nodes::broker(&listeners, own.rack.as_deref(), time);
+        let data = |time| nodes::broker(&listeners, broker.rack.as_deref(), time);
         // Ignore the registration timestamp in the comparison.
-        let timeless = data(0);
-        if self.written_broker.as_ref() == Some(&timeless) {
+        let without_timestamp = data(0);
+        if self.written_broker.as_ref() == Some(&without_timestamp) {
             return Ok(());
         }
         let path = format!("{}/{}", nodes::BROKER_IDS, self.member.node);
@@ -160,7 +160,7 @@ impl Registration {
             mode: Mode::Ephemeral,
         });
         tree.call(Request::Multi(requests))?;
-        self.written_broker = Some(timeless);
+        self.written_broker = Some(without_timestamp);
         Ok(())
     }
 
@@ -170,15 +170,15 @@ impl Registration {
         if self.has_logged_duplicate || self.node.inter_broker_listener() != CONTAINERS {
             return;
         }
-        let own = &self.node.listeners()[0];
+        let listener = &self.node.listeners()[0];
         let is_same = |other: &&Arc<milena_metadata::Broker>| {
-            let endpoint = other.listeners.get(own.name.as_str());
+            let endpoint = other.listeners.get(listener.name.as_str());
             let same =
-                |e: &Endpoint| e.port == own.advertised_port && *e.host == own.advertised_host;
+                |e: &Endpoint| e.port == listener.advertised_port && *e.host == listener.advertised_host;
             other.id != self.member.node && endpoint.is_some_and(same)
         };
         if let Some(other) = image.cluster.brokers.values().find(is_same) {
-            let (host, port) = (&own.advertised_host, own.advertised_port);
+            let (host, port) = (&listener.advertised_host, listener.advertised_port);
             info!(
                 "broker {} advertises {host}:{port}, too: each broker returns that address for itself, and the \
                  container addresses for the other brokers",
@@ -194,12 +194,12 @@ impl Registration {
         has_changed: bool,
         now: Now,
     ) -> Result<NextSync, MembershipError> {
-        let view = &self.node;
-        if view.active_controller() != self.member.node {
+        let node = &self.node;
+        if node.active_controller() != self.member.node {
             self.mirror = None;
             return Ok(NextSync::Later);
         }
-        let image = view.image();
+        let image = node.image();
         if self.mirror.is_none() {
             // A migrated cluster may have a higher epoch in ZooKeeper, and the epoch must never decrease.
             raise_epoch(tree, image.provenance.epoch.0)?;
@@ -219,9 +219,9 @@ impl Registration {
     pub fn leave(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         let image = self.node.image();
         let mut brokers = image.cluster.brokers.keys();
-        let is_alone = brokers.all(|id| *id == self.member.node);
-        let is_left = is_alone && !image.configs.is_migration_unfinished();
-        if is_left && self.session != 0 && self.session == tree.session() {
+        let is_only_node = brokers.all(|id| *id == self.member.node);
+        let marks_left = is_only_node && !image.configs.is_migration_unfinished();
+        if marks_left && self.session != 0 && self.session == tree.session() {
             self.member.leave(tree)
         } else {
             Ok(())

@@ -14,9 +14,9 @@ use milena_node_dirs::format::{
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
 
-use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, enter, is_of};
-use super::own::LocalState;
-use super::takeover::cluster_of;
+use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, enter, belongs_to};
+use super::local_state::LocalState;
+use super::takeover::cluster_id_of;
 use crate::convert::{self, MigratedMetadata};
 use crate::properties::{NodeSettings, ZooKeeperStart};
 
@@ -26,16 +26,16 @@ pub struct NodeStorage {
     pub(super) start: ZooKeeperStart,
     pub(super) dirs: Vec<PathBuf>,
     pub(super) metadata_dir: PathBuf,
-    pub(super) own: LocalState,
+    pub(super) local_state: LocalState,
     /// The address at which other nodes reach this one.
     pub host: String,
     /// The node id generated through ZooKeeper, kept between attempts.
-    given: Option<i32>,
+    generated_id: Option<i32>,
     /// The metadata that this node migrated, for the caller to report.
-    pub taken_over: Option<Arc<MigratedMetadata>>,
+    pub migrated: Option<Arc<MigratedMetadata>>,
 }
 
-pub(super) fn refused(reason: impl std::fmt::Display) -> MembershipError {
+pub(super) fn rejected(reason: impl std::fmt::Display) -> MembershipError {
     MembershipError::Rejected(reason.to_string())
 }
 
@@ -52,32 +52,32 @@ impl NodeStorage {
         let config = start.node_properties(&NodeSettings::default());
         let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
-        let own = LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
-        let controller_port = free_port(&start, own.as_ref().map(|own| own.controller_port));
-        let own = own.unwrap_or_else(|| LocalState {
+        let local_state = LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
+        let controller_port = free_port(&start, local_state.as_ref().map(|local_state| local_state.controller_port));
+        let local_state = local_state.unwrap_or_else(|| LocalState {
             identity: Uuid::random(prng),
             controller_port,
             founding: None,
         });
-        let own = LocalState {
+        let local_state = LocalState {
             controller_port,
-            ..own
+            ..local_state
         };
         let storage = NodeStorage {
             dirs: dirs.to_vec(),
             metadata_dir: metadata_dir.to_owned(),
-            own,
+            local_state,
             host: String::new(),
-            given: None,
-            taken_over: None,
+            generated_id: None,
+            migrated: None,
             disk,
             start,
         };
-        storage.formatted()?;
+        storage.load_ensemble()?;
         Ok(storage)
     }
 
-    fn formatted(&self) -> Result<Ensemble, String> {
+    fn load_ensemble(&self) -> Result<Ensemble, String> {
         let mut all = self.dirs.clone();
         all.push(self.metadata_dir.clone());
         all.sort();
@@ -88,17 +88,17 @@ impl NodeStorage {
     }
 
     /// The cluster id and node id stored in the directories.
-    fn identified(&self) -> Result<Option<(String, i32)>, String> {
-        let ensemble = self.formatted()?;
-        let of = |(_, meta): &(PathBuf, MetaProperties)| {
+    fn stored_ids(&self) -> Result<Option<(String, i32)>, String> {
+        let ensemble = self.load_ensemble()?;
+        let ids_of = |(_, meta): &(PathBuf, MetaProperties)| {
             Some((meta.cluster_id.clone()?, meta.node_id?.0))
         };
-        Ok(ensemble.formatted.iter().find_map(of))
+        Ok(ensemble.formatted.iter().find_map(ids_of))
     }
 
     /// The id of the ZooKeeper-mode broker that owns any of these directories.
     fn old_broker(&self) -> Result<Option<i32>, String> {
-        let formatted = self.formatted()?.formatted;
+        let formatted = self.load_ensemble()?.formatted;
         let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
             return Ok(None);
         };
@@ -116,18 +116,18 @@ impl NodeStorage {
 
     pub(super) fn running(&self) -> Running {
         Running {
-            identity: self.own.identity,
+            identity: self.local_state.identity,
             host: self.host.clone(),
-            port: self.own.controller_port,
+            port: self.local_state.controller_port,
         }
     }
 
     /// Returns the membership if it is completely stored on disk. Such a node can start without ZooKeeper.
     pub fn member(&self) -> Result<Option<Member>, String> {
-        if self.own.founding.is_some() || self.old_broker()?.is_some() {
+        if self.local_state.founding.is_some() || self.old_broker()?.is_some() {
             return Ok(None);
         }
-        let Some((cluster_id, node)) = self.identified()? else {
+        let Some((cluster_id, node)) = self.stored_ids()? else {
             return Ok(None);
         };
         self.check_id(node)?;
@@ -153,36 +153,36 @@ impl NodeStorage {
     pub fn enter(
         &mut self,
         tree: &mut dyn Tree,
-        replaces_left: bool,
+        replaces_stopped: bool,
         prng: &mut Prng,
         now: Now,
     ) -> Result<(Member, Addresses), MembershipError> {
         self.undo_if_replaced(tree)?;
-        if let Some(node) = self.old_broker().map_err(refused)? {
-            let ensemble = self.formatted().map_err(refused)?;
-            let cluster_id = cluster_of(tree, &*self.disk, &ensemble)?;
+        if let Some(node) = self.old_broker().map_err(rejected)? {
+            let ensemble = self.load_ensemble().map_err(rejected)?;
+            let cluster_id = cluster_id_of(tree, &*self.disk, &ensemble)?;
             return self.take_over(tree, cluster_id, node, prng, now);
         }
-        let cluster_id = match &self.own.founding {
+        let cluster_id = match &self.local_state.founding {
             Some(id) => id.clone(),
             None => Uuid::random(prng).to_string(),
         };
         // Persist the intent first, so that the founder can resume after a crash.
-        self.own.founding = Some(cluster_id.clone());
-        self.keep()?;
-        let known = self.identified().map_err(refused)?;
-        let id = self.start.node.or(self.given);
-        let mut newcomer = NewNode {
+        self.local_state.founding = Some(cluster_id.clone());
+        self.persist()?;
+        let known = self.stored_ids().map_err(rejected)?;
+        let id = self.start.node.or(self.generated_id);
+        let mut new_node = NewNode {
             running: self.running(),
             cluster_id,
             node: id.or(known.as_ref().map(|(_, node)| *node)),
             reserved_id_max: self.start.reserved_id_max,
-            forget: self.start.forget.clone(),
-            replaces_left,
+            lost_cluster_id: self.start.lost_cluster_id.clone(),
+            replaces_stopped,
         };
-        let is_whole = self.formatted().map_err(refused)?.empty.is_empty();
-        if let Some((cluster_id, node)) = known.filter(|_| is_whole)
-            && is_of(tree, &cluster_id)?
+        let is_fully_formatted = self.load_ensemble().map_err(rejected)?.empty.is_empty();
+        if let Some((cluster_id, node)) = known.filter(|_| is_fully_formatted)
+            && belongs_to(tree, &cluster_id)?
         {
             // The previous process crashed just before it finished.
             let running = self.running();
@@ -191,17 +191,17 @@ impl NodeStorage {
                 node,
                 running,
             };
-            return self.settle(tree, member, now);
+            return self.complete_entry(tree, member, now);
         }
-        let entered = enter(tree, &mut newcomer, now.wall.0);
-        self.given = newcomer.node;
-        let entered = entered?;
-        self.format(&entered, None, prng, now)?;
-        self.settle(tree, entered.member, now)
+        let join_result = enter(tree, &mut new_node, now.wall.0);
+        self.generated_id = new_node.node;
+        let join_result = join_result?;
+        self.format(&join_result, None, prng, now)?;
+        self.complete_entry(tree, join_result.member, now)
     }
 
     /// Completes the entry and marks the cluster as running.
-    pub(super) fn settle(
+    pub(super) fn complete_entry(
         &mut self,
         tree: &mut dyn Tree,
         member: Member,
@@ -209,53 +209,53 @@ impl NodeStorage {
     ) -> Result<(Member, Addresses), MembershipError> {
         // Another founder may have won while this disk was being formatted. The next attempt joins its cluster.
         let others = member
-            .appear(tree, now.wall.0)
+            .register(tree, now.wall.0)
             .map_err(|error| match error {
                 MembershipError::Rejected(reason) => MembershipError::Retriable(reason),
                 other => other,
             })?;
-        self.own.founding = None;
-        self.keep()?;
+        self.local_state.founding = None;
+        self.persist()?;
         Ok((member, others))
     }
 
-    pub(super) fn keep(&self) -> Result<(), MembershipError> {
-        let kept = self.own.write(&*self.disk, &self.metadata_dir);
-        kept.map_err(refused)
+    pub(super) fn persist(&self) -> Result<(), MembershipError> {
+        let written = self.local_state.write(&*self.disk, &self.metadata_dir);
+        written.map_err(rejected)
     }
 
     pub(super) fn format(
         &self,
-        entered: &JoinResult,
+        join_result: &JoinResult,
         old: Option<OldBroker>,
         prng: &mut Prng,
         now: Now,
     ) -> Result<(), MembershipError> {
-        let member = &entered.member;
+        let member = &join_result.member;
         // Directories formatted for a cluster that never ran contain no client data.
-        let ensemble = self.formatted().map_err(refused)?;
+        let ensemble = self.load_ensemble().map_err(rejected)?;
         for (dir, meta) in &ensemble.formatted {
             // Brokers before Kafka 2.4 stored no cluster id. Their file is kept.
-            let is_of_it = match &meta.cluster_id {
+            let is_same_cluster = match &meta.cluster_id {
                 Some(known) => *known == member.cluster_id,
                 None => meta.version == 0,
             };
-            let is_right = is_of_it && meta.node_id == Some(BrokerId(member.node));
-            if !is_right && meta.version == 0 {
+            let is_same_node = is_same_cluster && meta.node_id == Some(BrokerId(member.node));
+            if !is_same_node && meta.version == 0 {
                 let (dir, id, node) = (dir.display(), &member.cluster_id, member.node);
-                return Err(refused(format!(
+                return Err(rejected(format!(
                     "{dir} has data that does not belong to broker {node} of cluster {id}"
                 )));
             }
-            if !is_right {
+            if !is_same_node {
                 let removed = self.disk.remove_file(&dir.join(meta_properties::FILE));
                 let removed = removed.and_then(|()| self.disk.sync_dir(dir));
-                removed.map_err(refused)?;
+                removed.map_err(rejected)?;
             }
         }
-        let (config, _) = self.config(member, &entered.controllers).map_err(refused)?;
+        let (config, _) = self.config(member, &join_result.controllers).map_err(rejected)?;
         let mut request = FormatRequest::new(&config, &member.cluster_id);
-        request.initial_controllers = if entered.is_founder {
+        request.initial_controllers = if join_result.is_founder {
             InitialControllers::Standalone
         } else {
             InitialControllers::None
@@ -267,7 +267,7 @@ impl NodeStorage {
             None => request.scram = users.map(|user| user.reveal().to_owned()).collect(),
         }
         request.old = old;
-        format(&self.disk, &request, prng, now.wall).map_err(refused)?;
+        format(&self.disk, &request, prng, now.wall).map_err(rejected)?;
         Ok(())
     }
 
@@ -277,12 +277,12 @@ impl NodeStorage {
         member: &Member,
         controllers: &Addresses,
     ) -> Result<(NodeConfig, Vec<Warning>), ConfigError> {
-        let place = NodeSettings {
+        let settings = NodeSettings {
             node: member.node,
             host: self.host.clone(),
-            controller_port: self.own.controller_port,
+            controller_port: self.local_state.controller_port,
             controllers: controllers.values().cloned().collect(),
         };
-        NodeConfig::from_properties(&self.start.node_properties(&place))
+        NodeConfig::from_properties(&self.start.node_properties(&settings))
     }
 }

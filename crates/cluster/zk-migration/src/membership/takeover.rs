@@ -17,23 +17,23 @@ use milena_zookeeper::nodes::{self, MIGRATION, State};
 use milena_zookeeper::{Code, Request, Tree};
 
 use super::entry::{
-    JoinResult, MembershipError, NewNode, TRIES_MAX, busy, go_on, join, may_replace, read_cluster,
+    JoinResult, MembershipError, NewNode, TRIES_MAX, contention_error, resume_founding, join, may_replace, read_cluster,
     read_cluster_id,
 };
 use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata};
 
 impl From<TreeReadError> for MembershipError {
-    fn from(unread: TreeReadError) -> MembershipError {
-        if unread.code.is_retriable() {
-            MembershipError::ZooKeeper(unread.code)
+    fn from(error: TreeReadError) -> MembershipError {
+        if error.code.is_retriable() {
+            MembershipError::ZooKeeper(error.code)
         } else {
-            MembershipError::Rejected(unread.to_string())
+            MembershipError::Rejected(error.to_string())
         }
     }
 }
 
 /// Previews the migration without changing anything. `cluster_id` is the id stored in the directories.
-pub fn look(
+pub fn preview(
     tree: &mut dyn Tree,
     cluster_id: &str,
     options: &Options,
@@ -41,13 +41,13 @@ pub fn look(
     check_cluster(tree, cluster_id)?;
     check_migration(tree)?;
     let old = OldTree::read(tree)?;
-    metadata(&old, options).map_err(|stops| MembershipError::Rejected(stops.join("; ")))
+    metadata(&old, options).map_err(|errors| MembershipError::Rejected(errors.join("; ")))
 }
 
 /// The id of the cluster that these directories belong to. Before Kafka 2.4 it was stored only in ZooKeeper. In that
 /// case the tree must contain at least half of the topics on disk, because the others would be treated as stray. A few
 /// may be left over from deletions.
-pub(super) fn cluster_of(
+pub(super) fn cluster_id_of(
     tree: &mut dyn Tree,
     disk: &dyn Disk,
     ensemble: &Ensemble,
@@ -57,14 +57,14 @@ pub(super) fn cluster_of(
     }
     let id = read_cluster_id(tree)?;
     let id = id.ok_or_else(|| MembershipError::Rejected("it knows of no cluster".into()))?;
-    let here = ensemble.partitions(disk, DirectoryKind::Current);
-    let here = here.map_err(|fault| MembershipError::Rejected(fault.to_string()))?;
-    let here = here.into_iter().map(|dir| dir.partition.topic);
+    let on_disk = ensemble.partitions(disk, DirectoryKind::Current);
+    let on_disk = on_disk.map_err(|fault| MembershipError::Rejected(fault.to_string()))?;
+    let on_disk = on_disk.into_iter().map(|dir| dir.partition.topic);
     // Internal topics exist in every cluster, so they prove nothing.
-    let here: BTreeSet<String> = here.filter(|topic| !topic.starts_with("__")).collect();
+    let on_disk: BTreeSet<String> = on_disk.filter(|topic| !topic.starts_with("__")).collect();
     let known = BTreeSet::from_iter(tree.children(nodes::BROKER_TOPICS, false)?);
-    let unknown: Vec<&String> = here.difference(&known).collect();
-    if unknown.len() * 2 <= here.len() {
+    let unknown: Vec<&String> = on_disk.difference(&known).collect();
+    if unknown.len() * 2 <= on_disk.len() {
         return Ok(id);
     }
     Err(MembershipError::Rejected(format!(
@@ -72,7 +72,7 @@ pub(super) fn cluster_of(
          zookeeper.connect to the old broker's ZooKeeper and path; if these topics were deleted, add the line \
          cluster.id={id} to meta.properties",
         unknown.len(),
-        here.len(),
+        on_disk.len(),
         unknown[0]
     )))
 }
@@ -92,12 +92,12 @@ pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(),
 
 /// Checks for Apache Kafka's own ZooKeeper-to-KRaft migration.
 fn check_migration(tree: &mut dyn Tree) -> Result<(), MembershipError> {
-    let begun = tree
+    let has_started = tree
         .get(MIGRATION)?
         .is_some_and(|(data, _)| !data.is_empty());
-    let leads = tree.get(nodes::CONTROLLER)?;
-    let leads = leads.is_some_and(|(data, _)| nodes::is_kraft_controller(&data));
-    if begun || leads {
+    let has_kraft_controller = tree.get(nodes::CONTROLLER)?;
+    let has_kraft_controller = has_kraft_controller.is_some_and(|(data, _)| nodes::is_kraft_controller(&data));
+    if has_started || has_kraft_controller {
         Err(MembershipError::Rejected(KAFKA_MIGRATION_ERROR.to_owned()))
     } else {
         Ok(())
@@ -105,7 +105,7 @@ fn check_migration(tree: &mut dyn Tree) -> Result<(), MembershipError> {
 }
 
 /// The ids and addresses of the old brokers that are running.
-pub fn running(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Code> {
+pub fn running_brokers(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Code> {
     let mut running = Vec::new();
     for id in tree.children(nodes::BROKER_IDS, false)? {
         if let Some((data, _)) = tree.get(&format!("{}/{id}", nodes::BROKER_IDS))? {
@@ -118,42 +118,42 @@ pub fn running(tree: &mut dyn Tree) -> Result<Vec<(String, String)>, Code> {
 
 /// Checks that all old brokers have stopped, which the migration requires.
 pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), MembershipError> {
-    let running = running(tree)?;
-    let named = running.iter();
-    let named = named.map(|(id, address)| format!("broker {id} at {address}"));
-    let named: Vec<String> = named.collect();
-    let (verb, them) = match named.len() {
+    let running = running_brokers(tree)?;
+    let brokers = running.iter();
+    let brokers = brokers.map(|(id, address)| format!("broker {id} at {address}"));
+    let brokers: Vec<String> = brokers.collect();
+    let (verb, pronoun) = match brokers.len() {
         0 => return Ok(()),
         1 => ("runs", "it"),
         _ => ("run", "them"),
     };
     Err(MembershipError::Retriable(format!(
-        "{} still {verb} Apache Kafka: stop {them}. A killed broker is unregistered when its session expires",
-        named.join(", ")
+        "{} still {verb} Apache Kafka: stop {pronoun}. A killed broker is unregistered when its session expires",
+        brokers.join(", ")
     )))
 }
 
 /// Fences the old brokers, or joins the cluster if another node has migrated it.
 pub(super) fn enter(
     tree: &mut dyn Tree,
-    newcomer: &mut NewNode,
+    new_node: &mut NewNode,
     now_ms: i64,
 ) -> Result<JoinResult, MembershipError> {
     for _ in 0..TRIES_MAX {
         let known = read_cluster(tree)?;
         if let Some((cluster, _)) = &known {
-            let is_own = cluster.founder == newcomer.running.identity;
-            if is_own && cluster.state == State::Founding {
-                return go_on(tree, newcomer, cluster);
+            let is_founder = cluster.founder == new_node.running.identity;
+            if is_founder && cluster.state == State::Founding {
+                return resume_founding(tree, new_node, cluster);
             }
             // A stopped single node holds the only copy of the migrated metadata.
-            if cluster.state == State::Left || !may_replace(tree, newcomer, cluster)? {
-                return join(tree, newcomer, cluster);
+            if cluster.state == State::Left || !may_replace(tree, new_node, cluster)? {
+                return join(tree, new_node, cluster);
             }
         }
         check_stopped(tree)?;
-        let node = newcomer.node.expect("the old directories name it");
-        let member = newcomer.member(node, &newcomer.cluster_id);
+        let node = new_node.node.expect("the old directories name it");
+        let member = new_node.member(node, &new_node.cluster_id);
         let version = known.map(|(_, version)| version);
         if member.establish(tree, State::Founding, version, now_ms)? {
             return Ok(JoinResult {
@@ -163,16 +163,16 @@ pub(super) fn enter(
             });
         }
     }
-    Err(busy())
+    Err(contention_error())
 }
 
 /// Removes the fence, so that the old brokers can run again.
-pub fn give_back(tree: &mut dyn Tree) -> Result<(), Code> {
+pub fn remove_fence(tree: &mut dyn Tree) -> Result<(), Code> {
     let mut paths = Vec::new();
     for folder in tree.children(nodes::CLUSTER, false)? {
         let folder = format!("{}/{folder}", nodes::CLUSTER);
-        let below = tree.children(&folder, false)?;
-        paths.extend(below.iter().map(|name| format!("{folder}/{name}")));
+        let children = tree.children(&folder, false)?;
+        paths.extend(children.iter().map(|name| format!("{folder}/{name}")));
         paths.push(folder);
     }
     paths.extend([nodes::CLUSTER, nodes::CONTROLLER].map(str::to_owned));

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use milena_metadata::Image;
 use milena_zookeeper::{Mode, Tree, nodes};
 
-use super::entry::{MembershipError, TRIES_MAX, busy, create, decided, set};
+use super::entry::{MembershipError, TRIES_MAX, contention_error, create, was_applied, set};
 
 /// The ids that a new node must not get.
 ///
@@ -49,15 +49,15 @@ pub(super) fn add(tree: &mut dyn Tree, ids: &BTreeSet<i32>) -> Result<(), Member
                 Mode::Persistent,
             ),
         };
-        if decided(tree.call(request))? {
+        if was_applied(tree.call(request))? {
             return Ok(());
         }
     }
-    Err(busy())
+    Err(contention_error())
 }
 
 /// The registered brokers, and brokers that only have replicas: after a takeover, some may not have started yet.
-pub(super) fn of(image: &Image) -> BTreeSet<i32> {
+pub(super) fn from_image(image: &Image) -> BTreeSet<i32> {
     let mut ids: BTreeSet<i32> = image.cluster.brokers.keys().copied().collect();
     for topic in image.topics.by_name() {
         for partition in topic.partitions.values() {

@@ -72,7 +72,7 @@ pub struct ZooKeeperStart {
     /// `reserved.broker.max.id`: generated ids are greater than this.
     pub reserved_id_max: i32,
     /// `zookeeper.forget.cluster`: the id of a cluster whose disks are lost.
-    pub forget: Option<String>,
+    pub lost_cluster_id: Option<String>,
     /// `password.encoder.secret` and `password.encoder.old.secret`.
     pub password_secrets: Vec<Secret>,
     /// The values of [`ADD_SCRAM`]: the first users of a new cluster.
@@ -82,7 +82,7 @@ pub struct ZooKeeperStart {
     /// `zookeeper.controller.port`. If `None`, the node chooses a port.
     pub controller_port: Option<u16>,
     /// The ports of each other broker that is known on this machine.
-    pub(crate) neighbours: BTreeSet<Vec<u16>>,
+    pub(crate) sibling_ports: BTreeSet<Vec<u16>>,
     keys: BTreeMap<String, String>,
 }
 
@@ -124,14 +124,14 @@ impl ZooKeeperStart {
         if roles.is_some_and(|roles| !roles.trim().is_empty()) {
             Ok(None)
         } else {
-            ZooKeeperStart::named(properties)
+            ZooKeeperStart::from_zookeeper_keys(properties)
         }
     }
 
     /// Reads the ZooKeeper settings of a file, even if it configures a KRaft node.
     ///
     /// # Errors See [`ZooKeeperStart::read`].
-    pub fn named(
+    pub fn from_zookeeper_keys(
         properties: &Properties,
     ) -> Result<Option<(ZooKeeperStart, Vec<Warning>)>, ConfigError> {
         let set = |key: &str| properties.get(key).filter(|value| !value.trim().is_empty());
@@ -176,14 +176,14 @@ impl ZooKeeperStart {
             connection_timeout: Duration::from_millis(connection),
             node: (node >= 0).then_some(node),
             reserved_id_max,
-            forget: set("zookeeper.forget.cluster").map(|id| id.trim().to_owned()),
+            lost_cluster_id: set("zookeeper.forget.cluster").map(|id| id.trim().to_owned()),
             password_secrets: { PASSWORD_SECRETS.iter() }
                 .filter_map(|key| set(key).map(|secret| Secret::new(secret.trim())))
                 .collect(),
             scram_users: scram_users(properties),
-            guard: ZooKeeperSecurity::of(properties),
+            guard: ZooKeeperSecurity::from_properties(properties),
             controller_port: (port > 0).then_some(port),
-            neighbours: BTreeSet::new(),
+            sibling_ports: BTreeSet::new(),
             keys,
         };
         Ok(Some((start, warnings)))
@@ -198,33 +198,33 @@ impl ZooKeeperStart {
     /// The ports of the broker's listeners.
     pub fn ports(&self) -> Vec<u16> {
         let listeners = self.listeners();
-        let ports = listeners.split(',').filter_map(|l| Some(parts(l)?.2));
+        let ports = listeners.split(',').filter_map(|l| Some(split_listener(l)?.2));
         ports.collect()
     }
 
     /// The controller's bind address, which is that of the inter-broker listener. `None` means all interfaces.
     pub fn bind_host(&self) -> Option<String> {
-        self.host_between_brokers(&self.listeners())
+        self.inter_broker_host(&self.listeners())
     }
 
     /// With inter-broker TLS, the controller's host must match the broker's certificate. This is the advertised host,
     /// or else the machine's name.
-    pub fn certified_host(&self, of_machine: impl FnOnce() -> String) -> Option<String> {
-        let (_, protocol) = between_brokers(&self.keys, self.protocols());
+    pub fn certified_host(&self, machine_name: impl FnOnce() -> String) -> Option<String> {
+        let (_, protocol) = inter_broker_listener(&self.keys, self.protocols());
         protocol.to_uppercase().ends_with("SSL").then(|| {
             let advertised = self.keys.get("advertised.listeners").cloned();
             let advertised = advertised.unwrap_or_else(|| self.listeners());
-            self.host_between_brokers(&advertised).unwrap_or_else(of_machine)
+            self.inter_broker_host(&advertised).unwrap_or_else(machine_name)
         })
     }
 
     /// The listener between containers has no host, so the first listener's host is used.
-    fn host_between_brokers(&self, listeners: &str) -> Option<String> {
-        let (between, _) = between_brokers(&self.keys, self.protocols());
-        let is_it = |listener: &&str| named(listener, &between) && !named(listener, CONTAINERS);
-        let listener = listeners.split(',').find(is_it);
-        let (_, host, _) = parts(listener.or_else(|| listeners.split(',').next())?)?;
-        (!is_every_address(host)).then(|| host.to_owned())
+    fn inter_broker_host(&self, listeners: &str) -> Option<String> {
+        let (inter_broker, _) = inter_broker_listener(&self.keys, self.protocols());
+        let is_inter_broker = |listener: &&str| has_name(listener, &inter_broker) && !has_name(listener, CONTAINERS);
+        let listener = listeners.split(',').find(is_inter_broker);
+        let (_, host, _) = split_listener(listener.or_else(|| listeners.split(',').next())?)?;
+        (!is_wildcard(host)).then(|| host.to_owned())
     }
 
     fn protocols(&self) -> &str {
@@ -233,21 +233,21 @@ impl ZooKeeperStart {
     }
 
     /// The properties of the equivalent KRaft node.
-    pub fn node_properties(&self, place: &NodeSettings) -> Properties {
+    pub fn node_properties(&self, settings: &NodeSettings) -> Properties {
         let mut keys = self.keys.clone();
         let listeners = self.listeners();
-        let takes = |name: &str| listeners.split(',').any(|l| named(l, name));
-        let controller = if takes(CONTROLLER_LISTENERS[0]) {
+        let is_used = |name: &str| listeners.split(',').any(|l| has_name(l, name));
+        let controller = if is_used(CONTROLLER_LISTENERS[0]) {
             CONTROLLER_LISTENERS[1]
         } else {
             CONTROLLER_LISTENERS[0]
         };
         let bind = self.bind_host().unwrap_or_default();
-        let (bind, host) = (in_address(&bind), in_address(&place.host));
-        let port = place.controller_port;
+        let (bind, host) = (bracket_ipv6(&bind), bracket_ipv6(&settings.host));
+        let port = settings.controller_port;
         let advertised = self.keys.get("advertised.listeners").unwrap_or(&listeners);
-        let advertised = advertised.split(',').map(|listener| match parts(listener) {
-            Some((name, at, port)) if is_every_address(at) => match name {
+        let advertised = advertised.split(',').map(|listener| match split_listener(listener) {
+            Some((name, listener_host, port)) if is_wildcard(listener_host) => match name {
                 CONTAINERS => format!("{name}://{host}:{port}"),
                 _ => format!("{name}://:{port}"),
             },
@@ -256,19 +256,19 @@ impl ZooKeeperStart {
         let advertised: Vec<String> = advertised.collect();
         let advertised = format!("{},{controller}://{host}:{port}", advertised.join(","));
         let protocols = self.protocols();
-        let (between, protocol) = between_brokers(&keys, protocols);
+        let (inter_broker, protocol) = inter_broker_listener(&keys, protocols);
         let protocols = format!("{protocols},{controller}:{protocol}");
-        protect_alike(&mut keys, &between, controller);
-        let known = place.controllers.iter();
-        let known = known.map(|(host, port)| format!("{}:{port}", in_address(host)));
-        let own = if host.is_empty() { "localhost" } else { &host };
-        let mut known: Vec<String> = known.chain([format!("{own}:{port}")]).collect();
-        known.sort();
-        known.dedup();
+        copy_security(&mut keys, &inter_broker, controller);
+        let servers = settings.controllers.iter();
+        let servers = servers.map(|(host, port)| format!("{}:{port}", bracket_ipv6(host)));
+        let local_host = if host.is_empty() { "localhost" } else { &host };
+        let mut servers: Vec<String> = servers.chain([format!("{local_host}:{port}")]).collect();
+        servers.sort();
+        servers.dedup();
         keys.remove("broker.id");
         for (key, value) in [
             ("process.roles", "broker,controller".to_owned()),
-            ("node.id", place.node.to_string()),
+            ("node.id", settings.node.to_string()),
             (
                 "listeners",
                 format!("{listeners},{controller}://{bind}:{port}"),
@@ -276,7 +276,7 @@ impl ZooKeeperStart {
             ("advertised.listeners", advertised),
             ("listener.security.protocol.map", protocols),
             ("controller.listener.names", controller.to_owned()),
-            ("controller.quorum.bootstrap.servers", known.join(",")),
+            ("controller.quorum.bootstrap.servers", servers.join(",")),
             ("controller.quorum.auto.join.enable", "true".to_owned()),
             (
                 "controller.quorum.auto.join.voters.max",
@@ -297,34 +297,34 @@ fn scram_users(properties: &Properties) -> Vec<Secret> {
 }
 
 /// The inter-broker listener and its security protocol.
-fn between_brokers(keys: &BTreeMap<String, String>, protocols: &str) -> (String, String) {
-    let named = [
+fn inter_broker_listener(keys: &BTreeMap<String, String>, protocols: &str) -> (String, String) {
+    let name_keys = [
         "inter.broker.listener.name",
         "security.inter.broker.protocol",
     ];
-    let name = named.iter().find_map(|key| keys.get(*key));
+    let name = name_keys.iter().find_map(|key| keys.get(*key));
     let name = name.map_or("PLAINTEXT", |name| name.trim());
     let mut pairs = protocols.split(',').filter_map(|pair| pair.split_once(':'));
-    let protocol = pairs.find(|(own, _)| own.trim().eq_ignore_ascii_case(name));
+    let protocol = pairs.find(|(listener, _)| listener.trim().eq_ignore_ascii_case(name));
     let protocol = protocol.map_or(name, |(_, protocol)| protocol.trim());
     (name.to_lowercase(), protocol.to_owned())
 }
 
 /// Gives the controller listener the certificates and credentials of the inter-broker listener, which ZooKeeper-mode
 /// controllers used.
-fn protect_alike(keys: &mut BTreeMap<String, String>, between: &str, controller: &str) {
-    let prefix = format!("listener.name.{between}.");
-    let own = format!("listener.name.{}.", controller.to_lowercase());
-    let alike = keys.iter().filter_map(|(key, value)| {
+fn copy_security(keys: &mut BTreeMap<String, String>, inter_broker: &str, controller: &str) {
+    let prefix = format!("listener.name.{inter_broker}.");
+    let controller_prefix = format!("listener.name.{}.", controller.to_lowercase());
+    let copied = keys.iter().filter_map(|(key, value)| {
         let rest = key.strip_prefix(&prefix)?;
-        Some((format!("{own}{rest}"), value.clone()))
+        Some((format!("{controller_prefix}{rest}"), value.clone()))
     });
-    let mut alike: Vec<(String, String)> = alike.collect();
+    let mut copied: Vec<(String, String)> = copied.collect();
     if let Some(mechanism) = keys.get("sasl.mechanism.inter.broker.protocol") {
         let key = "sasl.mechanism.controller.protocol".to_owned();
-        alike.push((key, mechanism.clone()));
+        copied.push((key, mechanism.clone()));
     }
-    for (key, value) in alike {
+    for (key, value) in copied {
         keys.entry(key).or_insert(value);
     }
 }
@@ -381,7 +381,7 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
     };
     let obsolete = keys.extract_if(.., |key, _| is_obsolete(key));
     // These keys are supported.
-    let followed = [
+    let supported = [
         "broker.id.generation.enable",
         "reserved.broker.max.id",
         "zookeeper.clientCnxnSocket",
@@ -395,8 +395,8 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
     let obsolete = obsolete.map(|(key, _)| key);
     let obsolete: Vec<String> = obsolete
         .filter(|key| {
-            let passed_over = ["password.encoder.", "zookeeper.ssl.", ADD_SCRAM];
-            !followed.contains(&&**key) && !passed_over.iter().any(|old| key.starts_with(old))
+            let supported_prefixes = ["password.encoder.", "zookeeper.ssl.", ADD_SCRAM];
+            !supported.contains(&&**key) && !supported_prefixes.iter().any(|old| key.starts_with(old))
         })
         .collect();
     if obsolete.is_empty() {
@@ -430,22 +430,22 @@ pub fn listeners_of_old_keys(keys: &mut BTreeMap<String, String>) {
 }
 
 /// Splits `NAME://host:port`. Malformed listeners are rejected later by the server.
-fn parts(listener: &str) -> Option<(&str, &str, u16)> {
-    let (name, at) = listener.trim().split_once("://")?;
-    let (host, port) = at.rsplit_once(':')?;
+fn split_listener(listener: &str) -> Option<(&str, &str, u16)> {
+    let (name, address) = listener.trim().split_once("://")?;
+    let (host, port) = address.rsplit_once(':')?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     Some((name, host, port.parse().ok()?))
 }
 
-fn named(listener: &str, name: &str) -> bool {
-    parts(listener).is_some_and(|(own, _, _)| own.eq_ignore_ascii_case(name))
+fn has_name(listener: &str, name: &str) -> bool {
+    split_listener(listener).is_some_and(|(listener_name, _, _)| listener_name.eq_ignore_ascii_case(name))
 }
 
-fn is_every_address(host: &str) -> bool {
+fn is_wildcard(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")
 }
 
-fn in_address(host: &str) -> String {
+fn bracket_ipv6(host: &str) -> String {
     if host.contains(':') {
         format!("[{host}]")
     } else {
@@ -467,7 +467,7 @@ mod tests {
         read.unwrap().expect("it names a ZooKeeper")
     }
 
-    fn place() -> NodeSettings {
+    fn node_settings() -> NodeSettings {
         NodeSettings {
             node: 1001,
             host: "172.18.0.3".into(),
@@ -486,7 +486,7 @@ mod tests {
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].0.ends_with(": inter.broker.protocol.version"));
         let (config, warnings) =
-            NodeConfig::from_properties(&start.node_properties(&place())).unwrap();
+            NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
         assert_eq!(warnings, []);
         let advertised = config.advertised_broker_listeners();
         assert_eq!(advertised[0].to_string(), "PLAINTEXT://127.0.0.1:9092");
@@ -504,7 +504,7 @@ mod tests {
                 .0
                 .starts_with("controller.quorum.voters is ignored")
         );
-        let (config, _) = NodeConfig::from_properties(&start.node_properties(&place())).unwrap();
+        let (config, _) = NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
         assert!(config.voters().is_empty());
     }
 
@@ -514,7 +514,7 @@ mod tests {
                     listener.security.protocol.map=CONTROLLER:PLAINTEXT,CONTAINERS:PLAINTEXT inter.broker.listener.name=CONTAINERS";
         let (start, _) = start(text);
         assert_eq!(start.bind_host().as_deref(), Some("127.0.0.2"));
-        let (config, _) = NodeConfig::from_properties(&start.node_properties(&place())).unwrap();
+        let (config, _) = NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
         let advertised = config.advertised_broker_listeners();
         let advertised: Vec<String> = advertised.iter().map(ToString::to_string).collect();
         assert_eq!(
@@ -538,14 +538,14 @@ mod tests {
         let (start, _) = start(text);
         assert_eq!(start.bind_host().as_deref(), Some("10.0.0.1"));
         assert_eq!(start.certified_host(String::new).as_deref(), Some("kafka1"));
-        assert_eq!(start.node_properties(&place()).get(OFF_IF_EMPTY), Some(""));
+        assert_eq!(start.node_properties(&node_settings()).get(OFF_IF_EMPTY), Some(""));
     }
 
     #[test]
     fn controllers_inherit_the_inter_broker_security() {
         let text = "zookeeper.connect=z listeners=IN://:9093,OUT://:9092 inter.broker.listener.name=IN \
                     listener.security.protocol.map=IN:SSL,OUT:PLAINTEXT listener.name.in.ssl.keystore.location=/k";
-        let properties = start(text).0.node_properties(&place());
+        let properties = start(text).0.node_properties(&node_settings());
         let map = properties.get("listener.security.protocol.map");
         assert_eq!(map, Some("IN:SSL,OUT:PLAINTEXT,CONTROLLER:SSL"));
         let key = "listener.name.controller.ssl.keystore.location";
@@ -561,8 +561,8 @@ mod tests {
             ("broker.id.generation.enable=false", "needs an id"),
         ] {
             let text = format!("zookeeper.connect=z:1 {text}");
-            let refused = ZooKeeperStart::read(&properties(&text)).unwrap_err();
-            assert!(refused.to_string().contains(word), "{refused}");
+            let error = ZooKeeperStart::read(&properties(&text)).unwrap_err();
+            assert!(error.to_string().contains(word), "{error}");
         }
         for text in ["log.dirs=/a", "zookeeper.connect=z process.roles=broker"] {
             let read = ZooKeeperStart::read(&properties(text)).unwrap();

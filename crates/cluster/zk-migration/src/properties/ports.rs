@@ -17,7 +17,7 @@ const PORT_DISTANCE: u16 = 10_100;
 const EPHEMERAL_PORT_MIN: u16 = 32_768;
 
 /// The preferred controller port for a broker that listens on `port`.
-fn far_from(port: u16) -> u16 {
+fn preferred_port(port: u16) -> u16 {
     if port < EPHEMERAL_PORT_MIN - PORT_DISTANCE {
         port + PORT_DISTANCE
     } else {
@@ -36,7 +36,7 @@ impl ZooKeeperStart {
         ports.extend(other.controller_port);
         let is_same = ports.iter().any(|port| self.ports().contains(port));
         if other.connect == self.connect && file.get("broker.id").is_some() && !is_same {
-            self.neighbours.insert(ports);
+            self.sibling_ports.insert(ports);
         }
     }
 
@@ -46,19 +46,19 @@ impl ZooKeeperStart {
         if let Some(port) = self.controller_port {
             return vec![port];
         }
-        let own = self.ports();
-        let mut brokers = self.neighbours.clone();
-        brokers.insert(own.clone());
-        let mut taken: BTreeSet<u16> = brokers.iter().flatten().copied().collect();
+        let own_ports = self.ports();
+        let mut brokers = self.sibling_ports.clone();
+        brokers.insert(own_ports.clone());
+        let mut used: BTreeSet<u16> = brokers.iter().flatten().copied().collect();
         for ports in &brokers {
             let last = ports.iter().copied().max().unwrap_or(0);
-            let candidates = far_from(last)..=u16::MAX;
-            let mut free = candidates.filter(|port| last > 0 && !taken.contains(port));
-            if *ports == own {
+            let candidates = preferred_port(last)..=u16::MAX;
+            let mut free = candidates.filter(|port| last > 0 && !used.contains(port));
+            if *ports == own_ports {
                 return free.take(TRIES_MAX).collect();
             }
             let next = free.next();
-            taken.extend(next);
+            used.extend(next);
         }
         Vec::new()
     }
@@ -72,8 +72,8 @@ mod tests {
         Properties::parse(text.replace(' ', "\n").as_bytes()).unwrap()
     }
 
-    fn port(own: &str, others: &[&str]) -> Option<u16> {
-        let read = ZooKeeperStart::read(&properties(own)).unwrap();
+    fn port(file: &str, others: &[&str]) -> Option<u16> {
+        let read = ZooKeeperStart::read(&properties(file)).unwrap();
         let (mut start, _) = read.expect("it names a ZooKeeper");
         for other in others {
             start.share_machine_with(&properties(other));
@@ -89,22 +89,22 @@ mod tests {
         let files = files.each_ref().map(String::as_str);
         let expected = [Some(19192), Some(19193), Some(19194)];
         // Kafka 2's quickstart writes each file only after the earlier brokers have started.
-        assert_eq!(files.map(|own| port(own, &[])), expected);
-        assert_eq!(files.map(|own| port(own, &files)), expected);
-        let in_the_way = "zookeeper.connect=z broker.id=4 port=19192";
-        assert_eq!(port(files[0], &[in_the_way]), Some(19193));
+        assert_eq!(files.map(|file| port(file, &[])), expected);
+        assert_eq!(files.map(|file| port(file, &files)), expected);
+        let conflicting = "zookeeper.connect=z broker.id=4 port=19192";
+        assert_eq!(port(files[0], &[conflicting]), Some(19193));
         assert_eq!(port("zookeeper.connect=z port=29092", &[]), Some(18992));
         assert_eq!(port("zookeeper.connect=z port=65535", &[]), Some(55435));
         // Unrelated files, and a copy of this broker's own file.
-        let strangers = [
+        let unrelated = [
             "zookeeper.connect=other broker.id=2 port=19192",
             "zookeeper.connect=z group.id=g port=19192",
             "log.dirs=/a process.roles=broker",
             files[0],
         ];
-        assert_eq!(port(files[0], &strangers), Some(19192));
-        let named = format!("{} zookeeper.controller.port=9193", files[0]);
-        assert_eq!(port(&named, &files), Some(9193));
+        assert_eq!(port(files[0], &unrelated), Some(19192));
+        let explicit = format!("{} zookeeper.controller.port=9193", files[0]);
+        assert_eq!(port(&explicit, &files), Some(9193));
         assert_eq!(port("zookeeper.connect=z port=0", &[]), None);
     }
 }

@@ -63,9 +63,9 @@ impl ZooKeeper {
     pub fn end_session(&mut self, session: i64) {
         self.sessions.remove(&session);
         let nodes = self.nodes.iter();
-        let own = nodes.filter(|(_, node)| node.stat.owner == session && session != 0);
-        let own: Vec<String> = own.map(|(path, _)| path.clone()).collect();
-        for path in own {
+        let ephemeral = nodes.filter(|(_, node)| node.stat.owner == session && session != 0);
+        let ephemeral: Vec<String> = ephemeral.map(|(path, _)| path.clone()).collect();
+        for path in ephemeral {
             // Ephemeral znodes have no children.
             let _ = self.delete(&path, ANY_VERSION);
         }
@@ -79,7 +79,7 @@ impl ZooKeeper {
     }
 
     /// Drops all znodes and sessions, as if the volume had been replaced.
-    pub fn forget(&mut self) {
+    pub fn wipe(&mut self) {
         *self = ZooKeeper {
             zxid: self.zxid,
             ..ZooKeeper::default()
@@ -87,7 +87,7 @@ impl ZooKeeper {
     }
 
     /// Every path with its data, for assertions.
-    pub fn listed(&self) -> BTreeMap<String, String> {
+    pub fn dump(&self) -> BTreeMap<String, String> {
         let nodes = self.nodes.iter().skip(1);
         let text = |data: &Option<Vec<u8>>| match data {
             Some(data) => String::from_utf8_lossy(data).into_owned(),
@@ -110,18 +110,18 @@ impl ZooKeeper {
         if !self.is_alive(session) {
             return Err(Code::SessionExpired);
         }
-        self.carry_out(session, request).map_err(|(_, code)| code)
+        self.execute(session, request).map_err(|(_, code)| code)
     }
 
     /// Executes a request. An error includes the index of the failed operation of a multi.
-    fn carry_out(&mut self, session: i64, request: &Request) -> Result<Response, (usize, Code)> {
+    fn execute(&mut self, session: i64, request: &Request) -> Result<Response, (usize, Code)> {
         let Request::Multi(requests) = request else {
-            return self.one(session, request).map_err(|code| (0, code));
+            return self.execute_single(session, request).map_err(|code| (0, code));
         };
         let before = self.nodes.clone();
         let mut responses = Vec::new();
         for (at, request) in requests.iter().enumerate() {
-            match self.one(session, request) {
+            match self.execute_single(session, request) {
                 Ok(response) => responses.push(response),
                 Err(code) => {
                     self.nodes = before;
@@ -132,7 +132,7 @@ impl ZooKeeper {
         Ok(Response::Multi(responses))
     }
 
-    fn one(&mut self, session: i64, request: &Request) -> Result<Response, Code> {
+    fn execute_single(&mut self, session: i64, request: &Request) -> Result<Response, Code> {
         match request {
             Request::Create { path, data, mode } => {
                 let owner = if *mode == Mode::Ephemeral { session } else { 0 };
@@ -174,19 +174,19 @@ impl ZooKeeper {
             Request::Children { path, watch } => {
                 let stat = self.stat(key(path))?;
                 self.watch(session, path, *watch);
-                let own = self.children(key(path)).map(str::to_owned);
-                Ok(Response::Children(own.collect(), stat))
+                let names = self.children(key(path)).map(str::to_owned);
+                Ok(Response::Children(names.collect(), stat))
             }
             Request::Multi(_) => Err(Code::Other(-6)),
         }
     }
 
     fn children<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a str> {
-        let below = self.nodes.keys().filter_map(move |other| {
+        let names = self.nodes.keys().filter_map(move |other| {
             let name = other.strip_prefix(path)?.strip_prefix('/')?;
             (!name.contains('/')).then_some(name)
         });
-        below.filter(|name| !name.is_empty())
+        names.filter(|name| !name.is_empty())
     }
 
     fn stat(&self, path: &str) -> Result<Stat, Code> {
@@ -211,8 +211,8 @@ impl ZooKeeper {
         if self.nodes.contains_key(path) {
             return Err(Code::NodeExists);
         }
-        let above = self.nodes.get(parent(path)).ok_or(Code::NoNode)?;
-        if above.stat.owner != 0 {
+        let parent_node = self.nodes.get(parent(path)).ok_or(Code::NoNode)?;
+        if parent_node.stat.owner != 0 {
             return Err(Code::NoChildrenForEphemerals);
         }
         self.zxid += 1;
@@ -272,11 +272,11 @@ pub struct SimClient {
 
 impl SimClient {
     pub fn new(zookeeper: &Shared) -> SimClient {
-        SimClient::with(zookeeper, Box::new(|_, _| Ok(())))
+        SimClient::with_hook(zookeeper, Box::new(|_, _| Ok(())))
     }
 
     /// `before` receives the number of requests so far.
-    pub fn with(zookeeper: &Shared, before: BeforeRequest) -> SimClient {
+    pub fn with_hook(zookeeper: &Shared, before: BeforeRequest) -> SimClient {
         SimClient {
             session: zookeeper.borrow_mut().begin_session(),
             zookeeper: zookeeper.clone(),

@@ -32,10 +32,10 @@ impl Connection {
         self.input.extend_from_slice(bytes);
         let mut output = Vec::new();
         while let Some(frame) = next_frame(&mut self.input, FRAME_BYTES_MAX)? {
-            let mut from = Reader(&frame);
+            let mut reader = Reader(&frame);
             match self.session {
-                None => output.extend(self.greet(zookeeper, &mut from)?),
-                Some(session) => output.extend(respond(zookeeper, session, &mut from)?),
+                None => output.extend(self.handshake(zookeeper, &mut reader)?),
+                Some(session) => output.extend(respond(zookeeper, session, &mut reader)?),
             }
         }
         Ok(output)
@@ -53,40 +53,40 @@ impl Connection {
         events.flatten().collect()
     }
 
-    fn greet(
+    fn handshake(
         &mut self,
         zookeeper: &mut ZooKeeper,
-        from: &mut Reader<'_>,
+        reader: &mut Reader<'_>,
     ) -> Result<Vec<u8>, Malformed> {
-        from.int()?;
-        if from.long()? > zookeeper.zxid {
+        reader.int()?;
+        if reader.long()? > zookeeper.zxid {
             return Err(Malformed(
                 "the client has seen a later zxid than this server",
             ));
         }
-        let (timeout, requested_session) = (from.int()?, from.long()?);
-        let mut greeting = Writer::new();
+        let (timeout, requested_session) = (reader.int()?, reader.long()?);
+        let mut response = Writer::new();
         let session = match requested_session {
             0 => zookeeper.begin_session(),
             id if zookeeper.is_alive(id) => id,
             _ => {
-                greeting.int(0).int(0).long(0).buffer(Some(&[0; 16]));
-                return Ok(greeting.frame());
+                response.int(0).int(0).long(0).buffer(Some(&[0; 16]));
+                return Ok(response.frame());
             }
         };
         self.session = Some(session);
-        greeting.int(0).int(timeout).long(session);
-        greeting.buffer(Some(PASSWORD));
-        Ok(greeting.frame())
+        response.int(0).int(timeout).long(session);
+        response.buffer(Some(PASSWORD));
+        Ok(response.frame())
     }
 }
 
 fn respond(
     zookeeper: &mut ZooKeeper,
     session: i64,
-    from: &mut Reader<'_>,
+    reader: &mut Reader<'_>,
 ) -> Result<Vec<u8>, Malformed> {
-    let (xid, operation) = (from.int()?, from.int()?);
+    let (xid, operation) = (reader.int()?, reader.int()?);
     let mut response = Writer::new();
     response.int(xid).long(zookeeper.zxid);
     match operation {
@@ -101,19 +101,19 @@ fn respond(
         }
         _ => {}
     }
-    let request = Request::read(operation, from)?;
+    let request = Request::read(operation, reader)?;
     if !zookeeper.is_alive(session) {
         response.int(Code::SessionExpired.number());
         return Ok(response.frame());
     }
-    match (zookeeper.carry_out(session, &request), &request) {
+    match (zookeeper.execute(session, &request), &request) {
         (Ok(result), _) => {
             response.int(0);
             Response::write(&result, &mut response);
         }
-        (Err((culprit, code)), Request::Multi(requests)) => {
+        (Err((failed_index, code)), Request::Multi(requests)) => {
             response.int(0);
-            Response::write_failed(requests.len(), culprit, code, &mut response);
+            Response::write_failed(requests.len(), failed_index, code, &mut response);
         }
         (Err((_, code)), _) => {
             response.int(code.number());

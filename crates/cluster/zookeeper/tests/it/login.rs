@@ -10,7 +10,7 @@ fn frame(parts: &[&[u8]]) -> Vec<u8> {
     [&(body.len() as u32).to_be_bytes(), &body[..]].concat()
 }
 
-fn greeting() -> Vec<u8> {
+fn handshake_response() -> Vec<u8> {
     let password = [&16_i32.to_be_bytes()[..], &[7; 16]].concat();
     let (timeout, id) = (6000_i32.to_be_bytes(), 5_i64.to_be_bytes());
     frame(&[&[0; 4], &timeout, &id, &password])
@@ -21,7 +21,7 @@ fn response(xid: i32, code: i32, body: &[u8]) -> Vec<u8> {
     frame(&[&xid.to_be_bytes(), &[0; 8], &code.to_be_bytes(), body])
 }
 
-fn all(session: &mut Session) -> Vec<Action> {
+fn drain(session: &mut Session) -> Vec<Action> {
     std::iter::from_fn(|| session.poll(Instant::ZERO)).collect()
 }
 
@@ -30,22 +30,22 @@ fn no_request_is_sent_before_authentication() {
     let now = Instant::ZERO;
     let address = Address::parse("zoo:1").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);
-    session.log_in();
-    session.own_nodes();
+    session.enable_sasl();
+    session.enable_acls();
     let create = Request::Create {
         path: "/config/users".into(),
         data: None,
         mode: Mode::Persistent,
     };
     session.call(1, create, now);
-    assert_eq!(all(&mut session), [Action::Connect("zoo".into(), 1)]);
+    assert_eq!(drain(&mut session), [Action::Connect("zoo".into(), 1)]);
     session.connected(now);
-    assert_eq!(all(&mut session).len(), 1, "its greeting");
-    session.received(&greeting(), now);
-    assert_eq!(all(&mut session), [Action::Authenticate("zoo".into(), None)]);
-    session.prove(Some(b"who?"), now);
+    assert_eq!(drain(&mut session).len(), 1, "its greeting");
+    session.received(&handshake_response(), now);
+    assert_eq!(drain(&mut session), [Action::Authenticate("zoo".into(), None)]);
+    session.authenticate(Some(b"who?"), now);
     assert_eq!(
-        all(&mut session),
+        drain(&mut session),
         [Action::Write(frame(&[
             &[0, 0, 0, 1, 0, 0, 0, 102, 0, 0, 0, 4],
             b"who?"
@@ -53,12 +53,12 @@ fn no_request_is_sent_before_authentication() {
     );
     session.received(&response(1, 0, &[0, 0, 0, 2, b'o', b'k']), now);
     assert_eq!(
-        all(&mut session),
+        drain(&mut session),
         [Action::Authenticate("zoo".into(), Some(b"ok".to_vec()))]
     );
     assert!(!session.is_open());
-    session.prove(None, now);
-    let [Action::Started, Action::Write(create)] = &all(&mut session)[..] else {
+    session.authenticate(None, now);
+    let [Action::Started, Action::Write(create)] = &drain(&mut session)[..] else {
         panic!("the request goes out now");
     };
     let has = |text: &[u8]| create.windows(text.len()).any(|part| part == text);
@@ -73,15 +73,15 @@ fn failed_authentication_closes_the_connection() {
     let now = Instant::ZERO;
     let address = Address::parse("zoo").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);
-    session.log_in();
-    all(&mut session);
+    session.enable_sasl();
+    drain(&mut session);
     session.connected(now);
-    session.received(&greeting(), now);
-    session.prove(Some(b""), now);
-    all(&mut session);
+    session.received(&handshake_response(), now);
+    session.authenticate(Some(b""), now);
+    drain(&mut session);
     session.received(&response(1, -115, &[]), now);
     assert_eq!(
-        all(&mut session),
+        drain(&mut session),
         [Action::Close("authentication failed".into())]
     );
 }

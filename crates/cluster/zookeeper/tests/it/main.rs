@@ -15,7 +15,7 @@ struct Pair {
     session: Session,
     server: Option<Connection>,
     now: Instant,
-    seen: Vec<Action>,
+    actions: Vec<Action>,
 }
 
 impl Pair {
@@ -25,7 +25,7 @@ impl Pair {
             session: Session::new(address, TIMEOUT, 0),
             server: None,
             now: Instant::ZERO,
-            seen: Vec::new(),
+            actions: Vec::new(),
         }
     }
 
@@ -43,7 +43,7 @@ impl Pair {
                     };
                     let Ok(response) = server.received(zookeeper, &bytes) else {
                         self.server = None;
-                        self.session.ended(self.now);
+                        self.session.disconnected(self.now);
                         continue;
                     };
                     let events = server.events(zookeeper);
@@ -53,7 +53,7 @@ impl Pair {
                     }
                 }
                 Some(Action::Close(_)) => self.server = None,
-                Some(other) => self.seen.push(other),
+                Some(other) => self.actions.push(other),
                 None => return,
             }
         }
@@ -63,10 +63,10 @@ impl Pair {
         self.session.call(1, request, self.now);
         self.settle(zookeeper);
         let response = self
-            .seen
+            .actions
             .iter()
             .position(|d| matches!(d, Action::Response(..)));
-        match self.seen.remove(response.expect("it is answered")) {
+        match self.actions.remove(response.expect("it is answered")) {
             Action::Response(_, response) => response,
             _ => unreachable!("an answer was looked for"),
         }
@@ -84,24 +84,24 @@ fn create(path: &str, mode: Mode) -> Request {
 #[test]
 fn a_session_is_confined_to_its_chroot() {
     let mut zookeeper = ZooKeeper::default();
-    let mut whole = Pair::new("a:1");
+    let mut root = Pair::new("a:1");
     for path in ["/k", "/k/one"] {
-        let made = whole.call(&mut zookeeper, create(path, Mode::Persistent));
-        assert_eq!(made, Ok(Response::Created(path.into())));
+        let created = root.call(&mut zookeeper, create(path, Mode::Persistent));
+        assert_eq!(created, Ok(Response::Created(path.into())));
     }
-    let mut within = Pair::new("a:1/k/one");
-    let made = within.call(&mut zookeeper, create("/n", Mode::Ephemeral));
-    assert_eq!(made, Ok(Response::Created("/n".into())));
-    assert!(zookeeper.listed().contains_key("/k/one/n"));
+    let mut chrooted = Pair::new("a:1/k/one");
+    let created = chrooted.call(&mut zookeeper, create("/n", Mode::Ephemeral));
+    assert_eq!(created, Ok(Response::Created("/n".into())));
+    assert!(zookeeper.dump().contains_key("/k/one/n"));
     let children = Request::Children {
         path: "/".into(),
         watch: true,
     };
-    match within.call(&mut zookeeper, children) {
+    match chrooted.call(&mut zookeeper, children) {
         Ok(Response::Children(names, _)) => assert_eq!(names, ["n"]),
         other => panic!("{other:?}"),
     }
-    let deleted = within.call(
+    let deleted = chrooted.call(
         &mut zookeeper,
         Request::Delete {
             path: "/n".into(),
@@ -110,7 +110,7 @@ fn a_session_is_confined_to_its_chroot() {
     );
     assert_eq!(deleted, Ok(Response::Done));
     let changed = |d: &Action| matches!(d, Action::Changed(change) if change.path == "/");
-    assert!(within.seen.iter().any(changed), "{:?}", within.seen);
+    assert!(chrooted.actions.iter().any(changed), "{:?}", chrooted.actions);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_connection_without_a_greeting_is_retried_with_a_growing_timeout() {
     pair.now = pair.session.deadline();
     pair.settle(&mut zookeeper);
     assert!(pair.session.is_open());
-    pair.session.ended(pair.now);
+    pair.session.disconnected(pair.now);
     assert_eq!(timeouts(&mut pair, 1), [1]);
 }
 
@@ -147,59 +147,59 @@ fn a_connection_without_a_greeting_is_retried_with_a_growing_timeout() {
 fn a_multi_is_atomic() {
     let mut zookeeper = ZooKeeper::default();
     let mut pair = Pair::new("a:1");
-    let both = |second: &str| {
+    let create_both = |second: &str| {
         Request::Multi(vec![
             create("/a", Mode::Persistent),
             create(second, Mode::Persistent),
         ])
     };
-    let refused = pair.call(&mut zookeeper, both("/missing/b"));
-    assert_eq!(refused, Err(Code::NoNode));
-    assert!(zookeeper.listed().is_empty());
-    let made = pair.call(&mut zookeeper, both("/a/b"));
-    assert!(matches!(made, Ok(Response::Multi(responses)) if responses.len() == 2));
+    let failed = pair.call(&mut zookeeper, create_both("/missing/b"));
+    assert_eq!(failed, Err(Code::NoNode));
+    assert!(zookeeper.dump().is_empty());
+    let created = pair.call(&mut zookeeper, create_both("/a/b"));
+    assert!(matches!(created, Ok(Response::Multi(responses)) if responses.len() == 2));
 }
 
 #[test]
 fn a_session_survives_a_disconnect_but_not_its_timeout() {
     let mut zookeeper = ZooKeeper::default();
     let mut pair = Pair::new("a:1");
-    let made = pair.call(&mut zookeeper, create("/mine", Mode::Ephemeral));
-    assert!(made.is_ok());
-    let (first, began) = (pair.session.id(), std::mem::take(&mut pair.seen));
-    assert_eq!(began, [Action::Started]);
+    let created = pair.call(&mut zookeeper, create("/mine", Mode::Ephemeral));
+    assert!(created.is_ok());
+    let (first, started) = (pair.session.id(), std::mem::take(&mut pair.actions));
+    assert_eq!(started, [Action::Started]);
     // A request in flight is completed when the connection closes.
     pair.session
         .call(7, create("/lost", Mode::Persistent), pair.now);
-    pair.session.ended(pair.now);
+    pair.session.disconnected(pair.now);
     pair.server = None;
     pair.now += Duration::from_secs(1);
     pair.settle(&mut zookeeper);
     let lost = Action::Response(7, Err(Code::ConnectionLoss));
-    assert_eq!(std::mem::take(&mut pair.seen), [lost, Action::Resumed]);
+    assert_eq!(std::mem::take(&mut pair.actions), [lost, Action::Resumed]);
     assert_eq!(pair.session.id(), first);
     zookeeper.end_session(first);
-    assert!(!zookeeper.listed().contains_key("/mine"));
-    pair.session.ended(pair.now);
+    assert!(!zookeeper.dump().contains_key("/mine"));
+    pair.session.disconnected(pair.now);
     pair.now += Duration::from_secs(1);
     pair.settle(&mut zookeeper);
-    assert_eq!(pair.seen, [Action::Started]);
+    assert_eq!(pair.actions, [Action::Started]);
     assert_ne!(pair.session.id(), first);
 }
 
 #[test]
 fn a_server_that_has_lost_its_data_starts_a_new_session() {
     let mut pair = Pair::new("a:1");
-    let made = pair.call(&mut ZooKeeper::default(), create("/a", Mode::Persistent));
-    assert!(made.is_ok());
-    pair.seen.clear();
-    pair.session.ended(pair.now);
+    let created = pair.call(&mut ZooKeeper::default(), create("/a", Mode::Persistent));
+    assert!(created.is_ok());
+    pair.actions.clear();
+    pair.session.disconnected(pair.now);
     let mut empty = ZooKeeper::default();
     for _ in 0..3 {
         pair.now += Duration::from_secs(1);
         pair.settle(&mut empty);
     }
-    assert_eq!(pair.seen, [Action::Started]);
+    assert_eq!(pair.actions, [Action::Started]);
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn an_unresponsive_server_causes_a_failover() {
     now = session.deadline();
     assert!(matches!(session.poll(now), Some(Action::Close(_))));
     assert_eq!(session.poll(now), Some(Action::Connect("b".into(), 2)));
-    session.ended(now);
+    session.disconnected(now);
     // All servers were tried, so the session backs off.
     assert_eq!(session.poll(now), None);
     assert!(session.deadline() > now && session.deadline() < now + TIMEOUT);

@@ -42,10 +42,10 @@ impl Harness {
 
     /// Elected and loaded, with an empty log.
     fn active() -> Harness {
-        let mut bench = Harness::new();
-        bench.step(elected(1));
-        bench.step(loaded(1, 0, 0));
-        bench
+        let mut harness = Harness::new();
+        harness.step(elected(1));
+        harness.step(loaded(1, 0, 0));
+        harness
     }
 
     fn now(&self) -> Now {
@@ -54,26 +54,26 @@ impl Harness {
 
     fn step(&mut self, event: Event) -> Vec<TestEffect> {
         self.dispatcher.step(event, self.now());
-        self.seen()
+        self.take_effects()
     }
 
     fn dispatch(&mut self, operation: ToyOperation) -> (u64, Vec<TestEffect>) {
         self.last_request += 1;
         self.dispatcher.dispatch(self.last_request, SHARD, operation, self.now());
-        (self.last_request, self.seen())
+        (self.last_request, self.take_effects())
     }
 
-    fn seen(&mut self) -> Vec<TestEffect> {
+    fn take_effects(&mut self) -> Vec<TestEffect> {
         let effects = std::iter::from_fn(|| self.dispatcher.poll());
-        let seen = effects.map(|effect| match effect {
+        let converted = effects.map(|effect| match effect {
             Effect::Respond { to, response } => response_effect(to, response),
-            Effect::LargeResponse { to, response } => response_effect(to, response.make()),
+            Effect::LargeResponse { to, response } => response_effect(to, response.build()),
             Effect::Append { epoch, batch, .. } => TestEffect::Append(epoch, batch),
             Effect::Load { epoch, .. } => TestEffect::Load(epoch),
             Effect::TransactionEnded { to, error } => TestEffect::TransactionEnded(to, error),
             Effect::Task(never) => match never {},
         });
-        seen.collect()
+        converted.collect()
     }
 
     fn appended(&mut self, base: i64) -> Vec<TestEffect> {
@@ -119,12 +119,12 @@ fn reply(to: u64, response: ToyResponse) -> TestEffect {
     TestEffect::Response(to, response)
 }
 
-fn puts(epoch: i32, pairs: &[(&str, i64)]) -> TestEffect {
+fn append_of(epoch: i32, pairs: &[(&str, i64)]) -> TestEffect {
     let records = pairs.iter().map(|(key, value)| toy::record(key, *value));
     TestEffect::Append(Epoch(epoch), Batch::Records(records.collect()))
 }
 
-fn at(offset: i64, key: &str, value: i64) -> LoadedRecord {
+fn record_at(offset: i64, key: &str, value: i64) -> LoadedRecord {
     LoadedRecord {
         offset: Offset(offset),
         producer_id: -1,
@@ -134,199 +134,199 @@ fn at(offset: i64, key: &str, value: i64) -> LoadedRecord {
 
 #[test]
 fn an_append_that_commits_immediately_is_visible_immediately() {
-    let mut bench = Harness::active();
+    let mut harness = Harness::active();
     for value in 1..4 {
-        let (put, out) = bench.dispatch(ToyOperation::Put("a", value));
-        assert_eq!(out, [puts(1, &[("a", value)])]);
-        assert_eq!(bench.committed(value), []);
-        assert_eq!(bench.appended(value - 1), [reply(put, ToyResponse::Done)]);
-        let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-        assert_eq!(out, [reply(get, ToyResponse::Value(Some(value)))]);
+        let (put_id, out) = harness.dispatch(ToyOperation::Put("a", value));
+        assert_eq!(out, [append_of(1, &[("a", value)])]);
+        assert_eq!(harness.committed(value), []);
+        assert_eq!(harness.appended(value - 1), [reply(put_id, ToyResponse::Done)]);
+        let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+        assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(value)))]);
     }
     // From now on replicas lag behind, and then they catch up.
-    let (put, _) = bench.dispatch(ToyOperation::Put("a", 9));
-    bench.appended(3);
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get, ToyResponse::Value(Some(3)))]);
-    assert_eq!(bench.committed(4), [reply(put, ToyResponse::Done)]);
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get, ToyResponse::Value(Some(9)))]);
+    let (put_id, _) = harness.dispatch(ToyOperation::Put("a", 9));
+    harness.appended(3);
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(3)))]);
+    assert_eq!(harness.committed(4), [reply(put_id, ToyResponse::Done)]);
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(9)))]);
 }
 
 #[test]
 fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
-    let mut bench = Harness::active();
-    let (put, out) = bench.dispatch(ToyOperation::Put("a", 1));
-    assert_eq!(out, [puts(1, &[("a", 1)])]);
-    assert_eq!(bench.appended(0), []);
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get, ToyResponse::Value(None))]);
+    let mut harness = Harness::active();
+    let (put_id, out) = harness.dispatch(ToyOperation::Put("a", 1));
+    assert_eq!(out, [append_of(1, &[("a", 1)])]);
+    assert_eq!(harness.appended(0), []);
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(get_id, ToyResponse::Value(None))]);
     // A write without records waits for those before it.
-    let (newest, out) = bench.dispatch(ToyOperation::GetUncommitted("a"));
+    let (newest_id, out) = harness.dispatch(ToyOperation::GetUncommitted("a"));
     assert_eq!(out, []);
-    assert_eq!(bench.committed(0), []);
-    let out = bench.committed(1);
+    assert_eq!(harness.committed(0), []);
+    let out = harness.committed(1);
     assert_eq!(
         out,
         [
-            reply(put, ToyResponse::Done),
-            reply(newest, ToyResponse::Value(Some(1)))
+            reply(put_id, ToyResponse::Done),
+            reply(newest_id, ToyResponse::Value(Some(1)))
         ]
     );
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
 fn requests_are_queued_during_an_append() {
-    let mut bench = Harness::active();
-    let (first, _) = bench.dispatch(ToyOperation::Put("a", 1));
-    let (second, out) = bench.dispatch(ToyOperation::Add("a", 5));
+    let mut harness = Harness::active();
+    let (first, _) = harness.dispatch(ToyOperation::Put("a", 1));
+    let (second, out) = harness.dispatch(ToyOperation::Add("a", 5));
     assert_eq!(out, []);
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, []);
     // The second request sees the first one's write.
-    assert_eq!(bench.appended(0), [puts(1, &[("a", 6)])]);
-    assert_eq!(bench.committed(1), [reply(first, ToyResponse::Done)]);
-    assert_eq!(bench.appended(1), [reply(get, ToyResponse::Value(Some(1)))]);
-    assert_eq!(bench.committed(2), [reply(second, ToyResponse::Done)]);
+    assert_eq!(harness.appended(0), [append_of(1, &[("a", 6)])]);
+    assert_eq!(harness.committed(1), [reply(first, ToyResponse::Done)]);
+    assert_eq!(harness.appended(1), [reply(get_id, ToyResponse::Value(Some(1)))]);
+    assert_eq!(harness.committed(2), [reply(second, ToyResponse::Done)]);
 }
 
 #[test]
 fn a_refused_append_changes_nothing() {
-    let mut bench = Harness::active();
-    let (put, _) = bench.dispatch(ToyOperation::Put("a", 1));
-    let (get, _) = bench.dispatch(ToyOperation::GetUncommitted("a"));
+    let mut harness = Harness::active();
+    let (put_id, _) = harness.dispatch(ToyOperation::Put("a", 1));
+    let (get_id, _) = harness.dispatch(ToyOperation::GetUncommitted("a"));
     let result = Err(ErrorCode::NotLeaderOrFollower);
-    let out = bench.step(Event::Appended {
+    let out = harness.step(Event::Appended {
         shard: SHARD,
         result,
     });
     // The error is converted for clients.
     let failed = ToyResponse::Failed(ErrorCode::NotCoordinator);
-    assert_eq!(out, [reply(put, failed), reply(get, ToyResponse::Value(None))]);
+    assert_eq!(out, [reply(put_id, failed), reply(get_id, ToyResponse::Value(None))]);
     // An unexpected append result is ignored.
-    assert_eq!(bench.appended(7), []);
-    let (put, out) = bench.dispatch(ToyOperation::PutUnencodable);
+    assert_eq!(harness.appended(7), []);
+    let (put_id, out) = harness.dispatch(ToyOperation::PutUnencodable);
     assert_eq!(
         out,
-        [reply(put, ToyResponse::Failed(ErrorCode::UnknownServerError))]
+        [reply(put_id, ToyResponse::Failed(ErrorCode::UnknownServerError))]
     );
 }
 
 #[test]
 fn non_atomic_records_are_split_into_batches() {
-    let mut bench = Harness::active();
+    let mut harness = Harness::active();
     let pairs = [
         ("aaaaaaaaaaaaaaaaaaaa", 1),
         ("bbbbbbbbbbbbbbbbbbbb", 2),
         ("c", 3),
     ];
-    let (together, out) = bench.dispatch(ToyOperation::PutAll(pairs.to_vec(), false));
-    assert_eq!(out, [puts(1, &pairs)]);
-    bench.appended(0);
-    assert_eq!(bench.committed(3), [reply(together, ToyResponse::Done)]);
-    let (apart, out) = bench.dispatch(ToyOperation::PutAll(pairs.to_vec(), true));
-    assert_eq!(out, [puts(1, &pairs[..1])]);
-    assert_eq!(bench.appended(3), [puts(1, &pairs[1..])]);
-    assert_eq!(bench.committed(4), []);
-    assert_eq!(bench.appended(4), []);
-    assert_eq!(bench.committed(6), [reply(apart, ToyResponse::Done)]);
+    let (atomic, out) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), false));
+    assert_eq!(out, [append_of(1, &pairs)]);
+    harness.appended(0);
+    assert_eq!(harness.committed(3), [reply(atomic, ToyResponse::Done)]);
+    let (non_atomic, out) = harness.dispatch(ToyOperation::PutAll(pairs.to_vec(), true));
+    assert_eq!(out, [append_of(1, &pairs[..1])]);
+    assert_eq!(harness.appended(3), [append_of(1, &pairs[1..])]);
+    assert_eq!(harness.committed(4), []);
+    assert_eq!(harness.appended(4), []);
+    assert_eq!(harness.committed(6), [reply(non_atomic, ToyResponse::Done)]);
 }
 
 #[test]
 fn the_follow_up_action_runs_before_the_next_request() {
-    let mut bench = Harness::active();
-    let (put, _) = bench.dispatch(ToyOperation::PutThenAdd("a", 1));
-    bench.appended(0);
-    let (add, _) = bench.dispatch(ToyOperation::Put("b", 1));
-    bench.appended(1);
-    let out = bench.committed(2);
+    let mut harness = Harness::active();
+    let (put_id, _) = harness.dispatch(ToyOperation::PutThenAdd("a", 1));
+    harness.appended(0);
+    let (add_id, _) = harness.dispatch(ToyOperation::Put("b", 1));
+    harness.appended(1);
+    let out = harness.committed(2);
     assert_eq!(
         out,
         [
-            reply(put, ToyResponse::Done),
-            reply(add, ToyResponse::Done),
-            puts(1, &[("a", 2)])
+            reply(put_id, ToyResponse::Done),
+            reply(add_id, ToyResponse::Done),
+            append_of(1, &[("a", 2)])
         ]
     );
-    assert_eq!(bench.appended(2), []);
+    assert_eq!(harness.appended(2), []);
     // The shard is also notified of failures, but only of those that it can act on.
-    bench.dispatch(ToyOperation::PutThenAdd("a", 1));
+    harness.dispatch(ToyOperation::PutThenAdd("a", 1));
     let result = Err(ErrorCode::KafkaStorageError);
-    let out = bench.step(Event::Appended {
+    let out = harness.step(Event::Appended {
         shard: SHARD,
         result,
     });
     assert_eq!(out.len(), 1);
     assert_eq!(
-        bench.dispatcher.runtime().peek(SHARD).unwrap().0.failures,
+        harness.dispatcher.runtime().peek(SHARD).unwrap().0.failures,
         [ErrorCode::KafkaStorageError]
     );
 }
 
 #[test]
 fn follow_up_actions_run_in_order_and_before_queued_requests() {
-    let mut bench = Harness::active();
+    let mut harness = Harness::active();
     for (offset, key) in [(0, "a"), (1, "b")] {
-        bench.dispatch(ToyOperation::PutThenAdd(key, 1));
-        bench.appended(offset);
+        harness.dispatch(ToyOperation::PutThenAdd(key, 1));
+        harness.appended(offset);
     }
-    bench.dispatch(ToyOperation::Put("appending", 1));
-    bench.dispatch(ToyOperation::Put("queued", 1));
-    bench.committed(2);
+    harness.dispatch(ToyOperation::Put("appending", 1));
+    harness.dispatch(ToyOperation::Put("queued", 1));
+    harness.committed(2);
     for (offset, next) in [(2, ("a", 2)), (3, ("b", 2)), (4, ("queued", 1))] {
-        assert_eq!(bench.appended(offset), [puts(1, &[next])]);
+        assert_eq!(harness.appended(offset), [append_of(1, &[next])]);
     }
 }
 
 #[test]
 fn responses_time_out_and_timers_fire() {
-    let mut bench = Harness::active();
-    let (put, _) = bench.dispatch(ToyOperation::Put("a", 1));
-    bench.appended(0);
-    let (_, out) = bench.dispatch(ToyOperation::SetTimer(7000));
+    let mut harness = Harness::active();
+    let (put_id, _) = harness.dispatch(ToyOperation::Put("a", 1));
+    harness.appended(0);
+    let (_, out) = harness.dispatch(ToyOperation::SetTimer(7000));
     assert_eq!(out, []);
     assert_eq!(
-        bench.dispatcher.next_deadline(),
+        harness.dispatcher.next_deadline(),
         Some(Instant::from_millis(5000))
     );
-    bench.now_ms = 4999;
-    assert_eq!(bench.step(Event::Tick), []);
-    bench.now_ms = 5000;
-    let late = ToyResponse::Failed(ErrorCode::CoordinatorNotAvailable);
-    assert_eq!(bench.step(Event::Tick), [reply(put, late)]);
+    harness.now_ms = 4999;
+    assert_eq!(harness.step(Event::Tick), []);
+    harness.now_ms = 5000;
+    let timed_out = ToyResponse::Failed(ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(harness.step(Event::Tick), [reply(put_id, timed_out)]);
     assert_eq!(
-        bench.dispatcher.next_deadline(),
+        harness.dispatcher.next_deadline(),
         Some(Instant::from_millis(7000))
     );
     // A timer waits for the append in progress.
-    bench.now_ms = 7000;
-    bench.dispatch(ToyOperation::Put("b", 1));
-    assert_eq!(bench.step(Event::Tick), []);
-    assert_eq!(bench.appended(1), [puts(1, &[("alarm", 1)])]);
-    assert_eq!(bench.appended(2), []);
+    harness.now_ms = 7000;
+    harness.dispatch(ToyOperation::Put("b", 1));
+    assert_eq!(harness.step(Event::Tick), []);
+    assert_eq!(harness.appended(1), [append_of(1, &[("alarm", 1)])]);
+    assert_eq!(harness.appended(2), []);
     // The timed-out record is still committed.
-    bench.committed(3);
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
+    harness.committed(3);
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
 fn all_pending_requests_fail_when_the_shard_is_unloaded() {
-    let mut bench = Harness::active();
-    let (parked, _) = bench.dispatch(ToyOperation::Put("a", 1));
-    bench.appended(0);
-    let (kept, _) = bench.dispatch(ToyOperation::Defer);
-    let (appending, _) = bench.dispatch(ToyOperation::Put("b", 1));
-    let (queued, _) = bench.dispatch(ToyOperation::Get("a"));
+    let mut harness = Harness::active();
+    let (parked, _) = harness.dispatch(ToyOperation::Put("a", 1));
+    harness.appended(0);
+    let (deferred, _) = harness.dispatch(ToyOperation::Defer);
+    let (appending, _) = harness.dispatch(ToyOperation::Put("b", 1));
+    let (queued, _) = harness.dispatch(ToyOperation::Get("a"));
     // An event from an older epoch is ignored.
-    let out = bench.step(Event::Resigned {
+    let out = harness.step(Event::Resigned {
         shard: SHARD,
         epoch: Some(Epoch(1)),
     });
     assert_eq!(out, []);
-    let out = bench.step(Event::Resigned {
+    let out = harness.step(Event::Resigned {
         shard: SHARD,
         epoch: Some(Epoch(2)),
     });
@@ -337,90 +337,90 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
             reply(parked, not_coordinator()),
             reply(appending, not_coordinator()),
             reply(queued, not_coordinator()),
-            reply(kept, not_coordinator())
+            reply(deferred, not_coordinator())
         ]
     );
-    assert_eq!(bench.appended(1), []);
-    assert_eq!(bench.committed(2), []);
-    let (late, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(late, not_coordinator())]);
-    assert_eq!(bench.dispatcher.next_deadline(), None);
+    assert_eq!(harness.appended(1), []);
+    assert_eq!(harness.committed(2), []);
+    let (after_unload, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(after_unload, not_coordinator())]);
+    assert_eq!(harness.dispatcher.next_deadline(), None);
 }
 
 #[test]
 fn a_shard_is_loaded_once_and_by_its_own_epoch() {
-    let mut bench = Harness::new();
+    let mut harness = Harness::new();
     let load = |epoch| TestEffect::Load(Epoch(epoch));
-    assert_eq!(bench.step(elected(4)), [load(4)]);
-    assert_eq!(bench.step(elected(4)), []);
-    let (early, out) = bench.dispatch(ToyOperation::Get("a"));
+    assert_eq!(harness.step(elected(4)), [load(4)]);
+    assert_eq!(harness.step(elected(4)), []);
+    let (early, out) = harness.dispatch(ToyOperation::Get("a"));
     let loading = ToyResponse::Failed(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(out, [reply(early, loading)]);
     // A newer election restarts loading, and records read for the older one are ignored.
-    assert_eq!(bench.step(elected(5)), [load(5)]);
+    assert_eq!(harness.step(elected(5)), [load(5)]);
     let records = |epoch, records: Vec<LoadedRecord>| Event::Records {
         shard: SHARD,
         epoch: Epoch(epoch),
         records,
         high_watermark: Offset(2),
     };
-    bench.step(records(4, vec![at(0, "stale", 1)]));
-    bench.step(loaded(4, 1, 1));
-    bench.step(records(5, vec![at(0, "a", 1), at(1, "b", 1)]));
-    bench.step(records(5, vec![at(2, "a", 9), at(3, "c", 9)]));
-    bench.step(loaded(5, 4, 2));
+    harness.step(records(4, vec![record_at(0, "stale", 1)]));
+    harness.step(loaded(4, 1, 1));
+    harness.step(records(5, vec![record_at(0, "a", 1), record_at(1, "b", 1)]));
+    harness.step(records(5, vec![record_at(2, "a", 9), record_at(3, "c", 9)]));
+    harness.step(loaded(5, 4, 2));
     for (key, value) in [("a", Some(1)), ("b", Some(1)), ("c", None), ("stale", None)] {
-        let (get, out) = bench.dispatch(ToyOperation::Get(key));
-        assert_eq!(out, [reply(get, ToyResponse::Value(value))], "{key}");
+        let (get_id, out) = harness.dispatch(ToyOperation::Get(key));
+        assert_eq!(out, [reply(get_id, ToyResponse::Value(value))], "{key}");
     }
-    let (newest, out) = bench.dispatch(ToyOperation::GetUncommitted("a"));
+    let (newest_id, out) = harness.dispatch(ToyOperation::GetUncommitted("a"));
     assert_eq!(out, []);
-    assert_eq!(bench.committed(4), [reply(newest, ToyResponse::Value(Some(9)))]);
+    assert_eq!(harness.committed(4), [reply(newest_id, ToyResponse::Value(Some(9)))]);
     // Remaining leader in a new epoch changes only the epoch of appends.
-    assert_eq!(bench.step(elected(6)), []);
-    let (_, out) = bench.dispatch(ToyOperation::Put("a", 1));
-    assert_eq!(out, [puts(6, &[("a", 1)])]);
+    assert_eq!(harness.step(elected(6)), []);
+    let (_, out) = harness.dispatch(ToyOperation::Put("a", 1));
+    assert_eq!(out, [append_of(6, &[("a", 1)])]);
 }
 
 #[test]
 fn a_shard_that_fails_to_load_is_not_served() {
-    let mut bench = Harness::new();
-    bench.step(elected(1));
+    let mut harness = Harness::new();
+    harness.step(elected(1));
     let broken = KeyValue {
         key: vec![0xff].into(),
         value: None,
     };
     let record = LoadedRecord {
         payload: Payload::Data(broken),
-        ..at(0, "a", 1)
+        ..record_at(0, "a", 1)
     };
-    bench.step(Event::Records {
+    harness.step(Event::Records {
         shard: SHARD,
         epoch: Epoch(1),
         records: vec![record],
         high_watermark: Offset(1),
     });
-    bench.step(loaded(1, 1, 1));
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get, ToyResponse::Failed(ErrorCode::NotCoordinator))]);
+    harness.step(loaded(1, 1, 1));
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(get_id, ToyResponse::Failed(ErrorCode::NotCoordinator))]);
     // The next election tries again.
-    assert_eq!(bench.step(elected(2)).len(), 1);
+    assert_eq!(harness.step(elected(2)).len(), 1);
     let result = Err("a disk error".to_string());
-    bench.step(Event::Loaded {
+    harness.step(Event::Loaded {
         shard: SHARD,
         epoch: Epoch(2),
         result,
     });
     assert_eq!(
-        bench.dispatcher.runtime().availability(SHARD),
+        harness.dispatcher.runtime().availability(SHARD),
         Err(ErrorCode::NotCoordinator)
     );
 }
 
 #[test]
 fn a_response_combines_several_shards_in_request_order() {
-    let mut bench = Harness::active();
-    let now = bench.now();
+    let mut harness = Harness::active();
+    let now = harness.now();
     let join = |parts: Vec<ToyResponse>| {
         let values = parts.iter().map(|part| match part {
             ToyResponse::Value(value) => value.unwrap_or(0),
@@ -435,28 +435,28 @@ fn a_response_combines_several_shards_in_request_order() {
         (SHARD, ToyOperation::Get("a")),
         (SHARD + 1, ToyOperation::Get("a")),
     ];
-    bench.dispatcher.dispatch_each(7, operations, join, now);
-    assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
-    assert_eq!(bench.appended(0), []);
-    let whole = ToyResponse::Value(Some(100 - 1));
-    assert_eq!(bench.committed(1), [reply(7, whole)]);
+    harness.dispatcher.dispatch_each(7, operations, join, now);
+    assert_eq!(harness.take_effects(), [append_of(1, &[("a", 1)])]);
+    assert_eq!(harness.appended(0), []);
+    let combined = ToyResponse::Value(Some(100 - 1));
+    assert_eq!(harness.committed(1), [reply(7, combined)]);
     let operations = vec![(SHARD, ToyOperation::Get("a")), (SHARD, ToyOperation::Get("b"))];
-    bench.dispatcher.dispatch_each_large(8, operations, join, now);
-    assert_eq!(bench.seen(), [reply(8, ToyResponse::Value(Some(10)))]);
+    harness.dispatcher.dispatch_each_large(8, operations, join, now);
+    assert_eq!(harness.take_effects(), [reply(8, ToyResponse::Value(Some(10)))]);
     // With no operations, the response is sent immediately.
-    bench.dispatcher.dispatch_each(8, Vec::<(i32, ToyOperation)>::new(), join, now);
-    assert_eq!(bench.seen(), [reply(8, ToyResponse::Value(Some(0)))]);
+    harness.dispatcher.dispatch_each(8, Vec::<(i32, ToyOperation)>::new(), join, now);
+    assert_eq!(harness.take_effects(), [reply(8, ToyResponse::Value(Some(0)))]);
 }
 
 #[test]
 fn a_notification_produces_no_response() {
-    let mut bench = Harness::active();
-    bench.dispatcher.notify_all(&ToyOperation::Put("a", 1), bench.now());
-    assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
-    bench.appended(0);
-    assert_eq!(bench.committed(1), []);
-    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
+    let mut harness = Harness::active();
+    harness.dispatcher.notify_all(&ToyOperation::Put("a", 1), harness.now());
+    assert_eq!(harness.take_effects(), [append_of(1, &[("a", 1)])]);
+    harness.appended(0);
+    assert_eq!(harness.committed(1), []);
+    let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
+    assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
@@ -467,17 +467,17 @@ fn a_transaction_marker_is_queued_and_reported_when_committed() {
         committed: true,
         transaction_version: 2,
     };
-    let mut bench = Harness::active();
-    bench.dispatch(ToyOperation::Put("a", 1));
-    bench.dispatcher.end_transaction(70, SHARD, marker, bench.now());
-    assert_eq!(bench.seen(), []);
+    let mut harness = Harness::active();
+    harness.dispatch(ToyOperation::Put("a", 1));
+    harness.dispatcher.end_transaction(70, SHARD, marker, harness.now());
+    assert_eq!(harness.take_effects(), []);
     let end = TestEffect::Append(Epoch(1), Batch::Marker(marker));
-    assert_eq!(bench.appended(0), [end]);
-    assert_eq!(bench.appended(1), []);
-    let out = bench.committed(2);
+    assert_eq!(harness.appended(0), [end]);
+    assert_eq!(harness.appended(1), []);
+    let out = harness.committed(2);
     assert_eq!(out.last(), Some(&TestEffect::TransactionEnded(70, ErrorCode::None)));
-    bench.dispatcher.end_transaction(71, 9, marker, bench.now());
-    assert_eq!(bench.seen(), [TestEffect::TransactionEnded(71, ErrorCode::NotCoordinator)]);
+    harness.dispatcher.end_transaction(71, 9, marker, harness.now());
+    assert_eq!(harness.take_effects(), [TestEffect::TransactionEnded(71, ErrorCode::NotCoordinator)]);
 }
 
 #[test]
@@ -506,15 +506,15 @@ fn records_round_trip_through_batches() {
 
 #[test]
 fn a_failed_load_is_repeated_in_the_same_epoch() {
-    let mut bench = Harness::new();
-    bench.step(elected(1));
-    bench.step(Event::Loaded {
+    let mut harness = Harness::new();
+    harness.step(elected(1));
+    harness.step(Event::Loaded {
         shard: SHARD,
         epoch: Epoch(1),
         result: Err("the log is not open".into()),
     });
-    assert_eq!(bench.step(elected(0)), []);
-    assert_eq!(bench.step(elected(1)), [TestEffect::Load(Epoch(1))]);
-    bench.step(loaded(1, 0, 0));
-    assert_eq!(bench.step(elected(1)), []);
+    assert_eq!(harness.step(elected(0)), []);
+    assert_eq!(harness.step(elected(1)), [TestEffect::Load(Epoch(1))]);
+    harness.step(loaded(1, 0, 0));
+    assert_eq!(harness.step(elected(1)), []);
 }

@@ -15,7 +15,7 @@ type ShardContext<'a> = ShardContextOf<'a, Toy>;
 #[derive(Debug, Default)]
 pub struct Toy {
     numbers: BTreeMap<String, i64>,
-    kept: Vec<Ticket<ToyResponse>>,
+    deferred: Vec<Ticket<ToyResponse>>,
     pub failures: Vec<ErrorCode>,
 }
 
@@ -81,11 +81,11 @@ impl ShardOperation<Toy> for ToyOperation {
                 let sum = shard.numbers.get(key).unwrap_or(&0) + value;
                 Write::new(vec![put(key, sum)])
             }
-            ToyOperation::PutAll(pairs, divisible) => {
+            ToyOperation::PutAll(pairs, non_atomic) => {
                 let write = Write::new(pairs.iter().map(|(k, v)| put(k, *v)).collect());
-                if divisible { write.divisible() } else { write }
+                if non_atomic { write.non_atomic() } else { write }
             }
-            ToyOperation::PutThenAdd(key, value) => Write::new(vec![put(key, value)]).after(key.to_string()),
+            ToyOperation::PutThenAdd(key, value) => Write::new(vec![put(key, value)]).follow_up(key.to_string()),
             ToyOperation::PutUnencodable => Write::new(vec![put("unwritable", 0)]),
             ToyOperation::Get(key) => {
                 let value = context.committed(shard).get(key).copied();
@@ -101,14 +101,14 @@ impl ShardOperation<Toy> for ToyOperation {
                 return None;
             }
             ToyOperation::Defer => {
-                shard.kept.push(ticket);
+                shard.deferred.push(ticket);
                 return None;
             }
         };
         Some(write.respond(ticket, ToyResponse::Done))
     }
 
-    fn refused(self, error: ErrorCode) -> ToyResponse {
+    fn reject(self, error: ErrorCode) -> ToyResponse {
         ToyResponse::Failed(error)
     }
 }
@@ -132,11 +132,11 @@ impl Shard for Toy {
         }
     }
 
-    fn timer(&mut self, timer: &'static str, _: &mut ShardContext<'_>) -> Option<WriteOf<Toy>> {
+    fn on_timer(&mut self, timer: &'static str, _: &mut ShardContext<'_>) -> Option<WriteOf<Toy>> {
         Some(Write::new(vec![put(timer, 1)]))
     }
 
-    fn after(
+    fn on_write_complete(
         &mut self,
         key: String,
         result: Result<(), ErrorCode>,
@@ -157,12 +157,12 @@ impl Shard for Toy {
 
     fn end_transaction(&mut self, _: i64, _: bool) {}
 
-    fn loaded(&mut self, _: &mut ShardContext<'_>) -> Option<WriteOf<Toy>> {
+    fn on_loaded(&mut self, _: &mut ShardContext<'_>) -> Option<WriteOf<Toy>> {
         None
     }
 
-    fn unloaded(&mut self, context: &mut ShardContext<'_>) {
-        for ticket in self.kept.drain(..) {
+    fn on_unloaded(&mut self, context: &mut ShardContext<'_>) {
+        for ticket in self.deferred.drain(..) {
             context.reply(ticket, ToyResponse::Failed(ErrorCode::NotCoordinator));
         }
     }

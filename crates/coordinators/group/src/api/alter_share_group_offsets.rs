@@ -39,9 +39,9 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         &self.group_id
     }
 
-    fn refused_because(&self, refused: Refusal) -> Self::Response {
-        let mut response = self.refusal(refused.code);
-        response.error_message = refused.message.map(Into::into);
+    fn rejection_response(&self, rejection: Refusal) -> Self::Response {
+        let mut response = self.error_response(rejection.code);
+        response.error_message = rejection.message.map(Into::into);
         response
     }
 
@@ -60,18 +60,18 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
             let result = topic_response(topic, id, &*shard.topics);
             let accepted = topic.partitions.iter().zip(&result.partitions);
             let accepted = accepted.filter(|(_, result)| result.error_code == 0);
-            let mut of_topic = BTreeSet::new();
+            let mut indexes = BTreeSet::new();
             for (partition, _) in accepted {
-                let of = TopicIdPartition::new(id, partition.partition_index);
+                let partition_id = TopicIdPartition::new(id, partition.partition_index);
                 let operation = StateOperation::Initialize {
                     state_epoch: epoch,
                     start_offset: partition.start_offset,
                 };
-                of_topic.insert(partition.partition_index);
-                partitions.push((of, operation));
+                indexes.insert(partition.partition_index);
+                partitions.push((partition_id, operation));
             }
-            if !of_topic.is_empty() {
-                topics.insert(id, (topic.topic_name.detached(), of_topic));
+            if !indexes.is_empty() {
+                topics.insert(id, (topic.topic_name.detached(), indexes));
             }
             response.responses.push(result);
         }
@@ -83,8 +83,8 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
             group.topics_record(with_initializing(&group.topics, topics)),
         ];
         let callback = StateCallback::Altered(ticket, response);
-        let write = shard.share.request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_after(FollowUp::Share))
+        let write = shard.share_manager.request_after_commit(&group.id, records, partitions, callback);
+        Ok(write.map_follow_up(FollowUp::Share))
     }
 }
 

@@ -5,7 +5,7 @@ use milena_coordinator::{Request, RequestContext};
 use milena_protocol::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ErrorResponse, Str};
 
 use super::GroupCoordinator;
-use super::describing::Describe;
+use super::describe::Describe;
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ConsumerGroupDescribeRequest {
@@ -14,13 +14,13 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !dispatcher.shared().topics.consumer_protocol() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
+        if !dispatcher.shared().topics.consumer_groups_enabled() {
+            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
             let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.consumers.get(id)?;
-                Some(shard.consumer.describe(group))
+                Some(shard.consumer_manager.describe(group))
             };
             let kind = "consumer";
             (dispatcher.shard_of(&id), Describe { id, kind, find })

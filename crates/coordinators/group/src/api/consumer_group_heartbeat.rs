@@ -19,12 +19,12 @@ impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let shared = dispatcher.shared();
-        if !shared.topics.consumer_protocol() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
+        if !shared.topics.consumer_groups_enabled() {
+            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let assignors = &shared.config.consumer.assignors;
-        if let Err((code, reason)) = check(&self, context.api_version, assignors) {
-            return dispatcher.respond(to, refusal(code, Some(reason)));
+        if let Err((code, reason)) = validate(&self, context.api_version, assignors) {
+            return dispatcher.respond(to, error_response(code, Some(reason)));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -35,7 +35,7 @@ impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     }
 }
 
-fn refusal(error: ErrorCode, message: Option<String>) -> ConsumerGroupHeartbeatResponse {
+fn error_response(error: ErrorCode, message: Option<String>) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse {
         error_code: error.code(),
         error_message: message.map(Str::from),
@@ -57,42 +57,42 @@ impl ShardOperation<GroupShard> for Heartbeat {
         ticket: Ticket<ConsumerGroupHeartbeatResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let decided = match self.request.member_epoch {
+        let result = match self.request.member_epoch {
             LEAVE_EPOCH | LEAVE_STATIC_EPOCH => shard.leave_consumer(&self.request, context),
-            _ => self.stay(shard, context),
+            _ => self.heartbeat(shard, context),
         };
-        let (write, response) = decided.unwrap_or_else(|refused| {
-            let response = refusal(refused.code, refused.message);
+        let (write, response) = result.unwrap_or_else(|rejection| {
+            let response = error_response(rejection.code, rejection.message);
             (Write::new(Vec::new()), response)
         });
         Some(write.respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> ConsumerGroupHeartbeatResponse {
-        self.request.refusal(error)
+    fn reject(self, error: ErrorCode) -> ConsumerGroupHeartbeatResponse {
+        self.request.error_response(error)
     }
 }
 
 impl Heartbeat {
     /// A member that joins a classic group with the consumer protocol may upgrade it to a consumer group.
-    fn stay(
+    fn heartbeat(
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, ConsumerGroupHeartbeatResponse), Refusal> {
         let request = &self.request;
-        let joins = request.member_epoch == JOIN_EPOCH;
-        let mut change = shard.consumer_group_for(&request.group_id, joins)?;
-        let groups = &mut shard.consumer;
+        let is_joining = request.member_epoch == JOIN_EPOCH;
+        let mut change = shard.consumer_group_for(&request.group_id, is_joining)?;
+        let groups = &mut shard.consumer_manager;
         let (old, new) = groups.heartbeat(&mut change, &self.context, request, context)?;
-        if change.upgrades {
+        if change.is_upgrade {
             shard.announce_upgrade(&change.group, context);
         }
-        let groups = &mut shard.consumer;
+        let groups = &mut shard.consumer_manager;
         groups.schedule_member_session(&change.group, &new, context);
         let response = groups.heartbeat_response(request, &old, &new);
-        let write = groups.write_of(change, &self.context);
-        Ok((write.map_after(FollowUp::Consumer), response))
+        let write = groups.build_write(change, &self.context);
+        Ok((write.map_follow_up(FollowUp::Consumer), response))
     }
 }
 
@@ -102,18 +102,18 @@ const MEMBER_ID_MIN_VERSION: i16 = 1;
 /// # Errors
 ///
 /// Returns `INVALID_REQUEST` or `UNSUPPORTED_ASSIGNOR` with Kafka's message.
-fn check(
+fn validate(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
     assignors: &[Assignor],
 ) -> Result<(), (ErrorCode, String)> {
-    if let Some(reason) = what_is_wrong(request, version) {
+    if let Some(reason) = validation_error(request, version) {
         return Err((ErrorCode::InvalidRequest, reason.into()));
     }
     let requested = request.server_assignor.as_deref();
-    let known = |name: &str| assignors.iter().any(|assignor| assignor.name() == name);
+    let is_supported = |name: &str| assignors.iter().any(|assignor| assignor.name() == name);
     match requested {
-        Some(name) if !known(name) => {
+        Some(name) if !is_supported(name) => {
             let names: Vec<&str> = assignors.iter().map(|assignor| assignor.name()).collect();
             let names = names.join(", ");
             let reason =
@@ -124,12 +124,12 @@ fn check(
     }
 }
 
-fn what_is_wrong(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {
+fn validation_error(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {
     let is_empty = |text: &str| text.trim().is_empty();
     let is_empty_option = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
     let epoch = request.member_epoch;
-    let names_itself = version >= MEMBER_ID_MIN_VERSION || epoch > 0 || epoch == LEAVE_EPOCH;
-    if names_itself && is_empty(&request.member_id) {
+    let needs_member_id = version >= MEMBER_ID_MIN_VERSION || epoch > 0 || epoch == LEAVE_EPOCH;
+    if needs_member_id && is_empty(&request.member_id) {
         return Some("MemberId can't be empty.");
     }
     if is_empty(&request.group_id) {
@@ -142,7 +142,7 @@ fn what_is_wrong(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Optio
         return Some("RackId can't be empty.");
     }
     match epoch {
-        0 => what_is_missing(request),
+        0 => missing_field_error(request),
         LEAVE_STATIC_EPOCH if request.instance_id.is_none() => Some("InstanceId can't be null."),
         LEAVE_STATIC_EPOCH | LEAVE_EPOCH | 1.. => None,
         _ => Some("MemberEpoch is invalid."),
@@ -150,7 +150,7 @@ fn what_is_wrong(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Optio
 }
 
 /// Returns the error message if a joining member omits a required field.
-fn what_is_missing(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
+fn missing_field_error(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static str> {
     if request.rebalance_timeout_ms == -1 {
         return Some("RebalanceTimeoutMs must be provided in first request.");
     }
@@ -161,9 +161,9 @@ fn what_is_missing(request: &ConsumerGroupHeartbeatRequest) -> Option<&'static s
     {
         return Some("TopicPartitions must be empty when (re-)joining.");
     }
-    let nothing =
+    let no_subscription =
         request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none();
-    nothing.then_some(
+    no_subscription.then_some(
         "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
     )
 }

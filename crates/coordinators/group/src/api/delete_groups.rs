@@ -54,11 +54,11 @@ impl ShardOperation<GroupShard> for Delete {
             group.kind().tombstones(id, &mut records);
             Ok(())
         });
-        let response = self.refused(deleted.err().unwrap_or(ErrorCode::None));
+        let response = self.reject(deleted.err().unwrap_or(ErrorCode::None));
         Some(Write::new(records).respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> DeletableGroupResult {
+    fn reject(self, error: ErrorCode) -> DeletableGroupResult {
         DeletableGroupResult {
             group_id: self.0,
             error_code: error.code(),

@@ -30,9 +30,9 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         &self.group_id
     }
 
-    fn refused_because(&self, refused: Refusal) -> Self::Response {
-        let mut response = self.refusal(refused.code);
-        response.error_message = refused.message.map(Into::into);
+    fn rejection_response(&self, rejection: Refusal) -> Self::Response {
+        let mut response = self.error_response(rejection.code);
+        response.error_message = rejection.message.map(Into::into);
         response
     }
 
@@ -54,13 +54,13 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
                 id,
                 initialized.is_some() || id.is_some_and(|id| topics.deleting.contains_key(&id)),
             ) else {
-                response.responses.push(unknown(name, id.is_some()));
+                response.responses.push(unknown_topic(name, id.is_some()));
                 continue;
             };
             // An unfinished deletion is repeated in full.
             let count = shard.topics.partitions(&name).unwrap_or(0);
-            let all = (0..count).map(|p| (TopicIdPartition::new(id, p), StateOperation::Delete));
-            partitions.extend(all);
+            let deletions = (0..count).map(|p| (TopicIdPartition::new(id, p), StateOperation::Delete));
+            partitions.extend(deletions);
             topics.deleting.insert(id, name);
         }
         if partitions.is_empty() {
@@ -68,12 +68,12 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         }
         let records = vec![group.topics_record(topics)];
         let callback = StateCallback::OffsetsDeleted(ticket, response);
-        let write = shard.share.request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_after(FollowUp::Share))
+        let write = shard.share_manager.request_after_commit(&group.id, records, partitions, callback);
+        Ok(write.map_follow_up(FollowUp::Share))
     }
 }
 
-fn unknown(topic_name: Str, exists: bool) -> DeleteShareGroupOffsetsResponseTopic {
+fn unknown_topic(topic_name: Str, exists: bool) -> DeleteShareGroupOffsetsResponseTopic {
     let reason = "The group has no offsets in this topic.";
     DeleteShareGroupOffsetsResponseTopic {
         topic_name,

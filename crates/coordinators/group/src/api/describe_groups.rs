@@ -56,14 +56,14 @@ impl ShardOperation<GroupShard> for Describe {
         let group = shard.groups.get(&self.id);
         let described = match group.filter(|_| committed.groups.contains(&self.id)) {
             Some(Group::Classic(group)) => describe(group),
-            Some(_) => self.dead("is not a classic group"),
-            None => self.dead("not found"),
+            Some(_) => self.dead_group("is not a classic group"),
+            None => self.dead_group("not found"),
         };
         context.reply(ticket, described);
         None
     }
 
-    fn refused(self, error: ErrorCode) -> DescribedGroup {
+    fn reject(self, error: ErrorCode) -> DescribedGroup {
         let unknown = DescribedGroup {
             group_id: self.id,
             ..Default::default()
@@ -73,7 +73,7 @@ impl ShardOperation<GroupShard> for Describe {
 }
 
 impl Describe {
-    fn dead(self, reason: &str) -> DescribedGroup {
+    fn dead_group(self, reason: &str) -> DescribedGroup {
         let dead = DescribedGroup {
             group_state: DEAD.into(),
             ..Default::default()

@@ -21,8 +21,8 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !dispatcher.shared().topics.share_protocol() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
+        if !dispatcher.shared().topics.share_groups_enabled() {
+            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |group| {
             let describe = Describe(group);
@@ -54,7 +54,7 @@ impl ShardOperation<GroupShard> for Describe {
             Some(topics) => {
                 let named = topics.into_iter().map(|topic| {
                     let id = shard.topics.id(&topic.topic_name).unwrap_or_default();
-                    unread(topic.topic_name.detached(), id, topic.partitions)
+                    topic_without_offsets(topic.topic_name.detached(), id, topic.partitions)
                 });
                 named.collect()
             }
@@ -63,7 +63,7 @@ impl ShardOperation<GroupShard> for Describe {
                 let initialized = group.iter().flat_map(|group| &group.topics.initialized);
                 let known = initialized.filter_map(|(id, (_, partitions))| {
                     let name = shard.topics.name(*id)?;
-                    Some(unread(name, *id, partitions.iter().copied().collect()))
+                    Some(topic_without_offsets(name, *id, partitions.iter().copied().collect()))
                 });
                 known.collect()
             }
@@ -73,11 +73,11 @@ impl ShardOperation<GroupShard> for Describe {
             topics,
             ..Default::default()
         };
-        shard.share.look(&group_id, ticket, response, context);
+        shard.share_manager.read_progress(&group_id, ticket, response, context);
         None
     }
 
-    fn refused(self, error: ErrorCode) -> DescribeShareGroupOffsetsResponseGroup {
+    fn reject(self, error: ErrorCode) -> DescribeShareGroupOffsetsResponseGroup {
         let unknown = DescribeShareGroupOffsetsResponseGroup {
             group_id: self.0.group_id,
             ..Default::default()
@@ -87,7 +87,7 @@ impl ShardOperation<GroupShard> for Describe {
 }
 
 /// The entries for partitions that the group has never read.
-fn unread(
+fn topic_without_offsets(
     topic_name: Str,
     topic_id: milena_base::Uuid,
     partitions: Vec<i32>,

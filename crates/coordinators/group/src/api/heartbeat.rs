@@ -15,7 +15,7 @@ impl Request<GroupShard> for HeartbeatRequest {
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         dispatcher.dispatch(to, shard, self, now);
@@ -32,20 +32,20 @@ impl ShardOperation<GroupShard> for HeartbeatRequest {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let error = match shard.consumer_group_with_members(&self.group_id) {
-            Some(group) => shard.heartbeat_consumer(&group, &self, context),
+            Some(group) => shard.classic_heartbeat(&group, &self, context),
             None => match shard.classic_mut(&self.group_id) {
                 Some(group) => group.heartbeat(&self, context),
                 None => ErrorCode::UnknownMemberId,
             },
         };
-        Some(Write::new(Vec::new()).respond(ticket, self.refusal(error)))
+        Some(Write::new(Vec::new()).respond(ticket, self.error_response(error)))
     }
 
-    fn refused(self, error: ErrorCode) -> HeartbeatResponse {
+    fn reject(self, error: ErrorCode) -> HeartbeatResponse {
         match error {
             // The member may still be in the group, so it continues until loading has finished.
-            ErrorCode::CoordinatorLoadInProgress => self.refusal(ErrorCode::None),
-            error => self.refusal(error),
+            ErrorCode::CoordinatorLoadInProgress => self.error_response(ErrorCode::None),
+            error => self.error_response(error),
         }
     }
 }

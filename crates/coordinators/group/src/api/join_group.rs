@@ -8,7 +8,7 @@ use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 use super::GroupCoordinator;
 use crate::classic::ClassicGroup;
 use crate::config::GroupConfig;
-use crate::joining::{JoinAttempt, join_error};
+use crate::join::{JoinAttempt, join_error};
 use crate::shard::{FollowUp, Group, GroupShard, Write};
 use crate::context::ShardContext;
 
@@ -22,21 +22,21 @@ impl Request<GroupShard> for JoinGroupRequest {
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let version = context.api_version;
-        if let Some(error) = what_is_wrong(&self, &dispatcher.shared().config) {
-            let refused = join_error(self.member_id, error);
-            return dispatcher.respond(to, in_version(refused, version));
+        if let Some(error) = validation_error(&self, &dispatcher.shared().config) {
+            let rejection = join_error(self.member_id, error);
+            return dispatcher.respond(to, for_version(rejection, version));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Join {
             context,
             request: self,
         };
-        let to_response = move |response| in_version(response, version);
+        let to_response = move |response| for_version(response, version);
         dispatcher.dispatch_then(to, shard, operation, to_response, now);
     }
 }
 
-fn in_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
+fn for_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
     if version < NULL_PROTOCOL_NAME_MIN_VERSION {
         response.protocol_name.get_or_insert(Str::EMPTY);
     }
@@ -44,11 +44,11 @@ fn in_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupRespons
 }
 
 /// The error response to a JoinGroup that reaches no group.
-pub fn join_refusal(error: ErrorCode, version: i16) -> JoinGroupResponse {
-    in_version(join_error(Str::EMPTY, error), version)
+pub fn join_error_response(error: ErrorCode, version: i16) -> JoinGroupResponse {
+    for_version(join_error(Str::EMPTY, error), version)
 }
 
-fn what_is_wrong(request: &JoinGroupRequest, config: &GroupConfig) -> Option<ErrorCode> {
+fn validation_error(request: &JoinGroupRequest, config: &GroupConfig) -> Option<ErrorCode> {
     let bounds = config.session_timeout_ms_min..=config.session_timeout_ms_max;
     match request.group_id.is_empty() {
         true => Some(ErrorCode::InvalidGroupId),
@@ -73,7 +73,7 @@ impl ShardOperation<GroupShard> for Join {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, request) = (shard.config.clone(), &self.request);
-        let joining = JoinAttempt {
+        let attempt = JoinAttempt {
             ticket,
             context: &self.context,
             request,
@@ -83,26 +83,26 @@ impl ShardOperation<GroupShard> for Join {
             .consumer_group_with_members(&request.group_id)
             .is_some()
         {
-            return shard.join_consumer(&joining, context);
+            return shard.classic_join(&attempt, context);
         }
         let error = match shard.groups.get(&request.group_id) {
             Some(Group::Classic(_)) => {
                 let id = request.group_id.detached();
-                return shard.classic(id, |group, _| group.join(&joining, context));
+                return shard.with_classic(id, |group, _| group.join(&attempt, context));
             }
             Some(Group::Share(_)) => ErrorCode::InconsistentGroupProtocol,
             Some(Group::Streams(group)) if !group.is_empty() => {
                 ErrorCode::InconsistentGroupProtocol
             }
-            _ if request.member_id.is_empty() => return join_first(shard, &joining, context),
+            _ if request.member_id.is_empty() => return create_and_join(shard, &attempt, context),
             _ => ErrorCode::UnknownMemberId,
         };
-        joining.refuse(&request.member_id, error, context);
+        attempt.reject(&request.member_id, error, context);
         None
     }
 
     /// No shard handled the request, so the response names no member.
-    fn refused(self, error: ErrorCode) -> JoinGroupResponse {
+    fn reject(self, error: ErrorCode) -> JoinGroupResponse {
         join_error(Str::EMPTY, error)
     }
 
@@ -112,10 +112,10 @@ impl ShardOperation<GroupShard> for Join {
     }
 }
 
-fn join_first(shard: &mut GroupShard, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
-    let id = joining.request.group_id.detached();
+fn create_and_join(shard: &mut GroupShard, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    let id = attempt.request.group_id.detached();
     let mut group = ClassicGroup::new(id.clone(), Some(context.now.wall.0));
-    let write = group.join(joining, context);
+    let write = group.join(attempt, context);
     debug_assert!(write.is_none(), "a first rebalance waits");
     if group.members.is_empty() && group.pending_join.is_empty() {
         // The first member was refused: the group is not recorded.
@@ -129,10 +129,10 @@ fn join_first(shard: &mut GroupShard, joining: &JoinAttempt<'_>, context: &mut S
     }
     records.push(group.to_empty_record());
     shard.insert_group(id.clone(), Group::Classic(Box::new(group)));
-    let after = FollowUp::Created {
+    let follow_up = FollowUp::Created {
         group: id,
-        ticket: joining.ticket,
+        ticket: attempt.ticket,
         replaced,
     };
-    Some(Write::new(records).without_replay().after(after))
+    Some(Write::new(records).without_replay().follow_up(follow_up))
 }

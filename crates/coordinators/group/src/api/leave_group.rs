@@ -26,7 +26,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
         now: Now,
     ) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         if context.api_version >= MEMBERS_MIN_VERSION {
@@ -59,13 +59,13 @@ impl ShardOperation<GroupShard> for LeaveGroupRequest {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
-            let (response, write) = shard.leave_classic(&group, &self, context);
+            let (response, write) = shard.classic_leave(&group, &self, context);
             return Some(write.respond(ticket, response));
         }
         let mut response = None;
-        let write = shard.classic(self.group_id.detached(), |group, config| {
-            let (left, write) = group.leave(&self, config, context);
-            response = Some(left);
+        let write = shard.with_classic(self.group_id.detached(), |group, config| {
+            let (result, write) = group.leave(&self, config, context);
+            response = Some(result);
             write
         });
         let response = response.unwrap_or_else(|| all_unknown(self));
@@ -73,8 +73,8 @@ impl ShardOperation<GroupShard> for LeaveGroupRequest {
         Some(write.respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> LeaveGroupResponse {
-        self.refusal(error)
+    fn reject(self, error: ErrorCode) -> LeaveGroupResponse {
+        self.error_response(error)
     }
 }
 

@@ -29,12 +29,12 @@ fn build_response(
 ) -> ListGroupsResponse {
     let mut response = ListGroupsResponse::default();
     let (states, types) = (
-        filter(&request.states_filter),
-        filter(&request.types_filter),
+        parse_filter(&request.states_filter),
+        parse_filter(&request.types_filter),
     );
     for part in parts {
         match part {
-            Ok(groups) => response.groups.extend(chosen(groups, &states, &types)),
+            Ok(groups) => response.groups.extend(filter_groups(groups, &states, &types)),
             Err(error) => response.error_code = error.code(),
         }
     }
@@ -44,7 +44,7 @@ fn build_response(
     response
 }
 
-fn filter(names: &[Str]) -> BTreeSet<String> {
+fn parse_filter(names: &[Str]) -> BTreeSet<String> {
     names
         .iter()
         .map(|name| name.trim().to_ascii_lowercase())
@@ -53,7 +53,7 @@ fn filter(names: &[Str]) -> BTreeSet<String> {
 
 /// Filters one shard's groups by state and type, in Kafka's order. Filters are case-insensitive; an empty filter
 /// matches all groups.
-fn chosen(
+fn filter_groups(
     mut groups: Vec<ListedGroup>,
     states: &BTreeSet<String>,
     types: &BTreeSet<String>,
@@ -62,7 +62,7 @@ fn chosen(
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
     groups.retain(|group| matches(states, &group.group_state) && matches(types, &group.group_type));
-    groups.sort_by_cached_key(|group| java::place(&group.group_id));
+    groups.sort_by_cached_key(|group| java::timeline_hash(&group.group_id));
     groups
 }
 
@@ -92,7 +92,7 @@ impl ShardOperation<GroupShard> for List {
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         match error {
             // A partition that moved away is listed by its new leader.
             ErrorCode::NotCoordinator => Ok(Vec::new()),

@@ -12,7 +12,7 @@ use milena_protocol::offset_commit_response::{
 use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, ErrorResponse};
 
 use super::GroupCoordinator;
-use crate::api::merging::merge_topics;
+use crate::api::merge::merge_topics;
 use crate::kind::CommitAttempt;
 use crate::offsets::commit::commit;
 use crate::shard::{Group, GroupShard, Write};
@@ -37,10 +37,10 @@ impl Request<GroupShard> for OffsetCommitRequest {
         now: Now,
     ) {
         let version = context.api_version;
-        let refused = split(&mut self, version, &*dispatcher.shared().topics);
+        let rejected = remove_unknown(&mut self, version, &*dispatcher.shared().topics);
         if self.topics.is_empty() {
             let response = OffsetCommitResponse {
-                topics: refused,
+                topics: rejected,
                 ..Default::default()
             };
             return dispatcher.respond(to, response);
@@ -51,10 +51,10 @@ impl Request<GroupShard> for OffsetCommitRequest {
             version,
             producer: None,
         };
-        if refused.is_empty() {
+        if rejected.is_empty() {
             return dispatcher.dispatch(to, shard, commit, now);
         }
-        dispatcher.dispatch_then(to, shard, commit, |response| merge(refused, response), now);
+        dispatcher.dispatch_then(to, shard, commit, |response| merge(rejected, response), now);
     }
 }
 
@@ -76,32 +76,32 @@ impl ShardOperation<GroupShard> for Commit {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, topics) = (shard.config.clone(), shard.topics.clone());
-        let committing = CommitAttempt {
+        let attempt = CommitAttempt {
             request: &self.request,
             version: self.producer.is_none().then_some(self.version),
             topics: &*topics,
             metadata_max: config.offset_metadata_max,
         };
-        if let Err(error) = self.admit(&committing, shard, context) {
-            let response = self.request.refusal(error);
+        if let Err(error) = self.validate(&attempt, shard, context) {
+            let response = self.request.error_response(error);
             return Some(Write::new(Vec::new()).respond(ticket, response));
         }
-        let (records, response) = commit(&committing, context.now);
+        let (records, response) = commit(&attempt, context.now);
         let write = Write::new(records).respond(ticket, response);
         Some(match self.producer {
-            Some(producer) => write.within(producer),
+            Some(producer) => write.transactional(producer),
             None => write,
         })
     }
 
-    fn refused(self, error: ErrorCode) -> OffsetCommitResponse {
-        self.request.refusal(error)
+    fn reject(self, error: ErrorCode) -> OffsetCommitResponse {
+        self.request.error_response(error)
     }
 }
 
 impl Commit {
     /// Checks that this member may commit. A valid commit acts as a heartbeat, unless it comes from a producer.
-    fn admit(
+    fn validate(
         &self,
         commit: &CommitAttempt<'_>,
         shard: &GroupShard,
@@ -128,17 +128,17 @@ impl Commit {
 }
 
 /// Keeps the existing partitions in the request, with topic name and id filled in, and returns errors for the rest.
-pub(crate) fn split(
+pub(crate) fn remove_unknown(
     request: &mut OffsetCommitRequest,
     version: i16,
     topics: &dyn Topics,
 ) -> Vec<OffsetCommitResponseTopic> {
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let requested = std::mem::take(&mut request.topics);
     for mut topic in requested {
-        if let Err(error) = identify(&mut topic, version, topics) {
+        if let Err(error) = resolve_topic(&mut topic, version, topics) {
             let partitions = partition_errors(&topic.partitions, error);
-            refuse(&mut refused, &topic, partitions);
+            reject_partitions(&mut rejected, &topic, partitions);
             continue;
         }
         let partitions = std::mem::take(&mut topic.partitions);
@@ -147,18 +147,18 @@ pub(crate) fn split(
         let (known, unknown): (Vec<_>, Vec<_>) = partitions.into_iter().partition(exists);
         if !unknown.is_empty() {
             let partitions = partition_errors(&unknown, ErrorCode::UnknownTopicOrPartition);
-            refuse(&mut refused, &topic, partitions);
+            reject_partitions(&mut rejected, &topic, partitions);
         }
         if !known.is_empty() {
             topic.partitions = known;
             request.topics.push(topic);
         }
     }
-    refused
+    rejected
 }
 
 /// Resolves a topic's missing name or id.
-fn identify(
+fn resolve_topic(
     topic: &mut OffsetCommitRequestTopic,
     version: i16,
     topics: &dyn Topics,
@@ -174,12 +174,12 @@ fn identify(
     Ok(())
 }
 
-fn refuse(
-    refused: &mut Vec<OffsetCommitResponseTopic>,
+fn reject_partitions(
+    rejected: &mut Vec<OffsetCommitResponseTopic>,
     topic: &OffsetCommitRequestTopic,
     partitions: Vec<OffsetCommitResponsePartition>,
 ) {
-    refused.push(OffsetCommitResponseTopic {
+    rejected.push(OffsetCommitResponseTopic {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
         partitions,
@@ -188,14 +188,14 @@ fn refuse(
 
 /// Appends the group's results to the rejected partitions. A topic that is in both appears once.
 pub(crate) fn merge(
-    refused: Vec<OffsetCommitResponseTopic>,
+    rejected: Vec<OffsetCommitResponseTopic>,
     response: OffsetCommitResponse,
 ) -> OffsetCommitResponse {
-    if refused.is_empty() {
+    if rejected.is_empty() {
         return response;
     }
     let topics = merge_topics(
-        refused,
+        rejected,
         response.topics,
         |topic| (topic.name.clone(), topic.topic_id),
         |first, other| first.partitions.extend(other.partitions),

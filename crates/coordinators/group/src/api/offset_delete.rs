@@ -9,7 +9,7 @@ use milena_protocol::offset_delete_response::{
 use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse, ErrorResponse};
 
 use super::GroupCoordinator;
-use crate::api::merging::merge_topics;
+use crate::api::merge::merge_topics;
 use crate::shard::{GroupShard, Write};
 use crate::topics::Topics;
 use crate::context::ShardContext;
@@ -21,12 +21,12 @@ impl Request<GroupShard> for OffsetDeleteRequest {
 
     fn dispatch<To>(mut self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }
-        let refused = split(&mut self, &*dispatcher.shared().topics);
+        let rejected = remove_unknown(&mut self, &*dispatcher.shared().topics);
         let shard = dispatcher.shard_of(&self.group_id);
         let to_response = |response: OffsetDeleteResponse| match response.error_code {
-            0 => merge(refused, response),
+            0 => merge(rejected, response),
             _ => response,
         };
         dispatcher.dispatch_then(to, shard, self, to_response, now);
@@ -54,19 +54,19 @@ impl ShardOperation<GroupShard> for OffsetDeleteRequest {
                 topics,
                 ..Default::default()
             },
-            Err(error) => self.refusal(error),
+            Err(error) => self.error_response(error),
         };
         Some(Write::new(records).respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> OffsetDeleteResponse {
-        self.refusal(error)
+    fn reject(self, error: ErrorCode) -> OffsetDeleteResponse {
+        self.error_response(error)
     }
 }
 
 /// Keeps the existing partitions in the request and returns errors for the rest.
-fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDeleteResponseTopic> {
-    let mut refused = Vec::new();
+fn remove_unknown(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDeleteResponseTopic> {
+    let mut rejected = Vec::new();
     request.topics.retain_mut(|topic| {
         let name = topic.name.clone();
         let exists =
@@ -80,26 +80,26 @@ fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDe
             .collect();
         topic.partitions.retain(exists);
         if !unknown.is_empty() {
-            refused.push(OffsetDeleteResponseTopic {
+            rejected.push(OffsetDeleteResponseTopic {
                 name: topic.name.clone(),
                 partitions: unknown,
             });
         }
         !topic.partitions.is_empty()
     });
-    refused
+    rejected
 }
 
 /// Appends the group's results to the rejected partitions.
 fn merge(
-    refused: Vec<OffsetDeleteResponseTopic>,
+    rejected: Vec<OffsetDeleteResponseTopic>,
     response: OffsetDeleteResponse,
 ) -> OffsetDeleteResponse {
-    if refused.is_empty() {
+    if rejected.is_empty() {
         return response;
     }
     let topics = merge_topics(
-        refused,
+        rejected,
         response.topics,
         |topic| topic.name.clone(),
         |first, other| first.partitions.extend(other.partitions),

@@ -36,9 +36,9 @@ impl Request<GroupShard> for OffsetFetchRequest {
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let (version, require_stable) = (context.api_version, self.require_stable);
         let topics = dispatcher.shared().topics.clone();
-        let groups = groups(self, version, &*topics);
-        let (groups, held): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-        let has_all = held.iter().any(|held: &PendingGroup| held.all);
+        let groups = split_by_group(self, version, &*topics);
+        let (groups, pending): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
+        let any_all_topics = pending.iter().any(|pending: &PendingGroup| pending.all_topics);
         let fetch = |group: OffsetFetchRequestGroup| {
             let shard = dispatcher.shard_of(&group.group_id);
             let fetch = Fetch {
@@ -49,10 +49,10 @@ impl Request<GroupShard> for OffsetFetchRequest {
         };
         let operations = groups.into_iter().map(fetch).collect();
         let compose = move |groups: Vec<_>| {
-            let groups = groups.into_iter().zip(held).collect();
+            let groups = groups.into_iter().zip(pending).collect();
             build_response(groups, version, &*topics)
         };
-        if has_all {
+        if any_all_topics {
             dispatcher.dispatch_each_large(to, operations, compose, now)
         } else {
             dispatcher.dispatch_each(to, operations, compose, now)
@@ -90,24 +90,24 @@ impl ShardOperation<GroupShard> for Fetch {
             context.reply(ticket, Err(error));
             return None;
         }
-        let there = group.is_some();
+        let exists = group.is_some();
         if self.require_stable {
             let offsets = &shard.offsets;
             let view = View {
-                table: there.then(|| offsets.table.clone()),
+                table: exists.then(|| offsets.table.clone()),
                 open: offsets.open.keys_of(id).cloned().collect(),
             };
             return Some(Write::new(Vec::new()).respond(ticket, Ok((view, self.group))));
         }
         let view = View {
-            table: there.then_some(committed.offsets),
+            table: exists.then_some(committed.offsets),
             open: BTreeSet::new(),
         };
         context.reply(ticket, Ok((view, self.group)));
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 
@@ -125,56 +125,56 @@ impl ShardOperation<GroupShard> for Fetch {
 struct PendingGroup {
     group: Str,
     /// Topics whose id is unknown.
-    refused: Vec<OffsetFetchResponseTopics>,
+    rejected: Vec<OffsetFetchResponseTopics>,
     /// The requested partitions, for versions that have no group-level error.
     requested: Vec<OffsetFetchRequestTopics>,
     /// Whether all topics were requested.
-    all: bool,
+    all_topics: bool,
 }
 
 impl PendingGroup {
-    fn of(group: &OffsetFetchRequestGroup) -> PendingGroup {
+    fn new(group: &OffsetFetchRequestGroup) -> PendingGroup {
         PendingGroup {
             group: group.group_id.clone(),
-            refused: Vec::new(),
+            rejected: Vec::new(),
             requested: Vec::new(),
-            all: group.topics.is_none(),
+            all_topics: group.topics.is_none(),
         }
     }
 }
 
 /// Splits a request of any version into one operation per group.
-fn groups(
+fn split_by_group(
     request: OffsetFetchRequest,
     version: i16,
     topics: &dyn Topics,
 ) -> Vec<(OffsetFetchRequestGroup, PendingGroup)> {
     if version < GROUPS_MIN_VERSION {
-        let one = OffsetFetchRequestGroup {
+        let group = OffsetFetchRequestGroup {
             group_id: request.group_id,
             topics: request
                 .topics
-                .map(|topics| topics.into_iter().map(modern).collect()),
+                .map(|topics| topics.into_iter().map(to_batched_topic).collect()),
             ..Default::default()
         };
-        let mut held = PendingGroup::of(&one);
+        let mut pending = PendingGroup::new(&group);
         if version < GROUP_ERROR_MIN_VERSION {
-            held.requested = one.topics.clone().unwrap_or_default();
+            pending.requested = group.topics.clone().unwrap_or_default();
         }
-        return vec![(one, held)];
+        return vec![(group, pending)];
     }
     let groups = request.groups.into_iter();
     let split = |mut group| {
-        let mut held = PendingGroup::of(&group);
+        let mut pending = PendingGroup::new(&group);
         if version >= TOPIC_IDS_MIN_VERSION {
-            held.refused = name_topics(&mut group, topics);
+            pending.rejected = resolve_topic_names(&mut group, topics);
         }
-        (group, held)
+        (group, pending)
     };
     groups.map(split).collect()
 }
 
-fn modern(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
+fn to_batched_topic(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
     OffsetFetchRequestTopics {
         name: topic.name,
         partition_indexes: topic.partition_indexes,
@@ -183,11 +183,11 @@ fn modern(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
 }
 
 /// Keeps the topics with known ids in the request and rejects the others.
-fn name_topics(
+fn resolve_topic_names(
     group: &mut OffsetFetchRequestGroup,
     topics: &dyn Topics,
 ) -> Vec<OffsetFetchResponseTopics> {
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for list in group.topics.iter_mut() {
         list.retain_mut(|topic| match topics.name(topic.topic_id) {
             Some(name) => {
@@ -195,12 +195,12 @@ fn name_topics(
                 true
             }
             None => {
-                refused.push(topic_error(topic, ErrorCode::UnknownTopicId));
+                rejected.push(topic_error(topic, ErrorCode::UnknownTopicId));
                 false
             }
         });
     }
-    refused
+    rejected
 }
 
 fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
@@ -227,7 +227,7 @@ fn build_response(
 ) -> OffsetFetchResponse {
     let finished = groups
         .into_iter()
-        .map(|(group, held)| finish(group, held, version, topics));
+        .map(|(group, pending)| group_response(group, pending, version, topics));
     if version >= GROUPS_MIN_VERSION {
         return OffsetFetchResponse {
             groups: finished.collect(),
@@ -243,29 +243,29 @@ fn build_response(
         } else {
             0
         },
-        topics: group.topics.into_iter().map(old).collect(),
+        topics: group.topics.into_iter().map(to_legacy_topic).collect(),
         ..Default::default()
     }
 }
 
-fn finish(
+fn group_response(
     offsets: OffsetsLookup,
-    held: PendingGroup,
+    pending: PendingGroup,
     version: i16,
     topics: &dyn Topics,
 ) -> OffsetFetchResponseGroup {
     let mut group = match offsets {
         Ok((view, requested)) => view.fetch(requested, topics),
         Err(error) => {
-            let errors = held.requested.iter().map(|topic| topic_error(topic, error));
+            let errors = pending.requested.iter().map(|topic| topic_error(topic, error));
             return OffsetFetchResponseGroup {
-                group_id: held.group,
+                group_id: pending.group,
                 topics: errors.collect(),
                 error_code: error.code(),
             };
         }
     };
-    if held.all && version >= TOPIC_IDS_MIN_VERSION {
+    if pending.all_topics && version >= TOPIC_IDS_MIN_VERSION {
         group
             .topics
             .retain_mut(|topic| match topics.id(&topic.name) {
@@ -276,11 +276,11 @@ fn finish(
                 None => false,
             });
     }
-    group.topics.extend(held.refused);
+    group.topics.extend(pending.rejected);
     group
 }
 
-fn old(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+fn to_legacy_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partitions = topic
         .partitions
         .into_iter()

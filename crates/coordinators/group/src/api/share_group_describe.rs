@@ -5,7 +5,7 @@ use milena_coordinator::{Request, RequestContext};
 use milena_protocol::{ErrorResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
 
 use super::GroupCoordinator;
-use super::describing::Describe;
+use super::describe::Describe;
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ShareGroupDescribeRequest {
@@ -14,8 +14,8 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !dispatcher.shared().topics.share_protocol() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
+        if !dispatcher.shared().topics.share_groups_enabled() {
+            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
             let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {

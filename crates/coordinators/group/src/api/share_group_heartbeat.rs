@@ -6,7 +6,7 @@ use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 
 use super::GroupCoordinator;
-use crate::kind::{Refusal, refuse};
+use crate::kind::{Refusal, reject};
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::context::ShardContext;
@@ -20,11 +20,11 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
-        if !dispatcher.shared().topics.share_protocol() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
+        if !dispatcher.shared().topics.share_groups_enabled() {
+            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
-        if let Some(reason) = what_is_wrong(&self) {
-            let response = refusal(ErrorCode::InvalidRequest, Some(reason.into()));
+        if let Some(reason) = validation_error(&self) {
+            let response = error_response(ErrorCode::InvalidRequest, Some(reason.into()));
             return dispatcher.respond(to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);
@@ -36,7 +36,7 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
     }
 }
 
-fn what_is_wrong(request: &ShareGroupHeartbeatRequest) -> Option<&'static str> {
+fn validation_error(request: &ShareGroupHeartbeatRequest) -> Option<&'static str> {
     let is_empty = |text: &str| text.trim().is_empty();
     let topics = request.subscribed_topic_names.as_ref();
     match request {
@@ -54,7 +54,7 @@ fn what_is_wrong(request: &ShareGroupHeartbeatRequest) -> Option<&'static str> {
     }
 }
 
-fn refusal(error: ErrorCode, message: Option<String>) -> ShareGroupHeartbeatResponse {
+fn error_response(error: ErrorCode, message: Option<String>) -> ShareGroupHeartbeatResponse {
     ShareGroupHeartbeatResponse {
         error_code: error.code(),
         error_message: message.map(Str::from),
@@ -76,33 +76,33 @@ impl ShardOperation<GroupShard> for Heartbeat {
         ticket: Ticket<ShareGroupHeartbeatResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let decided = match self.request.member_epoch {
+        let result = match self.request.member_epoch {
             LEAVE_EPOCH => self.leave(shard, context),
-            _ => self.stay(shard, context),
+            _ => self.heartbeat(shard, context),
         };
-        let (write, response) = decided.unwrap_or_else(|refused| {
-            let response = refusal(refused.code, refused.message);
+        let (write, response) = result.unwrap_or_else(|rejection| {
+            let response = error_response(rejection.code, rejection.message);
             (Write::new(Vec::new()), response)
         });
         Some(write.respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> ShareGroupHeartbeatResponse {
-        self.request.refusal(error)
+    fn reject(self, error: ErrorCode) -> ShareGroupHeartbeatResponse {
+        self.request.error_response(error)
     }
 }
 
 impl Heartbeat {
-    fn stay(
+    fn heartbeat(
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
-        let joins = self.request.member_epoch == JOIN_EPOCH;
-        let group = shard.share_group_for(&self.request.group_id, joins)?;
-        let share = &mut shard.share;
+        let is_joining = self.request.member_epoch == JOIN_EPOCH;
+        let group = shard.share_group_for(&self.request.group_id, is_joining)?;
+        let share = &mut shard.share_manager;
         let (write, response) = share.heartbeat(&group, &self.context, &self.request, context)?;
-        Ok((write.map_after(FollowUp::Share), response))
+        Ok((write.map_follow_up(FollowUp::Share), response))
     }
 
     fn leave(
@@ -114,15 +114,15 @@ impl Heartbeat {
         let group = shard.share_group_for(&self.request.group_id, false)?;
         let Some(member) = group.members.get(id) else {
             let reason = format!("Member {id} is not a member of group {}.", group.id);
-            return refuse(ErrorCode::UnknownMemberId, reason);
+            return reject(ErrorCode::UnknownMemberId, reason);
         };
         tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
-        let write = shard.share.remove(&group, member, context);
+        let write = shard.share_manager.remove(&group, member, context);
         let response = ShareGroupHeartbeatResponse {
             member_id: Some(id.clone()),
             member_epoch: self.request.member_epoch,
             ..Default::default()
         };
-        Ok((write.map_after(FollowUp::Share), response))
+        Ok((write.map_follow_up(FollowUp::Share), response))
     }
 }

@@ -20,7 +20,7 @@ pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
     ) -> Result<Write, Refusal>;
 
     /// Builds a response that rejects the whole request with a reason.
-    fn refused_because(&self, refused: Refusal) -> Self::Response;
+    fn rejection_response(&self, rejection: Refusal) -> Self::Response;
 }
 
 pub(super) fn dispatch<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)
@@ -28,13 +28,13 @@ where
     R: OffsetChangeRequest,
     R::Response: Failable + Response,
 {
-    let refused = match () {
-        () if !dispatcher.shared().topics.share_protocol() => Some(ErrorCode::UnsupportedVersion),
+    let rejection = match () {
+        () if !dispatcher.shared().topics.share_groups_enabled() => Some(ErrorCode::UnsupportedVersion),
         () if request.group_id().is_empty() => Some(ErrorCode::InvalidGroupId),
         () => None,
     };
-    if let Some(error) = refused {
-        return dispatcher.respond(to, request.refusal(error));
+    if let Some(error) = rejection {
+        return dispatcher.respond(to, request.error_response(error));
     }
     let shard = dispatcher.shard_of(request.group_id());
     dispatcher.dispatch(to, shard, Change(request), now);
@@ -57,14 +57,14 @@ where
     ) -> Option<Write> {
         match self.0.change(shard, ticket) {
             Ok(write) => Some(write),
-            Err(refused) => {
-                context.reply(ticket, self.0.refused_because(refused));
+            Err(rejection) => {
+                context.reply(ticket, self.0.rejection_response(rejection));
                 None
             }
         }
     }
 
-    fn refused(self, error: ErrorCode) -> R::Response {
-        self.0.refusal(error)
+    fn reject(self, error: ErrorCode) -> R::Response {
+        self.0.error_response(error)
     }
 }

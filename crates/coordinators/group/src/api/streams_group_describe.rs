@@ -5,7 +5,7 @@ use milena_coordinator::{Request, RequestContext};
 use milena_protocol::{ErrorResponse, Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 use super::GroupCoordinator;
-use super::describing::Describe;
+use super::describe::Describe;
 use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for StreamsGroupDescribeRequest {
@@ -14,14 +14,14 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !dispatcher.shared().topics.streams_protocol() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
+        if !dispatcher.shared().topics.streams_groups_enabled() {
+            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let with_description = self.include_topology_description;
         let describe = |id: Str| {
             let find = move |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.streams.get(id)?;
-                Some(shard.streaming.describe(group, with_description))
+                Some(shard.streams_manager.describe(group, with_description))
             };
             let kind = "streams";
             (dispatcher.shard_of(&id), Describe { id, kind, find })

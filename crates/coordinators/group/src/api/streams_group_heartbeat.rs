@@ -8,7 +8,7 @@ use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest};
 
 use super::GroupCoordinator;
 use crate::kind::Refusal;
-use crate::shard::streams::whole;
+use crate::shard::streams::to_shard_write;
 use crate::shard::{GroupShard, Write};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeatResult};
 use crate::context::ShardContext;
@@ -19,13 +19,13 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
-        if !dispatcher.shared().topics.streams_protocol() {
-            let refused = self.refusal(ErrorCode::UnsupportedVersion);
-            return dispatcher.respond(to, refused);
+        if !dispatcher.shared().topics.streams_groups_enabled() {
+            let rejection = self.error_response(ErrorCode::UnsupportedVersion);
+            return dispatcher.respond(to, rejection);
         }
-        if let Some(reason) = what_is_wrong(&self) {
+        if let Some(reason) = validation_error(&self) {
             let code = ErrorCode::InvalidRequest;
-            return dispatcher.respond(to, StreamsHeartbeatResult::refusal(code, Some(reason.into())));
+            return dispatcher.respond(to, StreamsHeartbeatResult::error(code, Some(reason.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -36,13 +36,13 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
     }
 }
 
-fn what_is_wrong(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
+fn validation_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let is_empty = |text: &str| text.trim().is_empty();
     let is_empty_option = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
-    let mut subtopologies = request.topology.iter().flat_map(|of| &of.subtopologies);
-    let joins = request.member_epoch == JOIN_EPOCH;
+    let mut subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
+    let is_joining = request.member_epoch == JOIN_EPOCH;
     match request {
-        _ if subtopologies.any(|of| !of.source_topic_regex.is_empty()) => {
+        _ if subtopologies.any(|it| !it.source_topic_regex.is_empty()) => {
             Some("Regular expressions for source topics are not supported yet.")
         }
         _ if is_empty(&request.member_id) => Some("MemberId can't be empty."),
@@ -53,12 +53,12 @@ fn what_is_wrong(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str>
         _ if request.member_epoch == LEAVE_STATIC_EPOCH && request.instance_id.is_none() => {
             Some("InstanceId can't be null.")
         }
-        _ if !joins && request.topology.is_some() => {
+        _ if !is_joining && request.topology.is_some() => {
             Some("Topology can only be provided when (re-)joining.")
         }
         _ => what_is_wrong_with_tasks(request).or_else(|| {
-            if joins {
-                what_is_missing(request)
+            if is_joining {
+                missing_field_error(request)
             } else {
                 None
             }
@@ -83,7 +83,7 @@ fn what_is_wrong_with_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<&'
 }
 
 /// Returns the error message if a joining member omits a required field.
-fn what_is_missing(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
+fn missing_field_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let mut tasks = tasks(request).into_iter().flatten();
     match request {
         _ if request.rebalance_timeout_ms == -1 => {
@@ -111,33 +111,33 @@ impl ShardOperation<GroupShard> for Heartbeat {
         ticket: Ticket<StreamsHeartbeatResult>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let decided = self.decided(shard, context);
-        let (write, response) = decided.unwrap_or_else(|refused| {
-            let response = StreamsHeartbeatResult::refusal(refused.code, refused.message);
+        let result = self.handle(shard, context);
+        let (write, response) = result.unwrap_or_else(|rejection| {
+            let response = StreamsHeartbeatResult::error(rejection.code, rejection.message);
             (Write::new(Vec::new()), response)
         });
         Some(write.respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> StreamsHeartbeatResult {
-        StreamsHeartbeatResult::refusal(error, None)
+    fn reject(self, error: ErrorCode) -> StreamsHeartbeatResult {
+        StreamsHeartbeatResult::error(error, None)
     }
 }
 
 impl Heartbeat {
-    fn decided(
+    fn handle(
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
-        let (request, context) = (&self.request, &self.context);
-        let joins = request.member_epoch == JOIN_EPOCH;
-        let change = shard.streams_group_for(&request.group_id, joins)?;
-        let groups = &mut shard.streaming;
+        let (request, request_context) = (&self.request, &self.context);
+        let is_joining = request.member_epoch == JOIN_EPOCH;
+        let change = shard.streams_group_for(&request.group_id, is_joining)?;
+        let groups = &mut shard.streams_manager;
         let (write, response) = match request.member_epoch {
             LEAVE_EPOCH | LEAVE_STATIC_EPOCH => groups.leave(&change.group, request, context)?,
-            _ => groups.heartbeat(change, context, request, context)?,
+            _ => groups.heartbeat(change, request_context, request, context)?,
         };
-        Ok((whole(write), response))
+        Ok((to_shard_write(write), response))
     }
 }

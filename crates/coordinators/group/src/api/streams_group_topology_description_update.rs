@@ -9,7 +9,7 @@ use milena_protocol::{
 };
 
 use super::GroupCoordinator;
-use crate::kind::{Refusal, refuse};
+use crate::kind::{Refusal, reject};
 use crate::record::GroupRecord;
 use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
@@ -20,16 +20,16 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !dispatcher.shared().topics.streams_protocol() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
+        if !dispatcher.shared().topics.streams_groups_enabled() {
+            return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
         let is_empty = |text: &Str| text.trim().is_empty();
-        let wrong = match &self {
+        let invalid = match &self {
             _ if is_empty(&self.member_id) => Some("MemberId can't be empty."),
             _ if is_empty(&self.group_id) => Some("GroupId can't be empty."),
             _ => None,
         };
-        if let Some(reason) = wrong {
+        if let Some(reason) = invalid {
             return dispatcher.respond(to, build_response(ErrorCode::InvalidRequest, Some(reason.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
@@ -57,25 +57,25 @@ impl ShardOperation<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest
         ticket: Ticket<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let (records, response) = match record(shard, &self) {
+        let (records, response) = match description_record(shard, &self) {
             Ok(record) => (vec![record], build_response(ErrorCode::None, None)),
-            Err(refused) => (Vec::new(), build_response(refused.code, refused.message)),
+            Err(rejection) => (Vec::new(), build_response(rejection.code, rejection.message)),
         };
         Some(Write::new(records).respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
-        self.refusal(error)
+    fn reject(self, error: ErrorCode) -> Self::Output {
+        self.error_response(error)
     }
 }
 
-fn record(
+fn description_record(
     shard: &GroupShard,
     request: &StreamsGroupTopologyDescriptionUpdateRequest,
 ) -> Result<GroupRecord, Refusal> {
     let Some(group) = shard.streams_group(&request.group_id) else {
         let reason = format!("Streams group {} not found.", request.group_id);
-        return refuse(ErrorCode::GroupIdNotFound, reason);
+        return reject(ErrorCode::GroupIdNotFound, reason);
     };
-    shard.streaming.keep_description(&group, request)
+    shard.streams_manager.description_record(&group, request)
 }

@@ -6,7 +6,7 @@ use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{ErrorResponse, SyncGroupRequest, SyncGroupResponse};
 
 use super::GroupCoordinator;
-use crate::joining::sync_error;
+use crate::join::sync_error;
 use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
 
@@ -19,12 +19,12 @@ impl Request<GroupShard> for SyncGroupRequest {
     }
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
-        let unnamed = self.protocol_type.is_none() || self.protocol_name.is_none();
-        if context.api_version >= PROTOCOL_MIN_VERSION && unnamed {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InconsistentGroupProtocol));
+        let missing_protocol = self.protocol_type.is_none() || self.protocol_name.is_none();
+        if context.api_version >= PROTOCOL_MIN_VERSION && missing_protocol {
+            return dispatcher.respond(to, self.error_response(ErrorCode::InconsistentGroupProtocol));
         }
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         dispatcher.dispatch(to, shard, self, now);
@@ -41,19 +41,19 @@ impl ShardOperation<GroupShard> for SyncGroupRequest {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
-            let response = shard.sync_consumer(&group, &self, context);
+            let response = shard.classic_sync(&group, &self, context);
             let response = response.unwrap_or_else(sync_error);
             return Some(Write::new(Vec::new()).respond(ticket, response));
         }
         if shard.classic_mut(&self.group_id).is_none() {
-            context.reply(ticket, self.refusal(ErrorCode::UnknownMemberId));
+            context.reply(ticket, self.error_response(ErrorCode::UnknownMemberId));
             return None;
         }
         let id = self.group_id.detached();
-        shard.classic(id, |group, _| group.sync(ticket, self, context))
+        shard.with_classic(id, |group, _| group.sync(ticket, self, context))
     }
 
-    fn refused(self, error: ErrorCode) -> SyncGroupResponse {
-        self.refusal(error)
+    fn reject(self, error: ErrorCode) -> SyncGroupResponse {
+        self.error_response(error)
     }
 }

@@ -25,10 +25,10 @@ impl ShardOperation<GroupShard> for TopicsDeleted {
     ) -> Option<Write> {
         let mut records = shard.offsets.delete_topics(&self.0);
         records.extend(shard.share_topics_deleted(&self.0));
-        Some(Write::new(records).divisible())
+        Some(Write::new(records).non_atomic())
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }
@@ -54,7 +54,7 @@ impl ShardOperation<GroupShard> for TopicsChanged {
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

@@ -16,7 +16,7 @@ use milena_protocol::{
 };
 
 use super::GroupCoordinator;
-use crate::api::offset_commit::{Commit, merge, split};
+use crate::api::offset_commit::{Commit, merge, remove_unknown};
 use crate::shard::GroupShard;
 
 /// The first version with topic ids. The following constants are OffsetCommit versions with and without them.
@@ -35,15 +35,15 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }
         let producer = Producer {
             id: self.producer_id,
             epoch: self.producer_epoch,
         };
-        let (mut request, version) = plain(self, context.api_version);
-        let refused = split(&mut request, version, &*dispatcher.shared().topics);
-        let to_response = move |result| response(merge(refused, result), context.api_version);
+        let (mut request, version) = to_offset_commit(self, context.api_version);
+        let rejected = remove_unknown(&mut request, version, &*dispatcher.shared().topics);
+        let to_response = move |result| to_txn_response(merge(rejected, result), context.api_version);
         if request.topics.is_empty() {
             return dispatcher.respond(to, to_response(OffsetCommitResponse::default()));
         }
@@ -58,24 +58,24 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
 }
 
 /// Converts the request to an OffsetCommit and its version.
-fn plain(request: TxnOffsetCommitRequest, version: i16) -> (OffsetCommitRequest, i16) {
+fn to_offset_commit(request: TxnOffsetCommitRequest, version: i16) -> (OffsetCommitRequest, i16) {
     let version = if version >= TOPIC_IDS_MIN_VERSION {
         COMMIT_VERSION_WITH_IDS
     } else {
         COMMIT_VERSION_WITH_NAMES
     };
-    let plain = OffsetCommitRequest {
+    let commit = OffsetCommitRequest {
         group_id: request.group_id,
         generation_id_or_member_epoch: request.generation_id_or_member_epoch,
         member_id: request.member_id,
         group_instance_id: request.group_instance_id,
-        topics: request.topics.into_iter().map(topic).collect(),
+        topics: request.topics.into_iter().map(to_commit_topic).collect(),
         ..Default::default()
     };
-    (plain, version)
+    (commit, version)
 }
 
-fn topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
+fn to_commit_topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
     let partitions = topic.partitions.into_iter();
     OffsetCommitRequestTopic {
         name: topic.name,
@@ -91,11 +91,11 @@ fn topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
     }
 }
 
-fn response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCommitResponse {
+fn to_txn_response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCommitResponse {
     const LOADING: i16 = ErrorCode::CoordinatorLoadInProgress as i16;
     const STALE: i16 = ErrorCode::StaleMemberEpoch as i16;
     const UNKNOWN: i16 = ErrorCode::GroupIdNotFound as i16;
-    let known = |code: i16| match code {
+    let code_for_version = |code: i16| match code {
         LOADING if version < LOAD_IN_PROGRESS_MIN_VERSION => ErrorCode::CoordinatorNotAvailable.code(),
         STALE | UNKNOWN if version < CONSUMER_ERRORS_MIN_VERSION => ErrorCode::IllegalGeneration.code(),
         code => code,
@@ -108,7 +108,7 @@ fn response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCommitResp
             partitions: partitions
                 .map(|partition| TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
-                    error_code: known(partition.error_code),
+                    error_code: code_for_version(partition.error_code),
                 })
                 .collect(),
         }

@@ -11,13 +11,13 @@ const FIBONACCI: i64 = -7_046_029_254_386_353_131;
 
 /// `Uuid.hashCode()` of Kafka.
 pub(crate) fn uuid_hash(id: Uuid) -> i32 {
-    let (high, low) = parts(id);
+    let (high, low) = halves(id);
     let mixed = high ^ low;
     ((mixed >> 32) as i32) ^ (mixed as i32)
 }
 
 /// Both halves, signed, as Kafka compares ids.
-pub(crate) fn parts(id: Uuid) -> (i64, i64) {
+pub(crate) fn halves(id: Uuid) -> (i64, i64) {
     let bits = u128::from_be_bytes(id.0);
     ((bits >> 64) as i64, bits as i64)
 }
@@ -30,7 +30,7 @@ pub(crate) fn capacity_for_copy(len: usize) -> usize {
 
 /// Fibonacci hashing: the highest bits are a name's slot in a `TimelineHashMap` of any size. So names sorted by this are
 /// in its order, except for those that share a slot.
-pub(crate) fn place(name: &str) -> u64 {
+pub(crate) fn timeline_hash(name: &str) -> u64 {
     i64::from(string_hash(name)).wrapping_mul(FIBONACCI) as u64
 }
 
@@ -82,7 +82,7 @@ impl TimelineOrder {
     }
 
     fn slot(&self, name: &str) -> usize {
-        (place(name) >> (64 - self.slots.len().trailing_zeros())) as usize
+        (timeline_hash(name) >> (64 - self.slots.len().trailing_zeros())) as usize
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Str> {
@@ -128,7 +128,7 @@ impl<K, V> JavaHashMap<K, V> {
     }
 
     /// Sizes the map for `len` entries, as Kafka's assignors do.
-    pub(crate) fn for_about(len: usize) -> JavaHashMap<K, V> {
+    pub(crate) fn with_capacity(len: usize) -> JavaHashMap<K, V> {
         let capacity = ((len + 1) as f32 / 0.75 + 1.0) as usize;
         JavaHashMap::with_table(capacity.next_power_of_two())
     }
@@ -147,8 +147,8 @@ impl<K: Key, V: Default> JavaHashMap<K, V> {
     /// Returns the value of a key, inserting it if it is missing.
     pub(crate) fn entry(&mut self, key: K) -> &mut V {
         let mut bin = self.bin(key);
-        let place = self.bins[bin].iter().position(|(other, _)| *other == key);
-        let place = place.unwrap_or_else(|| {
+        let index = self.bins[bin].iter().position(|(other, _)| *other == key);
+        let index = index.unwrap_or_else(|| {
             self.bins[bin].push((key, V::default()));
             self.len += 1;
             if self.len > self.bins.len() * 3 / 4 {
@@ -165,7 +165,7 @@ impl<K: Key, V: Default> JavaHashMap<K, V> {
             keys.position(|(other, _)| *other == key)
                 .expect("it was put in")
         });
-        &mut self.bins[bin][place].1
+        &mut self.bins[bin][index].1
     }
 
     pub(crate) fn remove(&mut self, key: K) {

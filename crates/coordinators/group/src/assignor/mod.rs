@@ -2,7 +2,7 @@
 //! are pure functions and return the same results as Kafka 4.4's classes of the same names.
 
 pub(crate) mod java;
-mod mixed;
+mod heterogeneous;
 mod range;
 pub(crate) mod simple;
 mod uniform;
@@ -25,7 +25,7 @@ pub enum Assignor {
 
 impl Assignor {
     /// Looks up an assignor by name.
-    pub fn named(name: &str) -> Option<Assignor> {
+    pub fn from_name(name: &str) -> Option<Assignor> {
         match name {
             "uniform" => Some(Assignor::Uniform),
             "range" => Some(Assignor::Range),
@@ -45,7 +45,7 @@ impl Assignor {
         match self {
             Assignor::Range => range::assign(group),
             Assignor::Uniform if group.homogeneous => uniform::assign(group),
-            Assignor::Uniform => mixed::assign(group),
+            Assignor::Uniform => heterogeneous::assign(group),
         }
     }
 }

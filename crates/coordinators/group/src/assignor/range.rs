@@ -37,8 +37,8 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Vec<Arc<Partitions>> {
     for index in order {
         let mut target = Partitions::new();
         for id in subscribed(index) {
-            if let Some(run) = topics.get_mut(id).and_then(Topic::next_run) {
-                target.insert(*id, run.collect());
+            if let Some(range) = topics.get_mut(id).and_then(Topic::next_range) {
+                target.insert(*id, range.collect());
             }
         }
         targets[index] = Arc::new(target);
@@ -69,12 +69,12 @@ fn topics<'a>(
 }
 
 impl Topic {
-    fn next_run(&mut self) -> Option<std::ops::Range<i32>> {
-        let more = i32::from(self.extra > 0);
-        self.extra -= more;
-        let run = self.next..(self.next + self.quota + more).min(self.partitions);
-        self.next = run.end;
-        Some(run).filter(|run| !run.is_empty())
+    fn next_range(&mut self) -> Option<std::ops::Range<i32>> {
+        let extra = i32::from(self.extra > 0);
+        self.extra -= extra;
+        let range = self.next..(self.next + self.quota + extra).min(self.partitions);
+        self.next = range.end;
+        Some(range).filter(|range| !range.is_empty())
     }
 }
 

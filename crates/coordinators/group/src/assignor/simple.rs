@@ -29,27 +29,27 @@ pub fn assign(group: &ShareSpec<'_>) -> Vec<Arc<Partitions>> {
     let members: Vec<&MemberSpec> = order.iter().map(|&at| &group.members[at]).collect();
     let targets = match members.first() {
         None => return Vec::new(),
-        Some(first) if group.homogeneous => alike(group, &members, &first.topics),
-        Some(_) => unlike(group, &members),
+        Some(first) if group.homogeneous => assign_homogeneous(group, &members, &first.topics),
+        Some(_) => assign_heterogeneous(group, &members),
     };
-    let mut of_members = vec![Arc::default(); targets.len()];
+    let mut member_targets = vec![Arc::default(); targets.len()];
     for (at, mut target) in order.into_iter().zip(targets) {
         target.retain(|_, partitions| !partitions.is_empty());
-        of_members[at] = Arc::new(target);
+        member_targets[at] = Arc::new(target);
     }
-    of_members
+    member_targets
 }
 
 /// Assigns the partitions of all topics together.
-fn alike(group: &ShareSpec<'_>, members: &[&MemberSpec], topics: &[Uuid]) -> Vec<Partitions> {
+fn assign_homogeneous(group: &ShareSpec<'_>, members: &[&MemberSpec], topics: &[Uuid]) -> Vec<Partitions> {
     if topics.is_empty() {
         return vec![Partitions::new(); members.len()];
     }
     let subscribed: BTreeSet<Uuid> = topics.iter().copied().collect();
-    let of_topic = |&id: &Uuid| (group.assignable)(id).into_iter().map(move |p| (id, p));
-    let partitions: Vec<(Uuid, i32)> = topics.iter().flat_map(of_topic).collect();
+    let topic_partitions = |&id: &Uuid| (group.assignable)(id).into_iter().map(move |p| (id, p));
+    let partitions: Vec<(Uuid, i32)> = topics.iter().flat_map(topic_partitions).collect();
     let all: Vec<usize> = (0..members.len()).collect();
-    let mut deal = AssignmentBuilder::new(members.len(), &all, partitions.len(), |key| key);
+    let mut builder = AssignmentBuilder::new(members.len(), &all, partitions.len(), |key| key);
     for (member, spec) in members.iter().enumerate() {
         let mut target = Partitions::clone(&spec.target);
         target.retain(|id, _| subscribed.contains(id));
@@ -60,16 +60,16 @@ fn alike(group: &ShareSpec<'_>, members: &[&MemberSpec], topics: &[Uuid]) -> Vec
         );
         for id in ids {
             for partition in partitions_in_order(&target[&id]) {
-                deal.keep(member, (id, partition));
+                builder.keep(member, (id, partition));
             }
         }
-        deal.targets.push(target);
+        builder.targets.push(target);
     }
-    deal.deal_out(&all, partitions)
+    builder.build(&all, partitions)
 }
 
 /// Assigns each topic separately to its subscribers.
-fn unlike(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
+fn assign_heterogeneous(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (member, spec) in members.iter().enumerate() {
         for id in spec.topics.iter() {
@@ -82,15 +82,15 @@ fn unlike(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
         .collect();
     for (id, subscribers) in subscribers {
         let partitions = (group.assignable)(id);
-        let named = move |partition| (id, partition);
-        let mut deal = AssignmentBuilder::new(members.len(), &subscribers, partitions.len(), named);
+        let to_partition = move |partition| (id, partition);
+        let mut builder = AssignmentBuilder::new(members.len(), &subscribers, partitions.len(), to_partition);
         for (member, target) in targets.iter().enumerate() {
             for partition in target.get(&id).map(partitions_in_order).unwrap_or_default() {
-                deal.keep(member, partition);
+                builder.keep(member, partition);
             }
         }
-        deal.targets = targets;
-        targets = deal.deal_out(&subscribers, partitions);
+        builder.targets = targets;
+        targets = builder.build(&subscribers, partitions);
     }
     targets
 }
@@ -98,72 +98,72 @@ fn unlike(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
 /// Distributes partitions, identified by a key, among members, identified by their index in Kafka's order.
 struct AssignmentBuilder<K, N> {
     targets: Vec<Partitions>,
-    named: N,
+    to_partition: N,
     /// The desired number of members per partition.
-    sharing: usize,
+    members_per_partition: usize,
     /// The desired number of partitions per member.
     quotas: Vec<usize>,
-    holders: JavaHashMap<K, JavaHashMap<i32, ()>>,
-    held: BTreeMap<usize, JavaHashMap<K, ()>>,
+    owners: JavaHashMap<K, JavaHashMap<i32, ()>>,
+    assigned: BTreeMap<usize, JavaHashMap<K, ()>>,
 }
 
 impl<K: Key, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
-    fn new(members: usize, subscribers: &[usize], partitions: usize, named: N) -> AssignmentBuilder<K, N> {
-        let sharing = match partitions {
+    fn new(members: usize, subscribers: &[usize], partitions: usize, to_partition: N) -> AssignmentBuilder<K, N> {
+        let members_per_partition = match partitions {
             0 => 0,
             partitions => subscribers.len().div_ceil(partitions),
         };
-        let each = (sharing * partitions) as f64 / subscribers.len() as f64;
-        let upto = |count: usize| (each * count as f64).ceil() as usize;
+        let average = (members_per_partition * partitions) as f64 / subscribers.len() as f64;
+        let cumulative = |count: usize| (average * count as f64).ceil() as usize;
         let mut quotas = vec![0; members];
         for (at, &member) in subscribers.iter().enumerate() {
-            quotas[member] = upto(at + 1) - upto(at);
+            quotas[member] = cumulative(at + 1) - cumulative(at);
         }
         AssignmentBuilder {
             targets: Vec::with_capacity(members),
-            named,
-            sharing,
+            to_partition,
+            members_per_partition,
             quotas,
-            holders: JavaHashMap::for_about(partitions),
-            held: BTreeMap::new(),
+            owners: JavaHashMap::with_capacity(partitions),
+            assigned: BTreeMap::new(),
         }
     }
 
     /// Keeps a partition with its previous member.
     fn keep(&mut self, member: usize, partition: K) {
-        self.holders.entry(partition).entry(member as i32);
-        self.held.entry(member).or_default().entry(partition);
+        self.owners.entry(partition).entry(member as i32);
+        self.assigned.entry(member).or_default().entry(partition);
     }
 
     fn count(&self, member: usize) -> usize {
-        self.held.get(&member).map_or(0, JavaHashMap::len)
+        self.assigned.get(&member).map_or(0, JavaHashMap::len)
     }
 
-    fn take_back(&mut self, member: usize, partition: K) {
-        let (id, number) = (self.named)(partition);
+    fn revoke(&mut self, member: usize, partition: K) {
+        let (id, number) = (self.to_partition)(partition);
         if let Some(partitions) = self.targets[member].get_mut(&id) {
             partitions.remove(&number);
         }
-        self.holders.entry(partition).remove(member as i32);
-        self.held.entry(member).or_default().remove(partition);
+        self.owners.entry(partition).remove(member as i32);
+        self.assigned.entry(member).or_default().remove(partition);
     }
 
-    fn deal_out(mut self, subscribers: &[usize], partitions: Vec<K>) -> Vec<Partitions> {
-        for member in self.held.keys().copied().collect::<Vec<_>>() {
-            let too_many = self.count(member).saturating_sub(self.quotas[member]);
-            for partition in self.held[&member].keys().into_iter().take(too_many) {
-                self.take_back(member, partition);
+    fn build(mut self, subscribers: &[usize], partitions: Vec<K>) -> Vec<Partitions> {
+        for member in self.assigned.keys().copied().collect::<Vec<_>>() {
+            let excess = self.count(member).saturating_sub(self.quotas[member]);
+            for partition in self.assigned[&member].keys().into_iter().take(excess) {
+                self.revoke(member, partition);
             }
         }
-        for partition in self.holders.keys() {
-            let holders = self.holders.entry(partition).keys();
-            let too_many = holders.len().saturating_sub(self.sharing);
-            for member in holders.into_iter().take(too_many) {
-                self.take_back(member as usize, partition);
+        for partition in self.owners.keys() {
+            let owners = self.owners.entry(partition).keys();
+            let excess = owners.len().saturating_sub(self.members_per_partition);
+            for member in owners.into_iter().take(excess) {
+                self.revoke(member as usize, partition);
             }
         }
         for partition in partitions {
-            self.holders.entry(partition);
+            self.owners.entry(partition);
         }
         self.fill(subscribers);
         self.targets
@@ -171,34 +171,34 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
 
     /// Assigns partitions that lack members to members that lack partitions, round-robin.
     fn fill(&mut self, subscribers: &[usize]) {
-        let lacks = |member: &usize| self.count(*member) < self.quotas[*member];
-        let mut unfilled: Vec<usize> = subscribers.iter().copied().filter(lacks).collect();
+        let is_unfilled = |member: &usize| self.count(*member) < self.quotas[*member];
+        let mut unfilled: Vec<usize> = subscribers.iter().copied().filter(is_unfilled).collect();
         unfilled.sort_unstable();
-        let (mut next, mut gave) = (0, false);
-        for partition in self.holders.keys() {
+        let (mut next, mut assigned_any) = (0, false);
+        for partition in self.owners.keys() {
             if unfilled.is_empty() {
                 return;
             }
             // The member that gets it now is not added, so it may get it again in the next round.
-            let holders = self.holders.entry(partition).keys();
-            let mut missing = self.sharing.saturating_sub(holders.len());
+            let owners = self.owners.entry(partition).keys();
+            let mut missing = self.members_per_partition.saturating_sub(owners.len());
             while missing > 0 {
                 if next == unfilled.len() {
-                    if !gave || unfilled.is_empty() {
+                    if !assigned_any || unfilled.is_empty() {
                         break;
                     }
-                    (next, gave) = (0, false);
+                    (next, assigned_any) = (0, false);
                 }
                 let member = unfilled[next];
                 next += 1;
-                if holders.contains(&(member as i32)) {
+                if owners.contains(&(member as i32)) {
                     continue;
                 }
-                let (id, number) = (self.named)(partition);
+                let (id, number) = (self.to_partition)(partition);
                 self.targets[member].entry(id).or_default().insert(number);
-                self.held.entry(member).or_default().entry(partition);
+                self.assigned.entry(member).or_default().entry(partition);
                 missing -= 1;
-                gave = true;
+                assigned_any = true;
                 if self.count(member) >= self.quotas[member] {
                     next -= 1;
                     unfilled.remove(next);

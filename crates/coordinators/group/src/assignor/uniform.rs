@@ -17,7 +17,7 @@ struct Builder<'a> {
     /// The members below their quota, with the number of partitions that they lack.
     unfilled: Vec<(usize, usize)>,
     targets: Vec<Arc<Partitions>>,
-    share: usize,
+    base_quota: usize,
     /// The number of members that get one partition above the quota.
     extra: usize,
 }
@@ -55,17 +55,17 @@ impl<'a> Builder<'a> {
             free,
             unfilled: Vec::new(),
             targets: vec![Arc::default(); group.members.len()],
-            share: total / group.members.len(),
+            base_quota: total / group.members.len(),
             extra: total % group.members.len(),
         }
     }
 
     fn revoke(&mut self, order: &[usize]) {
         for (position, &index) in order.iter().enumerate() {
-            let mut quota = self.share;
+            let mut quota = self.base_quota;
             let mut has_extra = self.extra > 0;
             quota += usize::from(has_extra);
-            let target = self.keep(index, &mut quota);
+            let target = self.retain_up_to_quota(index, &mut quota);
             // Not all remaining members need an extra partition, so leave it to one that already has it.
             if quota > 0 && has_extra && order.len() - position > self.extra {
                 quota -= 1;
@@ -80,15 +80,15 @@ impl<'a> Builder<'a> {
     }
 
     /// Keeps the member's old target up to the quota and frees the rest.
-    fn keep(&mut self, index: usize, quota: &mut usize) -> Arc<Partitions> {
+    fn retain_up_to_quota(&mut self, index: usize, quota: &mut usize) -> Arc<Partitions> {
         let old = &self.group.members[index].target;
         let topics: Vec<Uuid> = old.keys().copied().collect();
         let topics = java::in_order(topics, java::DEFAULT_CAPACITY, |id| java::uuid_hash(*id));
-        let mut kept: Option<Partitions> = None;
+        let mut retained: Option<Partitions> = None;
         for topic in topics {
             let partitions = &old[&topic];
             if !self.topics.contains(&topic) {
-                kept.get_or_insert_with(|| Partitions::clone(old))
+                retained.get_or_insert_with(|| Partitions::clone(old))
                     .remove(&topic);
                 continue;
             }
@@ -97,25 +97,25 @@ impl<'a> Builder<'a> {
                 continue;
             }
             let in_order = partitions_in_order(partitions);
-            let (stay, go) = in_order.split_at(*quota);
+            let (staying, revoked) = in_order.split_at(*quota);
             *quota = 0;
             self.free
-                .extend(go.iter().map(|&partition| (topic, partition)));
-            let kept = kept.get_or_insert_with(|| Partitions::clone(old));
-            if stay.is_empty() {
-                _ = kept.remove(&topic);
+                .extend(revoked.iter().map(|&partition| (topic, partition)));
+            let retained = retained.get_or_insert_with(|| Partitions::clone(old));
+            if staying.is_empty() {
+                _ = retained.remove(&topic);
             } else {
-                _ = kept.insert(topic, stay.iter().copied().collect());
+                _ = retained.insert(topic, staying.iter().copied().collect());
             }
         }
-        kept.map_or_else(|| old.clone(), Arc::new)
+        retained.map_or_else(|| old.clone(), Arc::new)
     }
 
     fn fill(&mut self) {
         let mut free = std::mem::take(&mut self.free).into_iter();
-        for (index, lacks) in std::mem::take(&mut self.unfilled) {
+        for (index, missing) in std::mem::take(&mut self.unfilled) {
             let target = Arc::make_mut(&mut self.targets[index]);
-            for (topic, partition) in free.by_ref().take(lacks) {
+            for (topic, partition) in free.by_ref().take(missing) {
                 target.entry(topic).or_default().insert(partition);
             }
         }

@@ -15,7 +15,7 @@ use milena_protocol::{
 
 use crate::classic::member::{Member, Protocol};
 use crate::classic::recent::RecentRebalances;
-use crate::joining::{CONSUMER_PROTOCOL_TYPE, join_error};
+use crate::join::{CONSUMER_PROTOCOL_TYPE, join_error};
 use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
 use crate::record::GroupRecord;
 use crate::context::{Timer, ShardContext, after_ms};
@@ -307,12 +307,12 @@ impl ClassicGroup {
         if self.state == ClassicState::Empty {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
         }
-        let known = |name: &Str| self.is_candidate(name);
+        let is_supported = |name: &Str| self.is_candidate(name);
         self.protocol_type.as_ref() == Some(&request.protocol_type)
             && request
                 .protocols
                 .iter()
-                .any(|protocol| known(&protocol.name))
+                .any(|protocol| is_supported(&protocol.name))
     }
 
     fn is_candidate(&self, protocol: &Str) -> bool {
@@ -332,9 +332,9 @@ impl ClassicGroup {
             .leader
             .as_ref()
             .and_then(|leader| self.members.get(leader));
-        let liked = leader.and_then(|leader| leader.vote(|name| votes.get(name) == Some(max_votes)));
+        let preferred = leader.and_then(|leader| leader.vote(|name| votes.get(name) == Some(max_votes)));
         let first = votes.iter().find(|(_, count)| *count == max_votes);
-        liked.or(first.map(|(name, _)| *name)).cloned()
+        preferred.or(first.map(|(name, _)| *name)).cloned()
     }
 
     fn count_protocols(&mut self, protocols: &[Protocol], present: bool) {
@@ -474,8 +474,8 @@ impl ClassicGroup {
         ticket: Ticket<JoinGroupResponse>,
         context: &mut ShardContext<'_>,
     ) {
-        let again = join_error(member_id.clone(), ErrorCode::RebalanceInProgress);
-        self.respond_to_join(member_id, context, |_| again);
+        let superseded = join_error(member_id.clone(), ErrorCode::RebalanceInProgress);
+        self.respond_to_join(member_id, context, |_| superseded);
         if let Some(member) = self.members.get_mut(member_id) {
             member.awaiting_join = Some(ticket);
             self.awaiting_join += 1;
@@ -498,7 +498,7 @@ impl ClassicGroup {
 
     pub(crate) fn init_next_generation(&mut self, context: &ShardContext<'_>) {
         self.generation = self.generation.wrapping_add(1).max(0);
-        self.rebalances.note(context.now.mono);
+        self.rebalances.record(context.now.mono);
         self.choose_protocol();
         let state = if self.members.is_empty() {
             ClassicState::Empty
@@ -510,7 +510,7 @@ impl ClassicGroup {
     }
 
     /// The JoinGroup response for the current generation. Only the leader receives the member list.
-    pub(crate) fn joined(&self, member_id: &Str) -> JoinGroupResponse {
+    pub(crate) fn join_response(&self, member_id: &Str) -> JoinGroupResponse {
         let members = if self.is_leader(member_id) {
             self.generation_members()
         } else {
@@ -555,7 +555,7 @@ impl ClassicGroup {
 
     /// Panics if an invariant is broken. For tests.
     #[doc(hidden)]
-    pub fn check(&self) {
+    pub fn check_invariants(&self) {
         let awaiting = self
             .members
             .values()
@@ -583,8 +583,8 @@ impl ClassicGroup {
         assert_eq!(self.leader.is_none(), self.members.is_empty());
         assert!(self.leader.iter().all(|id| self.members.contains_key(id)));
         for (name, count) in &self.supported {
-            let there = self.members.values().filter(|m| m.supports(name)).count();
-            assert_eq!(there, *count);
+            let supporters = self.members.values().filter(|m| m.supports(name)).count();
+            assert_eq!(supporters, *count);
         }
         if self.state == ClassicState::Empty {
             assert!(self.members.is_empty());
@@ -606,10 +606,10 @@ impl GroupKind for ClassicGroup {
     }
 
     fn rebalances_since(&self, since: Instant) -> Option<usize> {
-        Some(self.rebalances.since(since))
+        Some(self.rebalances.count_since(since))
     }
 
-    fn members(&self) -> usize {
+    fn member_count(&self) -> usize {
         self.members.len()
     }
 
@@ -621,7 +621,7 @@ impl GroupKind for ClassicGroup {
         }
     }
 
-    fn offsets_expire_since(&self) -> Option<RetentionStart> {
+    fn retention_start(&self) -> Option<RetentionStart> {
         if self.protocol_type.is_none() {
             return Some(RetentionStart::Commit);
         }
@@ -638,7 +638,7 @@ impl GroupKind for ClassicGroup {
         }
     }
 
-    fn may_be_forgotten(&self) -> bool {
+    fn may_expire(&self) -> bool {
         self.is_empty() && self.pending_join.is_empty()
     }
 

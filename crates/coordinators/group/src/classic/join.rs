@@ -6,32 +6,32 @@ use milena_protocol::{JoinGroupRequest, Str};
 
 use crate::classic::Write;
 use crate::classic::group::{ClassicGroup, ClassicState};
-use crate::classic::member::{Member, detached, member_id_for};
+use crate::classic::member::{Member, detach_protocols, generate_member_id};
 use crate::config::GroupConfig;
-use crate::joining::{JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION, join_error};
+use crate::join::{JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION, join_error};
 use crate::context::ShardContext;
 
 impl ClassicGroup {
-    pub(crate) fn join(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
-        let request = joining.request;
+    pub(crate) fn join(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+        let request = attempt.request;
         let member_id = &request.member_id;
-        if !self.accepts(request, joining.config) {
+        if !self.accepts(request, attempt.config) {
             self.respond_to_join(member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::GroupMaxSizeReached)
             });
             self.remove(member_id);
-            joining.refuse(&Str::EMPTY, ErrorCode::GroupMaxSizeReached, context);
+            attempt.reject(&Str::EMPTY, ErrorCode::GroupMaxSizeReached, context);
             // This may have been the last member that the rebalance was waiting for.
             return self.maybe_complete_join(context);
         }
         if !self.supports(request) {
-            joining.refuse(member_id, ErrorCode::InconsistentGroupProtocol, context);
+            attempt.reject(member_id, ErrorCode::InconsistentGroupProtocol, context);
             return None;
         }
         if member_id.is_empty() {
-            self.join_new(joining, context)
+            self.join_new(attempt, context)
         } else {
-            self.join_known(joining, context)
+            self.join_known(attempt, context)
         }
     }
 
@@ -40,9 +40,9 @@ impl ClassicGroup {
     /// itself. (Kafka rejects it if the group is full.)
     fn accepts(&self, request: &JoinGroupRequest, config: &GroupConfig) -> bool {
         let instance_id = request.group_instance_id.as_ref();
-        let own = instance_id.and_then(|id| self.static_members.get(id));
-        let own = own.filter(|_| request.member_id.is_empty());
-        let member = self.members.get(own.unwrap_or(&request.member_id));
+        let static_id = instance_id.and_then(|id| self.static_members.get(id));
+        let static_id = static_id.filter(|_| request.member_id.is_empty());
+        let member = self.members.get(static_id.unwrap_or(&request.member_id));
         let members_max = usize::try_from(config.members_max).unwrap_or(0);
         match self.state {
             ClassicState::Empty => true,
@@ -56,40 +56,40 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
-        let request = joining.request;
+    fn join_new(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+        let request = attempt.request;
         let instance_id = request.group_instance_id.as_ref();
-        let prefix = instance_id.unwrap_or(&joining.context.client_id);
-        let member_id = member_id_for(prefix, context.prng);
+        let prefix = instance_id.unwrap_or(&attempt.context.client_id);
+        let member_id = generate_member_id(prefix, context.prng);
         if let Some(old) = instance_id
             .and_then(|id| self.static_members.get(id))
             .cloned()
         {
-            return self.rejoin_static(joining, &old, &member_id, context);
+            return self.rejoin_static(attempt, &old, &member_id, context);
         }
-        if instance_id.is_none() && joining.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
+        if instance_id.is_none() && attempt.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
             self.schedule_session(&member_id, request.session_timeout_ms, context);
-            joining.refuse(&member_id, ErrorCode::MemberIdRequired, context);
+            attempt.reject(&member_id, ErrorCode::MemberIdRequired, context);
             self.pending_join.insert(member_id);
             return None;
         }
-        self.add_then_rebalance(joining, member_id, context)
+        self.add_then_rebalance(attempt, member_id, context)
     }
 
-    fn join_known(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
-        let request = joining.request;
+    fn join_known(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+        let request = attempt.request;
         let member_id = &request.member_id;
         let instance_id = request.group_instance_id.as_ref();
         if self.pending_join.contains(member_id) {
             if instance_id.is_some() {
                 // Only dynamic members are pending.
-                joining.refuse(member_id, ErrorCode::UnknownServerError, context);
+                attempt.reject(member_id, ErrorCode::UnknownServerError, context);
                 return None;
             }
-            return self.add_then_rebalance(joining, member_id.detached(), context);
+            return self.add_then_rebalance(attempt, member_id.detached(), context);
         }
         if let Err(error) = self.validate_member(member_id, instance_id) {
-            joining.refuse(member_id, error, context);
+            attempt.reject(member_id, error, context);
             return None;
         }
         let unchanged = self
@@ -97,36 +97,36 @@ impl ClassicGroup {
             .get(member_id)
             .is_some_and(|m| m.matches(&request.protocols));
         match self.state {
-            ClassicState::PreparingRebalance => self.update_then_rebalance(joining, context),
+            ClassicState::PreparingRebalance => self.update_then_rebalance(attempt, context),
             // It may have missed the response to its last JoinGroup.
-            ClassicState::CompletingRebalance if unchanged => self.respond_with_current_generation(joining, context),
+            ClassicState::CompletingRebalance if unchanged => self.respond_with_current_generation(attempt, context),
             // A leader rejoins to trigger a new assignment.
             ClassicState::Stable if unchanged && !self.is_leader(member_id) => {
-                self.respond_with_current_generation(joining, context)
+                self.respond_with_current_generation(attempt, context)
             }
             ClassicState::CompletingRebalance | ClassicState::Stable => {
-                self.update_then_rebalance(joining, context)
+                self.update_then_rebalance(attempt, context)
             }
             ClassicState::Empty => {
-                joining.refuse(member_id, ErrorCode::UnknownMemberId, context);
+                attempt.reject(member_id, ErrorCode::UnknownMemberId, context);
                 None
             }
         }
     }
 
-    fn respond_with_current_generation(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
-        let response = self.joined(&joining.request.member_id);
-        context.reply(joining.ticket, response);
+    fn respond_with_current_generation(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+        let response = self.join_response(&attempt.request.member_id);
+        context.reply(attempt.ticket, response);
         None
     }
 
     fn add_then_rebalance(
         &mut self,
-        joining: &JoinAttempt<'_>,
+        attempt: &JoinAttempt<'_>,
         member_id: Str,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let request = joining.request;
+        let request = attempt.request;
         // The first rebalance may be delayed further.
         if self.state == ClassicState::PreparingRebalance
             && self.previous_state == ClassicState::Empty
@@ -137,44 +137,44 @@ impl ClassicGroup {
         self.add(Member {
             id: member_id.clone(),
             instance_id: request.group_instance_id.as_ref().map(Str::detached),
-            client_id: joining.context.client_id.detached(),
-            client_host: joining.context.host(),
-            rebalance_timeout_ms: joining.rebalance_timeout_ms(),
+            client_id: attempt.context.client_id.detached(),
+            client_host: attempt.context.host(),
+            rebalance_timeout_ms: attempt.rebalance_timeout_ms(),
             session_timeout_ms: request.session_timeout_ms,
-            protocols: detached(&request.protocols),
+            protocols: detach_protocols(&request.protocols),
             assignment: Default::default(),
-            awaiting_join: Some(joining.ticket),
+            awaiting_join: Some(attempt.ticket),
             awaiting_sync: None,
             is_new: true,
         });
         // A new member has no id for heartbeats, and a disconnect is not detected while its request is parked.
-        self.schedule_session(&member_id, joining.config.new_member_join_timeout_ms, context);
-        self.rebalance_or_complete_join(joining.config, context)
+        self.schedule_session(&member_id, attempt.config.new_member_join_timeout_ms, context);
+        self.rebalance_or_complete_join(attempt.config, context)
     }
 
     fn update_then_rebalance(
         &mut self,
-        joining: &JoinAttempt<'_>,
+        attempt: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        self.update_from(joining, &joining.request.member_id, context);
-        self.rebalance_or_complete_join(joining.config, context)
+        self.update_from(attempt, &attempt.request.member_id, context);
+        self.rebalance_or_complete_join(attempt.config, context)
     }
 
     /// Updates a member from a JoinGroup request and parks the request.
     pub(crate) fn update_from(
         &mut self,
-        joining: &JoinAttempt<'_>,
+        attempt: &JoinAttempt<'_>,
         member_id: &Str,
         context: &mut ShardContext<'_>,
     ) {
-        let request = joining.request;
+        let request = attempt.request;
         self.update_member(
             member_id,
-            detached(&request.protocols),
-            joining.rebalance_timeout_ms(),
+            detach_protocols(&request.protocols),
+            attempt.rebalance_timeout_ms(),
             request.session_timeout_ms,
         );
-        self.await_join(member_id, joining.ticket, context);
+        self.await_join(member_id, attempt.ticket, context);
     }
 }

@@ -40,19 +40,19 @@ impl ClassicGroup {
     ) -> (LeaveGroupResponse, Option<Write>) {
         let mut members = Vec::with_capacity(request.members.len());
         for member in &request.members {
-            let error = self.leave_one(member, context).err();
+            let error = self.leave_member(member, context).err();
             members.push(MemberResponse {
                 member_id: member.member_id.clone(),
                 group_instance_id: member.group_instance_id.clone(),
                 error_code: error.unwrap_or(ErrorCode::None).code(),
             });
         }
-        let left = members.iter().any(|member| member.error_code == 0);
+        let any_left = members.iter().any(|member| member.error_code == 0);
         let write = match self.state {
-            ClassicState::Stable | ClassicState::CompletingRebalance if left => {
+            ClassicState::Stable | ClassicState::CompletingRebalance if any_left => {
                 self.rebalance_or_complete_join(config, context)
             }
-            ClassicState::PreparingRebalance if left => self.maybe_complete_join(context),
+            ClassicState::PreparingRebalance if any_left => self.maybe_complete_join(context),
             _ => None,
         };
         let response = LeaveGroupResponse {
@@ -63,7 +63,7 @@ impl ClassicGroup {
     }
 
     /// An empty member id means that an administrator is removing a static member.
-    fn leave_one(
+    fn leave_member(
         &mut self,
         leaving: &MemberIdentity,
         context: &mut ShardContext<'_>,

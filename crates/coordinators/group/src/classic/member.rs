@@ -16,7 +16,7 @@ pub(crate) struct Protocol {
 }
 
 /// Copies the request's data, so that the request can be dropped.
-pub(crate) fn detached(protocols: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
+pub(crate) fn detach_protocols(protocols: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
     let copy = |protocol: &JoinGroupRequestProtocol| Protocol {
         name: protocol.name.detached(),
         metadata: Bytes::copy_from_slice(&protocol.metadata),
@@ -60,8 +60,8 @@ impl Member {
 
     /// Whether the protocols, their metadata and their order are unchanged.
     pub(crate) fn matches(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
-        let same = |(own, other): (&Protocol, &JoinGroupRequestProtocol)| {
-            own.name == other.name && own.metadata == other.metadata
+        let same = |(current, other): (&Protocol, &JoinGroupRequestProtocol)| {
+            current.name == other.name && current.metadata == other.metadata
         };
         self.protocols.len() == protocols.len() && self.protocols.iter().zip(protocols).all(same)
     }
@@ -125,7 +125,7 @@ impl Member {
 const MEMBER_ID_PREFIX_BYTES_MAX: usize = 32_767 - 37;
 
 /// Generates a member id from the client id or instance id and a random UUID.
-pub(crate) fn member_id_for(prefix: &str, prng: &mut Prng) -> Str {
+pub(crate) fn generate_member_id(prefix: &str, prng: &mut Prng) -> Str {
     let prefix = &prefix[..prefix.floor_char_boundary(MEMBER_ID_PREFIX_BYTES_MAX)];
     let mut uuid = [0; 16];
     prng.fill(&mut uuid);

@@ -48,19 +48,19 @@ pub enum FollowUp {
 }
 
 impl ClassicGroup {
-    pub(crate) fn after(
+    pub(crate) fn on_write_complete(
         &mut self,
-        after: FollowUp,
+        follow_up: FollowUp,
         result: Result<(), ErrorCode>,
         config: &GroupConfig,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match after {
+        match follow_up {
             FollowUp::Assigned {
                 generation,
                 assignment,
-            } => return self.assigned(generation, &assignment, result, config, context),
-            FollowUp::StaticReplaced(change) => self.static_replaced(*change, result, context),
+            } => return self.on_assignment_written(generation, &assignment, result, config, context),
+            FollowUp::StaticReplaced(change) => self.on_static_replaced(*change, result, context),
             FollowUp::Emptied => {
                 if let Err(error) = result {
                     tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \

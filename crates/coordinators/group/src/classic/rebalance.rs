@@ -6,7 +6,7 @@ use milena_protocol::Str;
 use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::classic::{FollowUp, Write};
 use crate::config::GroupConfig;
-use crate::joining::{join_error, sync_error};
+use crate::join::{join_error, sync_error};
 use crate::context::{Timer, ShardContext, after_ms};
 
 impl ClassicGroup {
@@ -33,14 +33,14 @@ impl ClassicGroup {
         }
         self.pending_sync.clear();
         context.cancel(&Timer::Sync(self.id.clone()));
-        let first = self.state == ClassicState::Empty;
+        let is_initial = self.state == ClassicState::Empty;
         self.transition(ClassicState::PreparingRebalance, context);
-        if !first {
+        if !is_initial {
             return self.complete_join_or_wait(context);
         }
         let delay_ms = config.initial_rebalance_delay_ms;
         let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
-        self.wait_initially(
+        self.schedule_initial_delay(
             InitialDelay {
                 delay_ms,
                 remaining_ms,
@@ -50,7 +50,7 @@ impl ClassicGroup {
         None
     }
 
-    fn wait_initially(&mut self, delay: InitialDelay, context: &mut ShardContext<'_>) {
+    fn schedule_initial_delay(&mut self, delay: InitialDelay, context: &mut ShardContext<'_>) {
         self.initial_delay = Some(delay);
         context.schedule(
             Timer::Join(self.id.clone()),
@@ -75,8 +75,8 @@ impl ClassicGroup {
     /// Completes as soon as all members have joined, except that the first rebalance always waits for its delay.
     pub(crate) fn maybe_complete_join(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         let preparing = self.state == ClassicState::PreparingRebalance;
-        let first = self.previous_state == ClassicState::Empty;
-        if preparing && !first && self.has_all_members_joined() {
+        let is_initial = self.previous_state == ClassicState::Empty;
+        if preparing && !is_initial && self.has_all_members_joined() {
             self.complete_join(context)
         } else {
             None
@@ -85,7 +85,7 @@ impl ClassicGroup {
 
     /// Handles the join timeout. The first rebalance is delayed again, within the rebalance timeout, if a new member
     /// joined.
-    pub(crate) fn join_timer(
+    pub(crate) fn on_join_timeout(
         &mut self,
         config: &GroupConfig,
         context: &mut ShardContext<'_>,
@@ -102,7 +102,7 @@ impl ClassicGroup {
                 delay_ms: config.initial_rebalance_delay_ms.min(delay.remaining_ms),
                 remaining_ms: delay.remaining_ms.saturating_sub(delay.delay_ms).max(0),
             };
-            self.wait_initially(next, context);
+            self.schedule_initial_delay(next, context);
             return None;
         }
         self.complete_join(context)
@@ -130,7 +130,7 @@ impl ClassicGroup {
             tracing::info!(group = %self.id, generation = self.generation, "group is empty");
             let record = self.to_record(|_| Default::default());
             let write = Write::new(vec![record]).without_replay();
-            return Some(write.after(FollowUp::Emptied));
+            return Some(write.follow_up(FollowUp::Emptied));
         }
         self.announce_generation(context);
         None
@@ -165,7 +165,7 @@ impl ClassicGroup {
         tracing::debug!(group = %self.id, generation = self.generation, members = self.members.len(), "generation begins");
         let member_ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in member_ids {
-            self.respond_to_join(&member_id, context, |group| group.joined(&member_id));
+            self.respond_to_join(&member_id, context, |group| group.join_response(&member_id));
             self.reschedule_session(&member_id, context);
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;
@@ -178,16 +178,16 @@ impl ClassicGroup {
     }
 
     /// A member that has not sent its SyncGroup in time is removed.
-    pub(crate) fn sync_timer(
+    pub(crate) fn on_sync_timeout(
         &mut self,
         config: &GroupConfig,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let settled = matches!(
+        let join_complete = matches!(
             self.state,
             ClassicState::CompletingRebalance | ClassicState::Stable
         );
-        if !settled || self.sync_generation != self.generation || self.pending_sync.is_empty() {
+        if !join_complete || self.sync_generation != self.generation || self.pending_sync.is_empty() {
             return None;
         }
         reached("a member does not ask for its assignment in time");
@@ -203,7 +203,7 @@ impl ClassicGroup {
     }
 
     /// Expires the session of a member or a pending member.
-    pub(crate) fn session_timer(
+    pub(crate) fn on_session_timeout(
         &mut self,
         member_id: &Str,
         config: &GroupConfig,

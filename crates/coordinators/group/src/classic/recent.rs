@@ -12,14 +12,14 @@ const HISTORY_MAX: usize = 100;
 pub(crate) struct RecentRebalances(VecDeque<Instant>);
 
 impl RecentRebalances {
-    pub fn note(&mut self, now: Instant) {
+    pub fn record(&mut self, now: Instant) {
         if self.0.len() == HISTORY_MAX {
             self.0.pop_front();
         }
         self.0.push_back(now);
     }
 
-    pub fn since(&self, since: Instant) -> usize {
+    pub fn count_since(&self, since: Instant) -> usize {
         self.0.iter().filter(|at| **at >= since).count()
     }
 }
@@ -32,9 +32,9 @@ mod tests {
     fn old_rebalances_are_not_counted() {
         let mut rebalances = RecentRebalances::default();
         for second in 0..1_000 {
-            rebalances.note(Instant(second * 1_000_000_000));
+            rebalances.record(Instant(second * 1_000_000_000));
         }
-        assert_eq!(rebalances.since(Instant(990 * 1_000_000_000)), 10);
-        assert_eq!(rebalances.since(Instant::ZERO), HISTORY_MAX);
+        assert_eq!(rebalances.count_since(Instant(990 * 1_000_000_000)), 10);
+        assert_eq!(rebalances.count_since(Instant::ZERO), HISTORY_MAX);
     }
 }

@@ -7,7 +7,7 @@ use milena_protocol::{JoinGroupResponse, Str};
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::Protocol;
 use crate::classic::{FollowUp, Write};
-use crate::joining::{JoinAttempt, join_error, sync_error};
+use crate::join::{JoinAttempt, join_error, sync_error};
 use crate::context::ShardContext;
 
 /// The first version that can make a static leader skip the assignment (KIP-814).
@@ -33,34 +33,34 @@ pub struct StaticReplacement {
 impl ClassicGroup {
     pub(crate) fn rejoin_static(
         &mut self,
-        joining: &JoinAttempt<'_>,
+        attempt: &JoinAttempt<'_>,
         old: &Str,
         new: &Str,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let before = self.remember(joining, old, new)?;
+        let replacement = self.begin_replacement(attempt, old, new)?;
         self.fence(old, context);
-        self.replace_member_id(&before.instance_id, old, new);
-        let context = joining.context;
-        self.set_client(new, (context.client_id.detached(), context.host()));
+        self.replace_member_id(&replacement.instance_id, old, new);
+        let request_context = attempt.context;
+        self.set_client(new, (request_context.client_id.detached(), request_context.host()));
         self.reschedule_session(new, context);
-        self.update_from(joining, new, context);
+        self.update_from(attempt, new, context);
         match self.state {
             ClassicState::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.to_record(|member| member.assignment.clone());
-                let after = FollowUp::StaticReplaced(Box::new(before));
-                Some(Write::new(vec![record]).without_replay().after(after))
+                let follow_up = FollowUp::StaticReplaced(Box::new(replacement));
+                Some(Write::new(vec![record]).without_replay().follow_up(follow_up))
             }
-            ClassicState::Stable => self.rebalance_or_complete_join(joining.config, context),
+            ClassicState::Stable => self.rebalance_or_complete_join(attempt.config, context),
             // The leader may be assigning to the old id right now.
-            ClassicState::CompletingRebalance => self.prepare_rebalance(joining.config, context),
+            ClassicState::CompletingRebalance => self.prepare_rebalance(attempt.config, context),
             ClassicState::PreparingRebalance | ClassicState::Empty => {
                 self.maybe_complete_join(context)
             }
         }
     }
 
-    fn remember(&self, joining: &JoinAttempt<'_>, old: &Str, new: &Str) -> Option<StaticReplacement> {
+    fn begin_replacement(&self, attempt: &JoinAttempt<'_>, old: &Str, new: &Str) -> Option<StaticReplacement> {
         let member = self.members.get(old)?;
         Some(StaticReplacement {
             generation: self.generation,
@@ -72,8 +72,8 @@ impl ClassicGroup {
             protocols: member.protocols.clone(),
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             session_timeout_ms: member.session_timeout_ms,
-            ticket: joining.ticket,
-            api_version: joining.context.api_version,
+            ticket: attempt.ticket,
+            api_version: attempt.context.api_version,
         })
     }
 
@@ -95,7 +95,7 @@ impl ClassicGroup {
 
     /// Handles the result of writing the new id. If a rebalance has started meanwhile, the JoinGroup becomes part of
     /// it, and the next generation writes the id.
-    pub(crate) fn static_replaced(
+    pub(crate) fn on_static_replaced(
         &mut self,
         change: StaticReplacement,
         result: Result<(), ErrorCode>,
@@ -114,7 +114,7 @@ impl ClassicGroup {
     }
 
     fn replacement_response(&self, change: &StaticReplacement) -> JoinGroupResponse {
-        let joined = self.joined(&change.new_member);
+        let joined = self.join_response(&change.new_member);
         if change.api_version >= SKIP_ASSIGNMENT_MIN_VERSION {
             return JoinGroupResponse {
                 skip_assignment: self.is_leader(&change.new_member),
@@ -136,20 +136,20 @@ impl ClassicGroup {
         context: &mut ShardContext<'_>,
     ) {
         reached("a static member's new id can't be recorded");
-        let waits = self
+        let awaiting = self
             .members
             .get(&change.new_member)
             .map(|member| member.awaiting_join);
-        let Some(waits) = waits else {
+        let Some(awaiting) = awaiting else {
             return;
         };
-        if waits == Some(change.ticket) {
+        if awaiting == Some(change.ticket) {
             let build_response = |group: &ClassicGroup| JoinGroupResponse {
                 error_code: append_error(error).code(),
                 member_id: Str::EMPTY,
                 leader: change.old_leader.clone().unwrap_or_default(),
                 members: Vec::new(),
-                ..group.joined(&change.new_member)
+                ..group.join_response(&change.new_member)
             };
             self.respond_to_join(&change.new_member, context, build_response);
         }

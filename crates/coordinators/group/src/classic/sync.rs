@@ -10,7 +10,7 @@ use milena_protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::{FollowUp, Write};
 use crate::config::GroupConfig;
-use crate::joining::sync_error;
+use crate::join::sync_error;
 use crate::context::{Timer, ShardContext};
 
 impl ClassicGroup {
@@ -24,10 +24,10 @@ impl ClassicGroup {
             context.reply(ticket, sync_error(error));
             return None;
         }
-        self.synced(&request.member_id, context);
+        self.mark_synced(&request.member_id, context);
         match self.state {
             ClassicState::Stable => {
-                let response = self.assignment_of(&request.member_id);
+                let response = self.sync_response(&request.member_id);
                 context.reply(ticket, response);
                 None
             }
@@ -43,8 +43,8 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differ = |requested: &Option<Str>, own: &Option<Str>| {
-            requested.is_some() && own.is_some() && requested != own
+        let differ = |requested: &Option<Str>, actual: &Option<Str>| {
+            requested.is_some() && actual.is_some() && requested != actual
         };
         if differ(&request.protocol_type, &self.protocol_type)
             || differ(&request.protocol_name, &self.protocol_name)
@@ -57,7 +57,7 @@ impl ClassicGroup {
         }
     }
 
-    fn synced(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
+    fn mark_synced(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         self.pending_sync.remove(member_id);
         if self.pending_sync.is_empty() {
             context.cancel(&Timer::Sync(self.id.clone()));
@@ -87,15 +87,15 @@ impl ClassicGroup {
         });
         let assignment: BTreeMap<Str, Bytes> = assigned.collect();
         let record = self.to_record(|m| assignment.get(&m.id).cloned().unwrap_or_default());
-        let after = FollowUp::Assigned {
+        let follow_up = FollowUp::Assigned {
             generation: self.generation,
             assignment,
         };
-        Some(Write::new(vec![record]).without_replay().after(after))
+        Some(Write::new(vec![record]).without_replay().follow_up(follow_up))
     }
 
     /// Handles the result of writing a generation's assignment, which may be stale by now.
-    pub(crate) fn assigned(
+    pub(crate) fn on_assignment_written(
         &mut self,
         generation: i32,
         assignment: &BTreeMap<Str, Bytes>,
@@ -115,7 +115,7 @@ impl ClassicGroup {
             member.assignment = assignment.get(&member.id).cloned().unwrap_or_default();
         }
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
-            let response = self.assignment_of(&member_id);
+            let response = self.sync_response(&member_id);
             if self.respond_to_sync(&member_id, context, || response) {
                 // Session timeouts were ignored while the member waited.
                 self.reschedule_session(&member_id, context);
@@ -139,7 +139,7 @@ impl ClassicGroup {
         }
     }
 
-    fn assignment_of(&self, member_id: &Str) -> SyncGroupResponse {
+    fn sync_response(&self, member_id: &Str) -> SyncGroupResponse {
         let member = self.members.get(member_id);
         SyncGroupResponse {
             protocol_type: self.protocol_type.clone(),

@@ -30,8 +30,8 @@ pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: 
     let mut owned = OwnedPartitions::new();
     for topic in topics {
         let epochs = topic.assignment_epochs.unwrap_or_default();
-        let whole = epochs.len() == topic.partitions.len();
-        let epoch = |i: usize| if whole { epochs[i] } else { default };
+        let has_epochs = epochs.len() == topic.partitions.len();
+        let epoch = |i: usize| if has_epochs { epochs[i] } else { default };
         let partitions = topic.partitions.iter().enumerate();
         let partitions: BTreeMap<i32, i32> = partitions.map(|(i, &p)| (p, epoch(i))).collect();
         if !partitions.is_empty() {
@@ -86,7 +86,7 @@ pub(crate) fn overlaps(reported: Option<&ReportedPartitions>, owned: &OwnedParti
 }
 
 /// Whether `reported` is a subset of `owned`. A member that reports nothing may own anything.
-pub(crate) fn is_within(reported: Option<&ReportedPartitions>, owned: &OwnedPartitions) -> bool {
+pub(crate) fn is_subset(reported: Option<&ReportedPartitions>, owned: &OwnedPartitions) -> bool {
     let Some(reported) = reported else {
         return false;
     };

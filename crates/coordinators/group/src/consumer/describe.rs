@@ -9,7 +9,7 @@ impl ConsumerGroups {
     pub(crate) fn describe(&self, group: &ConsumerGroup) -> DescribedGroup {
         let assignor = group.preferred_assignor();
         let default = || Str::copy(self.default_assignor().name());
-        let members = group.in_order().map(|member| {
+        let members = group.members_in_order().map(|member| {
             let target = group.targets.get(&member.id).cloned().unwrap_or_default();
             member.describe(&target, &*self.topics)
         });

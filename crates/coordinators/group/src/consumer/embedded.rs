@@ -38,17 +38,17 @@ pub(crate) struct Subscription {
 impl Subscription {
     /// Copies the retained data out of the input.
     pub(crate) fn read(metadata: &Bytes, topics: &dyn Topics) -> Result<Subscription, EmbeddedError> {
-        let read: ConsumerProtocolSubscription = read(metadata)?;
-        let owned = read.owned_partitions.into_iter().filter_map(|owned| {
+        let decoded: ConsumerProtocolSubscription = read(metadata)?;
+        let owned = decoded.owned_partitions.into_iter().filter_map(|owned| {
             Some(TopicPartitions {
                 topic_id: topics.id(&owned.topic)?,
                 partitions: owned.partitions,
             })
         });
         Ok(Subscription {
-            topics: read.topics.iter().map(Str::detached).collect(),
+            topics: decoded.topics.iter().map(Str::detached).collect(),
             owned: owned.collect(),
-            rack_id: read.rack_id.map(|rack| rack.detached()),
+            rack_id: decoded.rack_id.map(|rack| rack.detached()),
         })
     }
 }
@@ -62,11 +62,11 @@ pub(crate) fn read_assignment(
     if assignment.is_empty() {
         return Ok(partitions);
     }
-    let read: ConsumerProtocolAssignment = read(assignment)?;
-    if read.user_data.is_some_and(|data| !data.is_empty()) {
+    let decoded: ConsumerProtocolAssignment = read(assignment)?;
+    if decoded.user_data.is_some_and(|data| !data.is_empty()) {
         return Err(EmbeddedError::CustomAssignor);
     }
-    for assigned in read.assigned_partitions {
+    for assigned in decoded.assigned_partitions {
         if let Some(id) = topics.id(&assigned.topic)
             && !assigned.partitions.is_empty()
         {
@@ -98,13 +98,13 @@ pub(crate) fn write_assignment(
 }
 
 /// A member's owned partitions, for [`write_assignment`].
-pub(crate) fn of_owned(owned: &OwnedPartitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
+pub(crate) fn owned_by_topic(owned: &OwnedPartitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = owned.iter();
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect()))
 }
 
 /// A member's target, for [`write_assignment`].
-pub(crate) fn of_target(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
+pub(crate) fn target_by_topic(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = target.iter();
     topics.map(|(id, partitions)| (*id, partitions.iter().copied().collect()))
 }

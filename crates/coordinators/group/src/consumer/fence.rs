@@ -26,13 +26,13 @@ impl ConsumerGroups {
         let mut change = GroupChange {
             group: group.clone(),
             records: Vec::new(),
-            resolve: None,
-            upgrades: false,
+            regexes_to_resolve: None,
+            is_upgrade: false,
         };
         for member in members {
             change.remove(&member.id);
         }
-        let regexes = group.regexes_only_of(members);
+        let regexes = group.regexes_unused_without(members);
         for regex in &regexes {
             let record = ConsumerRecord::Regex(regex.clone(), None);
             change.records.push(group.record(record));
@@ -113,21 +113,21 @@ impl GroupChange {
 
 impl ConsumerGroup {
     /// The tombstones that delete the group. `renamed`: a member that already has a new id.
-    pub(crate) fn end(&self, renamed: Option<(&Str, &Str)>, records: &mut Vec<GroupRecord>) {
+    pub(crate) fn push_tombstones(&self, renamed: Option<(&Str, &Str)>, records: &mut Vec<GroupRecord>) {
         let name = |id: &Str| match renamed {
             Some((old, new)) if old == id => new.clone(),
             _ => id.clone(),
         };
         let ids: Vec<Str> = self.members.keys().map(name).collect();
-        let each = |of: fn(Str) -> ConsumerRecord| {
+        let per_member = |to_record: fn(Str) -> ConsumerRecord| {
             ids.iter()
-                .map(move |id| self.record(of(id.clone())))
+                .map(move |id| self.record(to_record(id.clone())))
                 .collect::<Vec<_>>()
         };
-        records.extend(each(|id| ConsumerRecord::Current(id, None)));
-        records.extend(each(|id| ConsumerRecord::Target(id, None)));
+        records.extend(per_member(|id| ConsumerRecord::Current(id, None)));
+        records.extend(per_member(|id| ConsumerRecord::Target(id, None)));
         records.push(self.record(ConsumerRecord::TargetMetadata(None)));
-        records.extend(each(|id| ConsumerRecord::Member(id, None)));
+        records.extend(per_member(|id| ConsumerRecord::Member(id, None)));
         for regex in self.resolved.keys() {
             records.push(self.record(ConsumerRecord::Regex(regex.clone(), None)));
         }
@@ -137,7 +137,7 @@ impl ConsumerGroup {
 }
 
 /// A static member that leaves temporarily keeps its partitions, and its replacement may commit for them.
-pub(crate) fn away(member: ConsumerMember) -> ConsumerMember {
+pub(crate) fn temporarily_left(member: ConsumerMember) -> ConsumerMember {
     let mut assigned = OwnedPartitions::clone(&member.assigned);
     for epoch in assigned
         .values_mut()

@@ -181,7 +181,7 @@ impl ConsumerGroup {
     }
 
     /// The members in Kafka's iteration order, which determines which member keeps a partition.
-    pub(crate) fn in_order(&self) -> impl Iterator<Item = &Arc<ConsumerMember>> {
+    pub(crate) fn members_in_order(&self) -> impl Iterator<Item = &Arc<ConsumerMember>> {
         self.order.iter().filter_map(|id| self.members.get(id))
     }
 
@@ -232,8 +232,8 @@ impl ConsumerGroup {
         new: Option<&ConsumerMember>,
     ) -> Counts {
         let mut counts = self.assignors.clone();
-        count(&mut counts, old.and_then(|m| m.assignor.as_ref()), false);
-        count(&mut counts, new.and_then(|m| m.assignor.as_ref()), true);
+        update_count(&mut counts, old.and_then(|m| m.assignor.as_ref()), false);
+        update_count(&mut counts, new.and_then(|m| m.assignor.as_ref()), true);
         counts
     }
 
@@ -243,12 +243,12 @@ impl ConsumerGroup {
         new: Option<&ConsumerMember>,
     ) -> Counts {
         let mut counts = self.regexes.clone();
-        count(
+        update_count(
             &mut counts,
             old.and_then(ConsumerMember::subscribed_regex),
             false,
         );
-        count(
+        update_count(
             &mut counts,
             new.and_then(ConsumerMember::subscribed_regex),
             true,
@@ -293,7 +293,7 @@ impl ConsumerGroup {
     }
 
     /// The regular expressions that become unused when these members leave.
-    pub(crate) fn regexes_only_of(&self, members: &[Arc<ConsumerMember>]) -> BTreeSet<Str> {
+    pub(crate) fn regexes_unused_without(&self, members: &[Arc<ConsumerMember>]) -> BTreeSet<Str> {
         let mut counts: BTreeMap<&Str, usize> = BTreeMap::new();
         for regex in members
             .iter()
@@ -301,8 +301,8 @@ impl ConsumerGroup {
         {
             *counts.entry(regex).or_default() += 1;
         }
-        let all = |(regex, count): &(&Str, usize)| self.regexes.get(*regex) == Some(count);
-        let unused = counts.into_iter().filter(all);
+        let is_unused = |(regex, count): &(&Str, usize)| self.regexes.get(*regex) == Some(count);
+        let unused = counts.into_iter().filter(is_unused);
         unused.map(|(regex, _)| regex.clone()).collect()
     }
 
@@ -356,14 +356,14 @@ impl ConsumerGroup {
         self.share_topics(&mut member, old.as_deref());
         self.count_member(old.as_deref(), Some(&member));
         if let Some(old) = &old {
-            self.give_back(&old.assigned, old.epoch);
-            self.give_back(&old.pending_revocation, old.epoch);
+            self.release_partitions(&old.assigned, old.epoch);
+            self.release_partitions(&old.pending_revocation, old.epoch);
             if let Some(instance_id) = &old.instance_id {
                 self.static_members.remove(instance_id);
             }
         }
-        self.take(&member.assigned, member.epoch);
-        self.take(&member.pending_revocation, member.epoch);
+        self.claim_partitions(&member.assigned, member.epoch);
+        self.claim_partitions(&member.pending_revocation, member.epoch);
         if let Some(instance_id) = &member.instance_id {
             self.static_members
                 .insert(instance_id.clone(), member.id.clone());
@@ -376,8 +376,8 @@ impl ConsumerGroup {
 
     /// Members usually subscribe to the same topics, so equal sets share one allocation.
     fn share_topics(&self, member: &mut ConsumerMember, old: Option<&ConsumerMember>) {
-        let some = self.members.values().next().map(|some| &some.topics);
-        let known = old.map(|old| &old.topics).into_iter().chain(some);
+        let sample = self.members.values().next().map(|sample| &sample.topics);
+        let known = old.map(|old| &old.topics).into_iter().chain(sample);
         if let Some(same) = known.into_iter().find(|topics| **topics == member.topics) {
             member.topics = same.clone();
         }
@@ -389,8 +389,8 @@ impl ConsumerGroup {
         };
         Arc::make_mut(&mut self.order).remove(id);
         self.count_member(Some(&old), None);
-        self.give_back(&old.assigned, old.epoch);
-        self.give_back(&old.pending_revocation, old.epoch);
+        self.release_partitions(&old.assigned, old.epoch);
+        self.release_partitions(&old.pending_revocation, old.epoch);
         if let Some(instance_id) = &old.instance_id {
             self.static_members.remove(instance_id);
         }
@@ -407,11 +407,11 @@ impl ConsumerGroup {
                 count_names(&mut self.subscriptions, &new.topics, true);
             }
         }
-        for (member, present) in [(old, false), (new, true)] {
+        for (member, increment) in [(old, false), (new, true)] {
             let Some(classic) = member.and_then(|member| member.classic.as_ref()) else {
                 continue;
             };
-            self.classic_members = if present {
+            self.classic_members = if increment {
                 self.classic_members + 1
             } else {
                 self.classic_members.saturating_sub(1)
@@ -422,13 +422,13 @@ impl ConsumerGroup {
                 .map(|p| &p.name)
                 .collect();
             for name in names {
-                count(&mut self.classic_protocols, Some(name), present);
+                update_count(&mut self.classic_protocols, Some(name), increment);
             }
         }
     }
 
     /// A partition is free only if no other member has taken it since.
-    fn give_back(&mut self, owned: &OwnedPartitions, epoch: i32) {
+    fn release_partitions(&mut self, owned: &OwnedPartitions, epoch: i32) {
         for (&topic, partitions) in owned {
             for &partition in partitions.keys() {
                 if self.partition_epochs.get(&(topic, partition)) == Some(&epoch) {
@@ -438,7 +438,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn take(&mut self, owned: &OwnedPartitions, epoch: i32) {
+    fn claim_partitions(&mut self, owned: &OwnedPartitions, epoch: i32) {
         for (&topic, partitions) in owned {
             for &partition in partitions.keys() {
                 self.partition_epochs.insert((topic, partition), epoch);
@@ -454,8 +454,8 @@ impl ConsumerGroup {
         let old = old.unwrap_or_default();
         let new = value.unwrap_or_default();
         let has = |set: &Partitions, topic, partition: &i32| {
-            let of: Option<&BTreeSet<i32>> = set.get(topic);
-            of.is_some_and(|partitions| partitions.contains(partition))
+            let partitions: Option<&BTreeSet<i32>> = set.get(topic);
+            partitions.is_some_and(|partitions| partitions.contains(partition))
         };
         for (topic, partitions) in old.iter() {
             for partition in partitions.iter().filter(|p| !has(&new, topic, p)) {
@@ -484,27 +484,27 @@ impl ConsumerGroup {
 
     /// Panics if an invariant is broken. For tests.
     #[doc(hidden)]
-    pub fn check(&self) {
-        let mut again = ConsumerGroup::new(self.id.clone());
+    pub fn check_invariants(&self) {
+        let mut rebuilt = ConsumerGroup::new(self.id.clone());
         for member in self.members.values() {
-            again.put_member(ConsumerMember::clone(member));
+            rebuilt.put_member(ConsumerMember::clone(member));
         }
         for (id, target) in &self.targets {
-            again.put_target(id.clone(), Some(Partitions::clone(target)));
+            rebuilt.put_target(id.clone(), Some(Partitions::clone(target)));
         }
         for (regex, resolved) in &self.resolved {
-            again.put_resolved(regex.clone(), Some(ResolvedRegex::clone(resolved)));
+            rebuilt.put_resolved(regex.clone(), Some(ResolvedRegex::clone(resolved)));
         }
-        assert_eq!(again.static_members, self.static_members);
-        assert_eq!(again.subscriptions, self.subscriptions);
-        assert_eq!(again.regexes, self.regexes);
-        assert_eq!(again.assignors, self.assignors);
+        assert_eq!(rebuilt.static_members, self.static_members);
+        assert_eq!(rebuilt.subscriptions, self.subscriptions);
+        assert_eq!(rebuilt.regexes, self.regexes);
+        assert_eq!(rebuilt.assignors, self.assignors);
         let ordered: BTreeSet<&Str> = self.order.iter().collect();
         assert!(ordered.into_iter().eq(self.members.keys()));
         assert_eq!(self.order.iter().count(), self.members.len());
-        assert_eq!(again.classic_members, self.classic_members);
-        assert_eq!(again.classic_protocols, self.classic_protocols);
-        assert_eq!(again.partition_epochs, self.partition_epochs);
+        assert_eq!(rebuilt.classic_members, self.classic_members);
+        assert_eq!(rebuilt.classic_protocols, self.classic_protocols);
+        assert_eq!(rebuilt.partition_epochs, self.partition_epochs);
         let mut owners: BTreeMap<(Uuid, i32), &Str> = BTreeMap::new();
         for member in self.members.values() {
             for owned in [&member.assigned, &member.pending_revocation] {
@@ -537,26 +537,26 @@ fn preferred(counts: &[(Str, usize)]) -> Option<Str> {
     first.map(|(name, _)| name.clone())
 }
 
-fn count(counts: &mut Counts, name: Option<&Str>, present: bool) {
+fn update_count(counts: &mut Counts, name: Option<&Str>, increment: bool) {
     let Some(name) = name else {
         return;
     };
-    let now = counts.get(name).copied().unwrap_or(0);
-    let now = if present {
-        now + 1
+    let count = counts.get(name).copied().unwrap_or(0);
+    let count = if increment {
+        count + 1
     } else {
-        now.saturating_sub(1)
+        count.saturating_sub(1)
     };
-    match now {
+    match count {
         0 => counts.remove(name),
-        now => counts.insert(name.clone(), now),
+        count => counts.insert(name.clone(), count),
     };
 }
 
-pub(crate) fn count_names(topics: &mut Subscriptions, names: &BTreeSet<Str>, present: bool) {
+pub(crate) fn count_names(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
     for name in names {
-        change(topics, name, |subscribers| {
-            subscribers.names = if present {
+        update_subscribers(topics, name, |subscribers| {
+            subscribers.names = if increment {
                 subscribers.names + 1
             } else {
                 subscribers.names.saturating_sub(1)
@@ -565,10 +565,10 @@ pub(crate) fn count_names(topics: &mut Subscriptions, names: &BTreeSet<Str>, pre
     }
 }
 
-pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, present: bool) {
+pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, increment: bool) {
     for name in names {
-        change(topics, name, |subscribers| {
-            subscribers.regexes = if present {
+        update_subscribers(topics, name, |subscribers| {
+            subscribers.regexes = if increment {
                 subscribers.regexes + 1
             } else {
                 subscribers.regexes.saturating_sub(1)
@@ -577,7 +577,7 @@ pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, pre
     }
 }
 
-fn change(topics: &mut Subscriptions, name: &Str, change: impl FnOnce(&mut Subscribers)) {
+fn update_subscribers(topics: &mut Subscriptions, name: &Str, change: impl FnOnce(&mut Subscribers)) {
     let mut subscribers = topics.get(name).copied().unwrap_or_default();
     change(&mut subscribers);
     if subscribers == Subscribers::default() {

@@ -8,14 +8,14 @@ use milena_base::{Uuid, reached};
 use milena_coordinator::RequestContext;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 
-use crate::consumer::assignment::{self, Partitions, ReportedPartitions, is_within};
+use crate::consumer::assignment::{self, Partitions, ReportedPartitions, is_subset};
 use crate::consumer::group::{ConsumerGroup, Subscriptions};
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
 use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous};
 use crate::consumer::{FollowUp, ConsumerGroups, Refusal, ResolveRegexes, Write};
 pub(crate) use crate::kind::JOIN_EPOCH;
-use crate::kind::{check_group_size, instance_in_use, unknown_member, wrong_epoch, wrong_instance};
+use crate::kind::{check_group_size, instance_in_use, unknown_member, fenced_epoch, instance_mismatch};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
@@ -24,9 +24,9 @@ pub(crate) struct GroupChange {
     pub(crate) group: Arc<ConsumerGroup>,
     pub(crate) records: Vec<GroupRecord>,
     /// Regular expressions to resolve once this is committed.
-    pub(crate) resolve: Option<BTreeSet<Str>>,
+    pub(crate) regexes_to_resolve: Option<BTreeSet<Str>>,
     /// Whether the change upgrades a classic group.
-    pub(crate) upgrades: bool,
+    pub(crate) is_upgrade: bool,
 }
 
 /// A member before and after a request, and its reported partitions.
@@ -50,11 +50,11 @@ impl ConsumerGroups {
     pub(crate) fn heartbeat(
         &mut self,
         change: &mut GroupChange,
-        context: &RequestContext,
+        request_context: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
     ) -> Result<(ConsumerMember, ConsumerMember), Refusal> {
-        let joins = request.member_epoch == JOIN_EPOCH;
+        let is_joining = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_ref();
         self.check_group_size(&change.group, &request.member_id, instance_id)?;
         let member_id = if request.member_id.is_empty() {
@@ -64,32 +64,32 @@ impl ConsumerGroups {
         };
         let reported = request.topic_partitions.as_deref();
         let old = match instance_id {
-            None => dynamic_member(&change.group, &member_id, joins)?,
-            Some(instance_id) => static_member(change, &member_id, instance_id, joins, false)?,
+            None => dynamic_member(&change.group, &member_id, is_joining)?,
+            Some(instance_id) => static_member(change, &member_id, instance_id, is_joining, false)?,
         };
         check_epoch(&old, request.member_epoch, reported)?;
-        let new = updated_member(&old, context, request);
-        let changed = MemberChange {
+        let new = updated_member(&old, request_context, request);
+        let update = MemberChange {
             old: &old,
             new,
             reported,
         };
-        let noted = self.note(change, &changed, context)?;
-        let new = self.advance(change, &changed, &noted, context)?;
+        let epoch_update = self.record_member_change(change, &update, context)?;
+        let new = self.assign_and_reconcile(change, &update, &epoch_update, context)?;
         Ok((old, new))
     }
 
-    pub(crate) fn write_of(&mut self, change: GroupChange, context: &RequestContext) -> Write {
+    pub(crate) fn build_write(&mut self, change: GroupChange, request_context: &RequestContext) -> Write {
         let write = Write::new(change.records);
-        let Some(regexes) = change.resolve else {
+        let Some(regexes) = change.regexes_to_resolve else {
             return write;
         };
         let group = change.group.id.clone();
-        self.watch.resolving.insert(group.clone());
-        write.after(FollowUp::ResolveRegexes(ResolveRegexes {
+        self.cache.resolving.insert(group.clone());
+        write.follow_up(FollowUp::ResolveRegexes(ResolveRegexes {
             group,
             regexes,
-            authorizer: context.authorizer.clone(),
+            authorizer: request_context.authorizer.clone(),
         }))
     }
 
@@ -102,9 +102,9 @@ impl ConsumerGroups {
     ) -> ConsumerGroupHeartbeatResponse {
         let subscribes =
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
-        let whole =
+        let is_full_request =
             request.rebalance_timeout_ms != -1 && subscribes && request.topic_partitions.is_some();
-        let send_assignment = request.member_epoch == JOIN_EPOCH || whole || old.assigned != new.assigned;
+        let send_assignment = request.member_epoch == JOIN_EPOCH || is_full_request || old.assigned != new.assigned;
         ConsumerGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch,
@@ -120,21 +120,21 @@ impl ConsumerGroups {
         member_id: &str,
         instance_id: Option<&Str>,
     ) -> Result<(), Refusal> {
-        let returns = instance_id.is_some_and(|id| group.static_members.contains_key(id));
-        let is_known = returns || group.member(member_id).is_some();
+        let is_returning = instance_id.is_some_and(|id| group.static_members.contains_key(id));
+        let is_known = is_returning || group.member(member_id).is_some();
         let max = self.config.consumer.members_max;
         check_group_size("consumer", group.members.len(), max, is_known)
     }
 
     /// Writes the records for a member's change and bumps the group epoch if necessary.
-    pub(crate) fn note(
+    pub(crate) fn record_member_change(
         &mut self,
         change: &mut GroupChange,
-        changed: &MemberChange<'_>,
+        update: &MemberChange<'_>,
         context: &mut ShardContext<'_>,
     ) -> Result<EpochUpdate, Refusal> {
         let group = change.group.clone();
-        let (old, new) = (changed.old, &changed.new);
+        let (old, new) = (update.old, &update.new);
         if old != new {
             let value = Box::new(new.to_metadata());
             let record = ConsumerRecord::Member(new.id.clone(), Some(value));
@@ -161,20 +161,20 @@ impl ConsumerGroups {
     }
 
     /// Computes a new target if one is due, then reconciles the member and returns it.
-    pub(crate) fn advance(
+    pub(crate) fn assign_and_reconcile(
         &mut self,
         change: &mut GroupChange,
-        changed: &MemberChange<'_>,
-        noted: &EpochUpdate,
+        update: &MemberChange<'_>,
+        epoch_update: &EpochUpdate,
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, Refusal> {
-        let (epoch, partitions) = self.update_target(change, changed, noted, context);
+        let (epoch, partitions) = self.update_target(change, update, epoch_update, context);
         let target = Target {
             epoch,
             partitions: &partitions,
-            subscription_changed: noted.subscription_changed,
+            subscription_changed: epoch_update.subscription_changed,
         };
-        self.reconcile(change, &changed.new, &target, changed.reported, context)
+        self.reconcile(change, &update.new, &target, update.reported, context)
     }
 
     fn preference_changed(
@@ -187,9 +187,9 @@ impl ConsumerGroups {
             return false;
         }
         let default = || Str::copy(self.default_assignor().name());
-        let now = group.preferred_assignor().unwrap_or_else(default);
+        let current = group.preferred_assignor().unwrap_or_else(default);
         let next = group.preferred_assignor_with(old, new);
-        next.unwrap_or_else(default) != now
+        next.unwrap_or_else(default) != current
     }
 
     /// Bumps the group epoch on changes. Topic metadata is checked only if it may have changed.
@@ -232,29 +232,29 @@ impl ConsumerGroups {
     fn update_target(
         &self,
         change: &mut GroupChange,
-        changed: &MemberChange<'_>,
-        noted: &EpochUpdate,
+        update: &MemberChange<'_>,
+        epoch_update: &EpochUpdate,
         context: &ShardContext<'_>,
     ) -> (i32, Arc<Partitions>) {
         let group = change.group.clone();
-        let (old, new, epoch) = (changed.old, &changed.new, noted.epoch);
+        let (old, new, epoch) = (update.old, &update.new, epoch_update.epoch);
         if group.assignment_epoch >= epoch || !self.may_assign(&group, context) {
             let target = group.target_of(&new.id, new.instance_id.as_ref());
             return (group.assignment_epoch, target);
         }
         let preferred = group.preferred_assignor_with(old, new);
-        let preferred = preferred.and_then(|name| crate::assignor::Assignor::named(&name));
-        let targeting = TargetAssignmentBuilder {
+        let preferred = preferred.and_then(|name| crate::assignor::Assignor::from_name(&name));
+        let builder = TargetAssignmentBuilder {
             group: &group,
             topics: &*self.topics,
             epoch,
-            homogeneous: noted.homogeneous.unwrap_or_else(|| {
+            homogeneous: epoch_update.homogeneous.unwrap_or_else(|| {
                 is_homogeneous(&group.regexes, &group.subscriptions, group.members.len())
             }),
             assignor: preferred.unwrap_or_else(|| self.default_assignor()),
             now: context.now,
         };
-        let target = targeting.assign(new, &mut change.records);
+        let target = builder.assign(new, &mut change.records);
         (epoch, target)
     }
 
@@ -273,7 +273,7 @@ impl ConsumerGroups {
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, Refusal> {
         let group = change.group.clone();
-        let reconciling = Reconciler {
+        let reconciler = Reconciler {
             group: &group,
             topics: &*self.topics,
             target_epoch: target.epoch,
@@ -281,7 +281,7 @@ impl ConsumerGroups {
             subscription_changed: target.subscription_changed,
             reported,
         };
-        let next = reconciling.step(member)?;
+        let next = reconciler.step(member)?;
         if next == *member {
             return Ok(next);
         }
@@ -301,8 +301,8 @@ impl ConsumerGroups {
 
     /// The hash of the topics that exist.
     pub(crate) fn metadata_hash(&mut self, subscriptions: &Subscriptions) -> i64 {
-        let seen = &mut self.watch.seen;
-        seen.metadata_hash(&*self.topics, subscriptions.keys())
+        let hashes = &mut self.cache.metadata;
+        hashes.metadata_hash(&*self.topics, subscriptions.keys())
     }
 }
 
@@ -329,10 +329,10 @@ impl ConsumerGroup {
 /// Updates a member from a request. Omitted fields keep their values.
 fn updated_member(
     old: &ConsumerMember,
-    context: &RequestContext,
+    request_context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> ConsumerMember {
-    let or = |new: &Option<Str>, old: &Option<Str>| match new {
+    let or_previous = |new: &Option<Str>, old: &Option<Str>| match new {
         Some(new) => Some(new.detached()),
         None => old.clone(),
     };
@@ -345,17 +345,17 @@ fn updated_member(
         }
     });
     ConsumerMember {
-        instance_id: or(&request.instance_id, &old.instance_id),
-        rack_id: or(&request.rack_id, &old.rack_id),
+        instance_id: or_previous(&request.instance_id, &old.instance_id),
+        rack_id: or_previous(&request.rack_id, &old.rack_id),
         rebalance_timeout_ms: match request.rebalance_timeout_ms {
             -1 => old.rebalance_timeout_ms,
             timeout => timeout,
         },
-        assignor: or(&request.server_assignor, &old.assignor),
+        assignor: or_previous(&request.server_assignor, &old.assignor),
         topics: topics.unwrap_or_else(|| old.topics.clone()),
-        regex: or(&request.subscribed_topic_regex, &old.regex),
-        client_id: context.client_id.detached(),
-        client_host: context.host(),
+        regex: or_previous(&request.subscribed_topic_regex, &old.regex),
+        client_id: request_context.client_id.detached(),
+        client_host: request_context.host(),
         classic: None,
         ..old.clone()
     }
@@ -364,11 +364,11 @@ fn updated_member(
 pub(crate) fn dynamic_member(
     group: &ConsumerGroup,
     member_id: &Str,
-    joins: bool,
+    is_joining: bool,
 ) -> Result<ConsumerMember, Refusal> {
     match group.member(member_id) {
         Some(member) => Ok(ConsumerMember::clone(member)),
-        None if joins => Ok(ConsumerMember::new(member_id.clone())),
+        None if is_joining => Ok(ConsumerMember::new(member_id.clone())),
         None => unknown_member(member_id, &group.id),
     }
 }
@@ -379,12 +379,12 @@ pub(crate) fn static_member(
     change: &mut GroupChange,
     member_id: &Str,
     instance_id: &Str,
-    joins: bool,
+    is_joining: bool,
     classic: bool,
 ) -> Result<ConsumerMember, Refusal> {
     let group = change.group.clone();
     let existing = group.static_member(instance_id);
-    if !joins {
+    if !is_joining {
         return known_static_member(existing, member_id, instance_id);
     }
     let Some(existing) = existing else {
@@ -411,7 +411,7 @@ pub(crate) fn known_static_member(
 ) -> Result<ConsumerMember, Refusal> {
     match existing {
         Some(existing) if existing.id == *member_id => Ok(ConsumerMember::clone(existing)),
-        other => wrong_instance(instance_id, other.map(|other| &other.id)),
+        other => instance_mismatch(instance_id, other.map(|other| &other.id)),
     }
 }
 
@@ -421,13 +421,13 @@ fn check_epoch(
     epoch: i32,
     reported: Option<&ReportedPartitions>,
 ) -> Result<(), Refusal> {
-    let late = epoch == member.previous_epoch && is_within(reported, &member.assigned);
+    let missed_response = epoch == member.previous_epoch && is_subset(reported, &member.assigned);
     if epoch == JOIN_EPOCH || epoch == member.epoch {
         return Ok(());
     }
-    if epoch < member.epoch && late {
+    if epoch < member.epoch && missed_response {
         reached("a member did not hear of its new epoch");
         return Ok(());
     }
-    wrong_epoch(epoch, member.epoch, "partitions")
+    fenced_epoch(epoch, member.epoch, "partitions")
 }

@@ -23,12 +23,12 @@ impl CommitScope<'_> {
         };
         match member.partition_epoch(topic, partition) {
             Some(since) if *epoch >= since => Ok(()),
-            _ => Err(stale(member)),
+            _ => Err(stale_epoch_error(member)),
         }
     }
 }
 
-fn stale(member: &ConsumerMember) -> ErrorCode {
+fn stale_epoch_error(member: &ConsumerMember) -> ErrorCode {
     if member.uses_classic_protocol() {
         ErrorCode::IllegalGeneration
     } else {
@@ -37,7 +37,7 @@ fn stale(member: &ConsumerMember) -> ErrorCode {
 }
 
 impl ConsumerGroup {
-    fn committer(&self, commit: &CommitAttempt<'_>) -> Result<CommitScope<'_>, ErrorCode> {
+    fn commit_scope(&self, commit: &CommitAttempt<'_>) -> Result<CommitScope<'_>, ErrorCode> {
         if commit.skips_member_validation(self.is_empty()) {
             return Ok(CommitScope::Any);
         }
@@ -49,7 +49,7 @@ impl ConsumerGroup {
         }
         match epoch.cmp(&member.epoch) {
             std::cmp::Ordering::Equal => Ok(CommitScope::Any),
-            std::cmp::Ordering::Greater => Err(stale(member)),
+            std::cmp::Ordering::Greater => Err(stale_epoch_error(member)),
             std::cmp::Ordering::Less => Ok(CommitScope::OwnedSince(member, epoch)),
         }
     }
@@ -68,7 +68,7 @@ impl GroupKind for ConsumerGroup {
         self.state().name()
     }
 
-    fn members(&self) -> usize {
+    fn member_count(&self) -> usize {
         self.members.len()
     }
 
@@ -77,11 +77,11 @@ impl GroupKind for ConsumerGroup {
     }
 
     /// Each offset's retention starts at its own commit. Subscribed topics are checked separately.
-    fn offsets_expire_since(&self) -> Option<RetentionStart> {
+    fn retention_start(&self) -> Option<RetentionStart> {
         Some(RetentionStart::Commit)
     }
 
-    fn may_be_forgotten(&self) -> bool {
+    fn may_expire(&self) -> bool {
         self.is_empty()
     }
 
@@ -94,14 +94,14 @@ impl GroupKind for ConsumerGroup {
     }
 
     fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
-        let committer = self.committer(commit)?;
+        let scope = self.commit_scope(commit)?;
         for topic in &commit.request.topics {
             // Requests before v10 and transactional commits carry only topic names.
             let known = Some(topic.topic_id).filter(|id| !id.is_zero());
             let id = known.or_else(|| commit.topics.id(&topic.name));
-            let taken = topic.partitions.iter();
-            for partition in taken.filter(|p| !commit.metadata_too_large(p)) {
-                committer.check(id.unwrap_or(Uuid::ZERO), partition.partition_index)?;
+            let partitions = topic.partitions.iter();
+            for partition in partitions.filter(|p| !commit.metadata_too_large(p)) {
+                scope.check(id.unwrap_or(Uuid::ZERO), partition.partition_index)?;
             }
         }
         Ok(())
@@ -118,11 +118,11 @@ impl GroupKind for ConsumerGroup {
         if epoch == member.epoch {
             Ok(())
         } else {
-            Err(stale(member))
+            Err(stale_epoch_error(member))
         }
     }
 
     fn tombstones(&self, _: &Str, records: &mut Vec<GroupRecord>) {
-        self.end(None, records);
+        self.push_tombstones(None, records);
     }
 }

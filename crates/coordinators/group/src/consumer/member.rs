@@ -110,8 +110,8 @@ impl ConsumerMember {
 
     /// The epoch in which a partition, assigned or pending revocation, was assigned to it.
     pub(crate) fn partition_epoch(&self, topic: Uuid, partition: i32) -> Option<i32> {
-        let of = |owned: &OwnedPartitions| owned.get(&topic)?.get(&partition).copied();
-        of(&self.assigned).or_else(|| of(&self.pending_revocation))
+        let epoch_in = |owned: &OwnedPartitions| owned.get(&topic)?.get(&partition).copied();
+        epoch_in(&self.assigned).or_else(|| epoch_in(&self.pending_revocation))
     }
 
     // Records.
@@ -185,11 +185,11 @@ impl ConsumerMember {
     // Responses.
 
     pub(crate) fn describe(&self, target: &Partitions, names: &dyn Topics) -> describe::Member {
-        let mut has: Partitions = Partitions::new();
+        let mut owned: Partitions = Partitions::new();
         for (topic, epochs) in self.assigned.iter().chain(self.pending_revocation.iter()) {
-            has.entry(*topic).or_default().extend(epochs.keys());
+            owned.entry(*topic).or_default().extend(epochs.keys());
         }
-        let listed = |partitions: &Partitions| {
+        let to_assignment = |partitions: &Partitions| {
             let topics = partitions.iter();
             let topics = topics.map(|(id, set)| (*id, set.iter().copied().collect()));
             assignment::describe(topics.collect::<Vec<_>>().into_iter(), names)
@@ -203,8 +203,8 @@ impl ConsumerMember {
             client_host: self.client_host.clone(),
             subscribed_topic_names: self.topics.iter().cloned().collect(),
             subscribed_topic_regex: self.regex.clone(),
-            assignment: listed(&has),
-            target_assignment: listed(target),
+            assignment: to_assignment(&owned),
+            target_assignment: to_assignment(target),
             member_type: i8::from(!self.uses_classic_protocol()),
         }
     }

@@ -21,7 +21,7 @@ mod reconcile;
 pub mod regex;
 mod regexes;
 mod target;
-mod watch;
+mod topic_cache;
 
 pub use assignment::{OwnedPartitions, Partitions};
 pub use group::{ConsumerGroup, ConsumerState};
@@ -34,7 +34,7 @@ use milena_coordinator::TopicAuthorizer;
 use milena_protocol::Str;
 
 use crate::config::GroupConfig;
-pub(crate) use crate::kind::{Refusal, refuse};
+pub(crate) use crate::kind::{Refusal, reject};
 use crate::record::GroupRecord;
 use crate::topics::Topics;
 
@@ -60,7 +60,7 @@ pub struct ResolveRegexes {
 pub(crate) struct ConsumerGroups {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,
-    watch: watch::TopicCache,
+    cache: topic_cache::TopicCache,
 }
 
 impl ConsumerGroups {
@@ -71,7 +71,7 @@ impl ConsumerGroups {
         ConsumerGroups {
             config,
             topics,
-            watch: watch::TopicCache::default(),
+            cache: topic_cache::TopicCache::default(),
         }
     }
 }

@@ -32,20 +32,20 @@ impl Reconciler<'_> {
         if !self.subscription_changed && member.is_reconciled_to(self.target_epoch) {
             return Ok(member.clone());
         }
-        let waits = match member.state {
+        let is_waiting = match member.state {
             MemberState::Stable => member.epoch == self.target_epoch,
             MemberState::UnrevokedPartitions => overlaps(self.reported, &member.pending_revocation),
             MemberState::UnreleasedPartitions => false,
             MemberState::Unknown => {
                 return if self.reported.is_some_and(<[_]>::is_empty) {
-                    Ok(self.next(member, self.target_epoch))
+                    Ok(self.next_assignment(member, self.target_epoch))
                 } else {
                     Err(ErrorCode::FencedMemberEpoch)
                 };
             }
         };
-        Ok(match waits {
-            false => self.next(member, member.epoch),
+        Ok(match is_waiting {
+            false => self.next_assignment(member, member.epoch),
             true if self.subscription_changed => self.drop_unsubscribed(member),
             true => member.clone(),
         })
@@ -62,7 +62,7 @@ impl Reconciler<'_> {
     /// The target is unchanged, but partitions of unsubscribed topics are revoked immediately.
     fn drop_unsubscribed(&self, member: &ConsumerMember) -> ConsumerMember {
         let subscribed = self.subscribed(member);
-        let (kept, dropped): (OwnedPartitions, OwnedPartitions) = member
+        let (retained, dropped): (OwnedPartitions, OwnedPartitions) = member
             .assigned
             .iter()
             .map(|(topic, partitions)| (*topic, partitions.clone()))
@@ -78,22 +78,22 @@ impl Reconciler<'_> {
         if overlaps(self.reported, &pending) {
             ConsumerMember {
                 state: MemberState::UnrevokedPartitions,
-                assigned: Arc::new(kept),
+                assigned: Arc::new(retained),
                 pending_revocation: Arc::new(pending),
                 ..next
             }
         } else {
             ConsumerMember {
-                assigned: Arc::new(kept),
+                assigned: Arc::new(retained),
                 ..next
             }
         }
     }
 
-    fn next(&self, member: &ConsumerMember, epoch: i32) -> ConsumerMember {
+    fn next_assignment(&self, member: &ConsumerMember, epoch: i32) -> ConsumerMember {
         let subscribed = self.subscribed(member);
         let empty = BTreeSet::new();
-        let mut kept = OwnedPartitions::new();
+        let mut retained = OwnedPartitions::new();
         let mut revoked = OwnedPartitions::new();
         for (topic, partitions) in member.assigned.iter() {
             let target = self
@@ -101,38 +101,38 @@ impl Reconciler<'_> {
                 .get(topic)
                 .filter(|_| subscribed.contains(topic));
             let target = target.unwrap_or(&empty);
-            let (stay, go): (BTreeMap<i32, i32>, BTreeMap<i32, i32>) =
+            let (staying, revoking): (BTreeMap<i32, i32>, BTreeMap<i32, i32>) =
                 partitions.iter().partition(|(p, _)| target.contains(p));
-            put(&mut kept, *topic, stay);
-            put(&mut revoked, *topic, go);
+            insert_non_empty(&mut retained, *topic, staying);
+            insert_non_empty(&mut revoked, *topic, revoking);
         }
         if !revoked.is_empty() && overlaps(self.reported, &revoked) {
             return ConsumerMember {
                 state: MemberState::UnrevokedPartitions,
-                assigned: Arc::new(kept),
+                assigned: Arc::new(retained),
                 pending_revocation: Arc::new(revoked),
                 ..member.clone().at_epoch(epoch)
             };
         }
-        let unreleased = self.take_free(member, &subscribed, &mut kept);
+        let unreleased = self.assign_free(member, &subscribed, &mut retained);
         ConsumerMember {
             state: if unreleased {
                 MemberState::UnreleasedPartitions
             } else {
                 MemberState::Stable
             },
-            assigned: Arc::new(kept),
+            assigned: Arc::new(retained),
             pending_revocation: Arc::default(),
             ..member.clone().at_epoch(self.target_epoch)
         }
     }
 
     /// Adds the free partitions of the target. Returns whether other members still own some of it.
-    fn take_free(
+    fn assign_free(
         &self,
         member: &ConsumerMember,
         subscribed: &BTreeSet<Uuid>,
-        kept: &mut OwnedPartitions,
+        retained: &mut OwnedPartitions,
     ) -> bool {
         let mut unreleased = false;
         let target = self
@@ -142,19 +142,19 @@ impl Reconciler<'_> {
         for (&topic, partitions) in target {
             let pending = member.pending_revocation.get(&topic);
             for &partition in partitions {
-                let has = kept
+                let is_retained = retained
                     .get(&topic)
-                    .is_some_and(|kept| kept.contains_key(&partition));
-                if has {
+                    .is_some_and(|retained| retained.contains_key(&partition));
+                if is_retained {
                     continue;
                 }
-                let taken = self.group.partition_epoch(topic, partition).is_some();
-                let own = pending.is_some_and(|pending| pending.contains_key(&partition));
-                if taken && !own {
+                let has_owner = self.group.partition_epoch(topic, partition).is_some();
+                let is_own = pending.is_some_and(|pending| pending.contains_key(&partition));
+                if has_owner && !is_own {
                     unreleased = true;
                 } else {
-                    let kept = kept.entry(topic).or_default();
-                    kept.insert(partition, self.target_epoch);
+                    let retained = retained.entry(topic).or_default();
+                    retained.insert(partition, self.target_epoch);
                 }
             }
         }
@@ -162,7 +162,7 @@ impl Reconciler<'_> {
     }
 }
 
-fn put(owned: &mut OwnedPartitions, topic: Uuid, partitions: BTreeMap<i32, i32>) {
+fn insert_non_empty(owned: &mut OwnedPartitions, topic: Uuid, partitions: BTreeMap<i32, i32>) {
     if !partitions.is_empty() {
         owned.insert(topic, partitions);
     }

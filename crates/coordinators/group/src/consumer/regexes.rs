@@ -11,7 +11,7 @@ use crate::consumer::group::{ConsumerGroup, count_regex};
 use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
-use crate::consumer::{ConsumerGroups, Refusal, ResolveRegexes, Write, refuse};
+use crate::consumer::{ConsumerGroups, Refusal, ResolveRegexes, Write, reject};
 use crate::record::{ConsumerRecord, ResolvedRegex};
 use crate::context::ShardContext;
 
@@ -41,22 +41,22 @@ impl ConsumerGroups {
         let mut required = false;
         if old.regex != new.regex {
             update.changed = true;
-            let was = old.subscribed_regex();
-            if let Some(was) = was.filter(|was| group.regexes.get(*was) == Some(&1)) {
-                let record = ConsumerRecord::Regex(was.clone(), None);
+            let previous = old.subscribed_regex();
+            if let Some(previous) = previous.filter(|previous| group.regexes.get(*previous) == Some(&1)) {
+                let record = ConsumerRecord::Regex(previous.clone(), None);
                 change.records.push(group.record(record));
             }
             match new.subscribed_regex() {
                 Some(regex) if !group.regexes.contains_key(regex) => {
-                    check(regex)?;
+                    validate_regex(regex)?;
                     required = true;
                 }
                 Some(regex) => update.resolved = group.resolved.contains_key(regex),
-                None => update.resolved = was.is_some(),
+                None => update.resolved = previous.is_some(),
             }
         }
         if required || !group.regexes.is_empty() {
-            change.resolve = self.due_regexes(&group, old, new, required, now);
+            change.regexes_to_resolve = self.due_regexes(&group, old, new, required, now);
         }
         Ok(update)
     }
@@ -69,11 +69,11 @@ impl ConsumerGroups {
         required: bool,
         now: Now,
     ) -> Option<BTreeSet<Str>> {
-        if self.watch.resolving.contains(&group.id) {
+        if self.cache.resolving.contains(&group.id) {
             return None;
         }
-        let some = group.resolved.values().next();
-        let age = some.map_or(i64::MAX, |some| now.ms_after(some.timestamp));
+        let sample = group.resolved.values().next();
+        let age = sample.map_or(i64::MAX, |sample| now.ms_after(sample.timestamp));
         if age <= REFRESH_INTERVAL_MS_MIN {
             return None;
         }
@@ -81,7 +81,7 @@ impl ConsumerGroups {
         let interval = i64::from(self.config.consumer.regex_refresh_interval_ms);
         let due = required
             || regexes.len() != group.resolved.len()
-            || some.map_or(0, |some| some.version) < self.watch.newest_topics
+            || sample.map_or(0, |sample| sample.version) < self.cache.last_new_topic_version
             || age > interval;
         if !due || regexes.is_empty() {
             return None;
@@ -98,7 +98,7 @@ impl ConsumerGroups {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (group_id, regexes) = (&resolve.group, &resolve.regexes);
-        self.watch.resolving.remove(group_id);
+        self.cache.resolving.remove(group_id);
         result.ok()?;
         let group = group?;
         let mut records = Vec::new();
@@ -138,10 +138,10 @@ impl ConsumerGroups {
     }
 }
 
-fn check(regex: &str) -> Result<(), Refusal> {
+fn validate_regex(regex: &str) -> Result<(), Refusal> {
     match Regex::parse(regex) {
         Ok(_) => Ok(()),
-        Err(reason) => refuse(
+        Err(reason) => reject(
             ErrorCode::InvalidRegularExpression,
             format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}."),
         ),

@@ -17,8 +17,8 @@ pub(crate) fn is_homogeneous(regexes: &Counts, topics: &Subscriptions, members: 
     match regexes.values().next() {
         None => topics.values().all(|topic| topic.names == members),
         Some(&users) => {
-            let by_it = |regexes, names| regexes == 1 && names == 0;
-            users == members && topics.values().all(|t| by_it(t.regexes, t.names))
+            let only_by_regex = |regexes, names| regexes == 1 && names == 0;
+            users == members && topics.values().all(|t| only_by_regex(t.regexes, t.names))
         }
     }
 }
@@ -53,17 +53,17 @@ impl TargetAssignmentBuilder<'_> {
         let specs: Vec<MemberSpec> = members
             .all
             .iter()
-            .map(|of| MemberSpec {
-                id: of.id.clone(),
-                instance_id: of.instance_id.clone(),
-                topics: ids.of(self.group.topics_of(of)),
+            .map(|each| MemberSpec {
+                id: each.id.clone(),
+                instance_id: each.instance_id.clone(),
+                topics: ids.resolve(self.group.topics_of(each)),
                 target: self
-                    .old_target(&members, of, member)
+                    .old_target(&members, each, member)
                     .cloned()
                     .unwrap_or_default(),
             })
             .collect();
-        let counts = ids.counts;
+        let counts = ids.partition_counts;
         let spec = GroupSpec {
             members: specs,
             homogeneous: self.homogeneous,
@@ -71,18 +71,18 @@ impl TargetAssignmentBuilder<'_> {
             is_assigned: &|id, partition| self.group.is_in_target(id, partition),
         };
         let targets = self.assignor.assign(&spec);
-        let mut own = Arc::default();
-        let mut targeted: Vec<_> = members.all.iter().zip(targets).collect();
-        targeted.sort_by_key(|(of, _)| &of.id);
-        for (of, target) in targeted {
-            let old = self.old_target(&members, of, member);
+        let mut member_target = Arc::default();
+        let mut assignments: Vec<_> = members.all.iter().zip(targets).collect();
+        assignments.sort_by_key(|(each, _)| &each.id);
+        for (each, target) in assignments {
+            let old = self.old_target(&members, each, member);
             if old.is_none_or(|old| **old != *target) {
                 let value = Some(Partitions::clone(&target));
-                let record = ConsumerRecord::Target(of.id.clone(), value);
+                let record = ConsumerRecord::Target(each.id.clone(), value);
                 records.push(self.group.record(record));
             }
-            if of.id == member.id {
-                own = target;
+            if each.id == member.id {
+                member_target = target;
             }
         }
         let metadata = ConsumerGroupTargetAssignmentMetadataValue {
@@ -91,7 +91,7 @@ impl TargetAssignmentBuilder<'_> {
         };
         let metadata = ConsumerRecord::TargetMetadata(Some(metadata));
         records.push(self.group.record(metadata));
-        own
+        member_target
     }
 
     fn members_with<'a>(&'a self, member: &'a ConsumerMember) -> Members<'a> {
@@ -99,9 +99,9 @@ impl TargetAssignmentBuilder<'_> {
         let instance_id = member.instance_id.as_ref();
         let previous = instance_id.and_then(|id| group.static_members.get(id));
         let replaced = previous.filter(|id| **id != member.id);
-        let stay = group.in_order().filter(|of| Some(&of.id) != replaced);
-        let mut all: Vec<&ConsumerMember> = stay
-            .map(|of| if of.id == member.id { member } else { &**of })
+        let remaining = group.members_in_order().filter(|each| Some(&each.id) != replaced);
+        let mut all: Vec<&ConsumerMember> = remaining
+            .map(|each| if each.id == member.id { member } else { &**each })
             .collect();
         if group.member(&member.id).is_none() {
             all.push(member);
@@ -113,13 +113,13 @@ impl TargetAssignmentBuilder<'_> {
     fn old_target<'a>(
         &'a self,
         members: &Members<'a>,
-        of: &ConsumerMember,
+        member: &ConsumerMember,
         changed: &ConsumerMember,
     ) -> Option<&'a Arc<Partitions>> {
-        if of.id == changed.id {
+        if member.id == changed.id {
             members.target
         } else {
-            self.group.targets.get(&of.id)
+            self.group.targets.get(&member.id)
         }
     }
 }

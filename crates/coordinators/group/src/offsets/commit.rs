@@ -35,7 +35,7 @@ pub(crate) fn commit(
                     value: Some(OffsetCommitValue {
                         topic_id: topic.topic_id,
                         expire_timestamp,
-                        ..committed(partition, now)
+                        ..commit_value(partition, now)
                     }),
                 });
             }
@@ -61,7 +61,7 @@ pub(crate) fn commit(
     (records, response)
 }
 
-fn committed(partition: &OffsetCommitRequestPartition, now: Now) -> OffsetCommitValue {
+fn commit_value(partition: &OffsetCommitRequestPartition, now: Now) -> OffsetCommitValue {
     OffsetCommitValue {
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,

@@ -31,7 +31,7 @@ impl Offsets {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let key = OffsetKey::new(&request.group_id, &topic.name, partition.partition_index);
-                if error.is_none() && self.has(&key) {
+                if error.is_none() && self.contains(&key) {
                     records.push(GroupRecord::offset_tombstone(key));
                 }
                 partitions.push(OffsetDeleteResponsePartition {
@@ -47,7 +47,7 @@ impl Offsets {
         topics
     }
 
-    fn has(&self, key: &OffsetKey) -> bool {
+    fn contains(&self, key: &OffsetKey) -> bool {
         self.table.get(key).is_some() || self.open.contains(key)
     }
 

@@ -17,8 +17,8 @@ impl Offsets {
         wall_ms: i64,
         records: &mut Vec<GroupRecord>,
     ) -> bool {
-        let since = group.offsets_expire_since();
-        let mut left = self.open.has_group(id);
+        let since = group.retention_start();
+        let mut any_remaining = self.open.has_group(id);
         for (key, offset) in self.table.of_group(id) {
             let is_expired = |since| offset.is_expired(since, retention_ms, wall_ms);
             let expired = since.is_some_and(is_expired)
@@ -28,10 +28,10 @@ impl Offsets {
                 reached("a committed offset expires");
                 records.push(GroupRecord::offset_tombstone(key.clone()));
             } else {
-                left = true;
+                any_remaining = true;
             }
         }
-        !left
+        !any_remaining
     }
 }
 

@@ -77,7 +77,7 @@ impl View {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let table = self.table.iter();
         for (key, offset) in table.flat_map(|table| table.of_group(group)) {
-            if !of_topic(offset, known.id(&key.topic).unwrap_or(Uuid::ZERO)) {
+            if !matches_topic_id(offset, known.id(&key.topic).unwrap_or(Uuid::ZERO)) {
                 continue;
             }
             let partition = self.partition(key, Uuid::ZERO);
@@ -94,7 +94,7 @@ impl View {
     }
 
     fn partition(&self, key: &OffsetKey, topic_id: Uuid) -> OffsetFetchResponsePartitions {
-        let none = OffsetFetchResponsePartitions {
+        let no_offset = OffsetFetchResponsePartitions {
             partition_index: key.partition,
             committed_offset: -1,
             committed_leader_epoch: -1,
@@ -104,22 +104,22 @@ impl View {
         if self.open.contains(key) {
             return OffsetFetchResponsePartitions {
                 error_code: ErrorCode::UnstableOffsetCommit.code(),
-                ..none
+                ..no_offset
             };
         }
         match self.table.as_ref().and_then(|table| table.get(key)) {
-            Some(offset) if of_topic(offset, topic_id) => OffsetFetchResponsePartitions {
+            Some(offset) if matches_topic_id(offset, topic_id) => OffsetFetchResponsePartitions {
                 committed_offset: offset.offset,
                 committed_leader_epoch: offset.leader_epoch,
                 metadata: Some(offset.metadata.clone()),
-                ..none
+                ..no_offset
             },
-            _ => none,
+            _ => no_offset,
         }
     }
 }
 
 /// If both sides know the topic id, ignore an offset of a deleted topic with the same name.
-fn of_topic(offset: &CommittedOffset, topic_id: Uuid) -> bool {
+fn matches_topic_id(offset: &CommittedOffset, topic_id: Uuid) -> bool {
     offset.topic_id == topic_id || offset.topic_id.is_zero() || topic_id.is_zero()
 }

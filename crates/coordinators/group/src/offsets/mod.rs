@@ -88,7 +88,7 @@ pub(crate) struct OpenTransactions {
 }
 
 impl OpenTransactions {
-    fn put(&mut self, producer_id: i64, key: OffsetKey, offset: CommittedOffset) {
+    fn insert(&mut self, producer_id: i64, key: OffsetKey, offset: CommittedOffset) {
         let producers = self.producers.entry(key.clone()).or_default();
         producers.insert(producer_id);
         let offsets = self.by_producer.entry(producer_id).or_default();
@@ -159,7 +159,7 @@ impl Offsets {
                 let offset = CommittedOffset::from_record(record_offset, value);
                 match producer_id {
                     -1 => _ = self.table.0.insert(key, offset),
-                    _ => self.open.put(producer_id, key, offset),
+                    _ => self.open.insert(producer_id, key, offset),
                 }
             }
             None => {
@@ -176,7 +176,7 @@ impl Offsets {
             return;
         }
         for (key, offset) in offsets {
-            let newer = |there: &CommittedOffset| there.record_offset >= offset.record_offset;
+            let newer = |existing: &CommittedOffset| existing.record_offset >= offset.record_offset;
             if self.table.get(&key).is_some_and(newer) {
                 reached("an offset was committed since by somebody without a transaction")
             } else {

@@ -19,7 +19,7 @@ use milena_protocol::{
     GroupCoordinatorValue, Str, consumer_group_target_assignment_member_value as target,
 };
 
-use super::{from_topics, to_topics, written};
+use super::{from_topics, to_topics, encode_value};
 use crate::assignor::Partitions;
 
 /// The topics that a regular expression matched when it was last resolved.
@@ -73,10 +73,10 @@ impl ConsumerRecord {
 
     pub(crate) fn encode(&self, group: &Str) -> Result<KeyValue, EncodeError> {
         let value = match self {
-            ConsumerRecord::Metadata(value) => written(value.as_ref()),
-            ConsumerRecord::PartitionMetadata(value) => written(value.as_ref()),
-            ConsumerRecord::Member(_, value) => written(value.as_deref()),
-            ConsumerRecord::TargetMetadata(value) => written(value.as_ref()),
+            ConsumerRecord::Metadata(value) => encode_value(value.as_ref()),
+            ConsumerRecord::PartitionMetadata(value) => encode_value(value.as_ref()),
+            ConsumerRecord::Member(_, value) => encode_value(value.as_deref()),
+            ConsumerRecord::TargetMetadata(value) => encode_value(value.as_ref()),
             ConsumerRecord::Target(_, value) => {
                 let value = value.as_ref().map(|partitions| {
                     let topic = |topic_id, partitions| target::TopicPartition {
@@ -86,11 +86,11 @@ impl ConsumerRecord {
                     let topic_partitions = to_topics(partitions, topic);
                     ConsumerGroupTargetAssignmentMemberValue { topic_partitions }
                 });
-                written(value.as_ref())
+                encode_value(value.as_ref())
             }
-            ConsumerRecord::Current(_, value) => written(value.as_deref()),
+            ConsumerRecord::Current(_, value) => encode_value(value.as_deref()),
             ConsumerRecord::Regex(_, value) => {
-                written(value.as_ref().map(ResolvedRegex::to_record).as_ref())
+                encode_value(value.as_ref().map(ResolvedRegex::to_record).as_ref())
             }
         };
         Ok(KeyValue {
@@ -133,7 +133,7 @@ impl ConsumerRecord {
     }
 
     /// Returns `None` if this is not a consumer group record. All data is copied out of the read buffer.
-    pub(crate) fn parsed(
+    pub(crate) fn parse(
         key: &GroupCoordinatorKey,
         value: &mut Option<GroupCoordinatorValue>,
     ) -> Option<(Str, ConsumerRecord)> {
@@ -151,7 +151,7 @@ impl ConsumerRecord {
             }
             Key::ConsumerGroupMemberMetadata(key) => {
                 let value = take!(value, ConsumerGroupMemberMetadata);
-                let value = value.map(|v| Box::new(own_member(v)));
+                let value = value.map(|v| Box::new(detach_member(v)));
                 let record = ConsumerRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -196,23 +196,23 @@ impl ConsumerRecord {
     }
 }
 
-fn own_member(value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
-    let own = |text: Option<Str>| text.map(|text| text.detached());
+fn detach_member(value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
+    let detach = |text: Option<Str>| text.map(|text| text.detached());
     let topics = value.subscribed_topic_names.iter().map(Str::detached);
     ConsumerGroupMemberMetadataValue {
-        instance_id: own(value.instance_id),
-        rack_id: own(value.rack_id),
+        instance_id: detach(value.instance_id),
+        rack_id: detach(value.rack_id),
         client_id: value.client_id.detached(),
         client_host: value.client_host.detached(),
         subscribed_topic_names: topics.collect(),
-        subscribed_topic_regex: own(value.subscribed_topic_regex),
-        server_assignor: own(value.server_assignor),
-        classic_member_metadata: value.classic_member_metadata.map(own_classic),
+        subscribed_topic_regex: detach(value.subscribed_topic_regex),
+        server_assignor: detach(value.server_assignor),
+        classic_member_metadata: value.classic_member_metadata.map(detach_classic),
         ..value
     }
 }
 
-fn own_classic(classic: ClassicMemberMetadata) -> ClassicMemberMetadata {
+fn detach_classic(classic: ClassicMemberMetadata) -> ClassicMemberMetadata {
     let protocols = classic.supported_protocols.iter();
     let protocols = protocols.map(|protocol| ClassicProtocol {
         name: protocol.name.detached(),

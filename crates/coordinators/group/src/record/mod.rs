@@ -11,7 +11,7 @@ macro_rules! take {
 }
 
 mod consumer;
-mod older;
+mod legacy_versions;
 mod share;
 mod streams;
 mod tasks;
@@ -30,13 +30,13 @@ use milena_protocol::{
 use crate::assignor::Partitions;
 
 pub use consumer::{ConsumerRecord, ResolvedRegex};
-pub(crate) use older::{SeenVersions, ValueVersions};
+pub(crate) use legacy_versions::{SeenVersions, ValueVersions};
 pub use share::{NamedPartitions, ShareAssignment, ShareGroupRecord, ShareTopics};
 pub use streams::{CurrentTasks, StreamsRecord};
 pub(crate) use tasks::to_lists;
 pub use tasks::{MemberTasks, TargetTasks, Task, Tasks};
 pub use topology::RecordedTopology;
-pub(crate) use topology::own as own_subtopology;
+pub(crate) use topology::detach_subtopology;
 
 /// Version of `GroupMetadataValue` that is written.
 const GROUP_METADATA_VERSION: i16 = 3;
@@ -179,7 +179,7 @@ impl GroupRecord {
             other => {
                 let parsed = parse(other.type_id()).map_err(to_message)?;
                 let mut parsed = parsed.map(|(value, _)| value);
-                return Ok(of_modern_group(&other, &mut parsed, value));
+                return Ok(parse_modern_record(&other, &mut parsed, value));
             }
         };
         Ok(Some(parsed))
@@ -189,41 +189,41 @@ impl GroupRecord {
 /// The only value version of consumer, share and streams group records.
 const MODERN_VERSION: i16 = 0;
 
-fn written<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeError>> {
+fn encode_value<M: Message>(value: Option<&M>) -> Option<Result<Bytes, EncodeError>> {
     value.map(|value| encode_versioned(value, MODERN_VERSION))
 }
 
 /// Partitions in the form that records and responses use.
-pub(crate) fn to_topics<T>(of: &Partitions, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Vec<T> {
-    let topics = of.iter();
+pub(crate) fn to_topics<T>(assignment: &Partitions, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Vec<T> {
+    let topics = assignment.iter();
     let topics = topics.map(|(id, partitions)| topic(*id, partitions.iter().copied().collect()));
     topics.collect()
 }
 
 fn from_topics<T>(topics: Vec<T>, parts: impl Fn(T) -> (Uuid, Vec<i32>)) -> Partitions {
-    let mut of = Partitions::new();
+    let mut assignment = Partitions::new();
     for (id, partitions) in topics.into_iter().map(parts) {
         if !partitions.is_empty() {
-            of.entry(id).or_default().extend(partitions);
+            assignment.entry(id).or_default().extend(partitions);
         }
     }
-    of
+    assignment
 }
 
 /// Parses a consumer, share or streams group record. Each type consumes the value only if the key is one of its own.
 /// `raw` is the encoded value.
-fn of_modern_group(
+fn parse_modern_record(
     key: &GroupCoordinatorKey,
     value: &mut Option<GroupCoordinatorValue>,
     raw: Option<&Bytes>,
 ) -> Option<GroupRecord> {
-    if let Some((group, record)) = ConsumerRecord::parsed(key, value) {
+    if let Some((group, record)) = ConsumerRecord::parse(key, value) {
         return Some(GroupRecord::Consumer { group, record });
     }
-    if let Some((group, record)) = ShareGroupRecord::parsed(key, value) {
+    if let Some((group, record)) = ShareGroupRecord::parse(key, value) {
         return Some(GroupRecord::Share { group, record });
     }
-    let (group, record) = StreamsRecord::parsed(key, value, raw)?;
+    let (group, record) = StreamsRecord::parse(key, value, raw)?;
     Some(GroupRecord::Streams { group, record })
 }
 
@@ -233,12 +233,12 @@ fn offset_value((value, _): (GroupCoordinatorValue, i16)) -> Option<OffsetCommit
             metadata: value.metadata.detached(),
             ..value
         }),
-        GroupCoordinatorValue::LegacyOffsetCommit(value) => Some(modern(value)),
+        GroupCoordinatorValue::LegacyOffsetCommit(value) => Some(from_legacy_offset(value)),
         _ => None,
     }
 }
 
-fn modern(value: LegacyOffsetCommitValue) -> OffsetCommitValue {
+fn from_legacy_offset(value: LegacyOffsetCommitValue) -> OffsetCommitValue {
     OffsetCommitValue {
         offset: value.offset,
         metadata: value.metadata.detached(),
@@ -251,11 +251,11 @@ fn classic_value((value, _): (GroupCoordinatorValue, i16)) -> Option<GroupMetada
     let GroupCoordinatorValue::GroupMetadata(value) = value else {
         return None;
     };
-    let own = |text: Option<Str>| text.map(|t| t.detached());
+    let detach = |text: Option<Str>| text.map(|t| t.detached());
     Some(GroupMetadataValue {
         protocol_type: value.protocol_type.detached(),
-        protocol: own(value.protocol),
-        leader: own(value.leader),
+        protocol: detach(value.protocol),
+        leader: detach(value.leader),
         members: value.members.into_iter().map(detached_member).collect(),
         ..value
     })

@@ -17,7 +17,7 @@ use milena_protocol::{
     share_group_target_assignment_member_value as target,
 };
 
-use super::{from_topics, to_topics, written};
+use super::{from_topics, to_topics, encode_value};
 use crate::assignor::Partitions;
 
 /// Partitions of topics, by id, each with the topic's name.
@@ -55,9 +55,9 @@ pub enum ShareGroupRecord {
 impl ShareGroupRecord {
     pub(crate) fn encode(&self, group: &Str) -> Result<KeyValue, EncodeError> {
         let value = match self {
-            ShareGroupRecord::Metadata(value) => written(value.as_ref()),
-            ShareGroupRecord::Member(_, value) => written(value.as_deref()),
-            ShareGroupRecord::TargetMetadata(value) => written(value.as_ref()),
+            ShareGroupRecord::Metadata(value) => encode_value(value.as_ref()),
+            ShareGroupRecord::Member(_, value) => encode_value(value.as_deref()),
+            ShareGroupRecord::TargetMetadata(value) => encode_value(value.as_ref()),
             ShareGroupRecord::Target(_, value) => {
                 let topic = |topic_id, partitions| target::TopicPartition {
                     topic_id,
@@ -65,13 +65,13 @@ impl ShareGroupRecord {
                 };
                 let value = value
                     .as_ref()
-                    .map(|of| ShareGroupTargetAssignmentMemberValue {
-                        topic_partitions: to_topics(of, topic),
+                    .map(|assignment| ShareGroupTargetAssignmentMemberValue {
+                        topic_partitions: to_topics(assignment, topic),
                     });
-                written(value.as_ref())
+                encode_value(value.as_ref())
             }
-            ShareGroupRecord::Current(_, value) => written(value.as_ref().map(to_current).as_ref()),
-            ShareGroupRecord::Topics(value) => written(value.as_deref().map(to_states).as_ref()),
+            ShareGroupRecord::Current(_, value) => encode_value(value.as_ref().map(to_current).as_ref()),
+            ShareGroupRecord::Topics(value) => encode_value(value.as_deref().map(to_states).as_ref()),
         };
         Ok(KeyValue {
             key: self.key(group).encode()?,
@@ -106,7 +106,7 @@ impl ShareGroupRecord {
     }
 
     /// Returns `None` if this is not a share group record. All data is copied out of the read buffer.
-    pub(crate) fn parsed(
+    pub(crate) fn parse(
         key: &GroupCoordinatorKey,
         value: &mut Option<GroupCoordinatorValue>,
     ) -> Option<(Str, ShareGroupRecord)> {
@@ -117,7 +117,7 @@ impl ShareGroupRecord {
                 (&key.group_id, record)
             }
             Key::ShareGroupMemberMetadata(key) => {
-                let value = take!(value, ShareGroupMemberMetadata).map(|v| Box::new(own_member(v)));
+                let value = take!(value, ShareGroupMemberMetadata).map(|v| Box::new(detach_member(v)));
                 let record = ShareGroupRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -128,7 +128,7 @@ impl ShareGroupRecord {
             Key::ShareGroupTargetAssignmentMember(key) => {
                 let topics = take!(value, ShareGroupTargetAssignmentMember);
                 let topics = topics.map(|v| v.topic_partitions);
-                let topics = topics.map(|all| from_topics(all, |t| (t.topic_id, t.partitions)));
+                let topics = topics.map(|topics| from_topics(topics, |t| (t.topic_id, t.partitions)));
                 let record = ShareGroupRecord::Target(key.member_id.detached(), topics);
                 (&key.group_id, record)
             }
@@ -160,7 +160,7 @@ impl ShareGroupRecord {
     }
 }
 
-fn own_member(value: ShareGroupMemberMetadataValue) -> ShareGroupMemberMetadataValue {
+fn detach_member(value: ShareGroupMemberMetadataValue) -> ShareGroupMemberMetadataValue {
     let topics = value.subscribed_topic_names.iter().map(Str::detached);
     ShareGroupMemberMetadataValue {
         rack_id: value.rack_id.map(|rack| rack.detached()),
@@ -170,17 +170,17 @@ fn own_member(value: ShareGroupMemberMetadataValue) -> ShareGroupMemberMetadataV
     }
 }
 
-fn to_current(of: &ShareAssignment) -> ShareGroupCurrentMemberAssignmentValue {
+fn to_current(assignment: &ShareAssignment) -> ShareGroupCurrentMemberAssignmentValue {
     let topic = |topic_id, partitions| current::TopicPartitions {
         topic_id,
         partitions,
     };
     ShareGroupCurrentMemberAssignmentValue {
-        member_epoch: of.epoch,
-        previous_member_epoch: of.previous_epoch,
+        member_epoch: assignment.epoch,
+        previous_member_epoch: assignment.previous_epoch,
         // Always stable: share group members never revoke partitions first.
         state: 0,
-        assigned_partitions: to_topics(&of.partitions, topic),
+        assigned_partitions: to_topics(&assignment.partitions, topic),
     }
 }
 
@@ -193,8 +193,8 @@ fn from_current(value: ShareGroupCurrentMemberAssignmentValue) -> ShareAssignmen
     }
 }
 
-fn to_states(of: &ShareTopics) -> ShareGroupStatePartitionMetadataValue {
-    let listed = |topics: &NamedPartitions| {
+fn to_states(share_topics: &ShareTopics) -> ShareGroupStatePartitionMetadataValue {
+    let to_infos = |topics: &NamedPartitions| {
         let topics = topics.iter();
         let topics = topics.map(|(id, (name, partitions))| states::TopicPartitionsInfo {
             topic_id: *id,
@@ -203,19 +203,19 @@ fn to_states(of: &ShareTopics) -> ShareGroupStatePartitionMetadataValue {
         });
         topics.collect()
     };
-    let deleting = of.deleting.iter().map(|(id, name)| states::TopicInfo {
+    let deleting = share_topics.deleting.iter().map(|(id, name)| states::TopicInfo {
         topic_id: *id,
         topic_name: name.clone(),
     });
     ShareGroupStatePartitionMetadataValue {
-        initializing_topics: listed(&of.initializing),
-        initialized_topics: listed(&of.initialized),
+        initializing_topics: to_infos(&share_topics.initializing),
+        initialized_topics: to_infos(&share_topics.initialized),
         deleting_topics: deleting.collect(),
     }
 }
 
 fn from_states(value: ShareGroupStatePartitionMetadataValue) -> ShareTopics {
-    let named = |topics: Vec<states::TopicPartitionsInfo>| {
+    let from_infos = |topics: Vec<states::TopicPartitionsInfo>| {
         let topics = topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().collect();
             (topic.topic_id, (topic.topic_name.detached(), partitions))
@@ -224,8 +224,8 @@ fn from_states(value: ShareGroupStatePartitionMetadataValue) -> ShareTopics {
     };
     let deleting = value.deleting_topics.iter();
     ShareTopics {
-        initializing: named(value.initializing_topics),
-        initialized: named(value.initialized_topics),
+        initializing: from_infos(value.initializing_topics),
+        initialized: from_infos(value.initialized_topics),
         deleting: deleting
             .map(|topic| (topic.topic_id, topic.topic_name.detached()))
             .collect(),

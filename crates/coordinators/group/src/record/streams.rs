@@ -17,7 +17,7 @@ use milena_protocol::{
 
 use super::tasks::{MemberTasks, TargetTasks, Task, from_lists, to_lists};
 use super::topology::RecordedTopology;
-use super::written;
+use super::encode_value;
 
 /// A member's reconciliation state and current tasks.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,15 +44,15 @@ pub enum StreamsRecord {
 impl StreamsRecord {
     pub(crate) fn encode(&self, group: &Str) -> Result<KeyValue, EncodeError> {
         let value = match self {
-            StreamsRecord::Metadata(value) => written(value.as_ref()),
+            StreamsRecord::Metadata(value) => encode_value(value.as_ref()),
             StreamsRecord::Topology(value) => value.as_ref().map(RecordedTopology::encode),
-            StreamsRecord::Member(_, value) => written(value.as_deref()),
-            StreamsRecord::TargetMetadata(value) => written(value.as_ref()),
+            StreamsRecord::Member(_, value) => encode_value(value.as_deref()),
+            StreamsRecord::TargetMetadata(value) => encode_value(value.as_ref()),
             StreamsRecord::Target(_, value) => {
-                written(value.as_deref().map(to_target_value).as_ref())
+                encode_value(value.as_deref().map(to_target_value).as_ref())
             }
             StreamsRecord::Current(_, value) => {
-                written(value.as_ref().map(to_current_value).as_ref())
+                encode_value(value.as_ref().map(to_current_value).as_ref())
             }
         };
         Ok(KeyValue {
@@ -89,7 +89,7 @@ impl StreamsRecord {
 
     /// Returns `None` if this is not a streams group record. `raw` is the encoded value. All data is copied out of the
     /// read buffer.
-    pub(crate) fn parsed(
+    pub(crate) fn parse(
         key: &GroupCoordinatorKey,
         value: &mut Option<GroupCoordinatorValue>,
         raw: Option<&Bytes>,
@@ -97,17 +97,17 @@ impl StreamsRecord {
         use GroupCoordinatorKey as Key;
         let (group, record) = match key {
             Key::StreamsGroupMetadata(key) => {
-                let value = take!(value, StreamsGroupMetadata).map(own_metadata);
+                let value = take!(value, StreamsGroupMetadata).map(detach_metadata);
                 (&key.group_id, StreamsRecord::Metadata(value))
             }
             Key::StreamsGroupTopology(key) => {
                 let value = take!(value, StreamsGroupTopology).zip(raw);
-                let value = value.map(|(value, raw)| RecordedTopology::decoded(value, raw));
+                let value = value.map(|(value, raw)| RecordedTopology::from_value(value, raw));
                 (&key.group_id, StreamsRecord::Topology(value))
             }
             Key::StreamsGroupMemberMetadata(key) => {
                 let value = take!(value, StreamsGroupMemberMetadata);
-                let value = value.map(|v| Box::new(own_member(v)));
+                let value = value.map(|v| Box::new(detach_member(v)));
                 let record = StreamsRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -183,30 +183,30 @@ fn to_current_value(current: &CurrentTasks) -> StreamsGroupCurrentMemberAssignme
             }
         })
     };
-    let others = |tasks| {
+    let without_epochs = |tasks| {
         to_lists(tasks, |subtopology_id, partitions| TaskIds {
             subtopology_id,
             partitions,
             assignment_epochs: None,
         })
     };
-    let (has, gives) = (&current.assigned, &current.pending_revocation);
+    let (assigned, revoking) = (&current.assigned, &current.pending_revocation);
     StreamsGroupCurrentMemberAssignmentValue {
         member_epoch: current.epoch,
         previous_member_epoch: current.previous_epoch,
         state: current.state,
-        active_tasks: active(has),
-        standby_tasks: others(&has.standby),
-        warmup_tasks: others(&has.warmup),
-        active_tasks_pending_revocation: active(gives),
-        standby_tasks_pending_revocation: others(&gives.standby),
-        warmup_tasks_pending_revocation: others(&gives.warmup),
+        active_tasks: active(assigned),
+        standby_tasks: without_epochs(&assigned.standby),
+        warmup_tasks: without_epochs(&assigned.warmup),
+        active_tasks_pending_revocation: active(revoking),
+        standby_tasks_pending_revocation: without_epochs(&revoking.standby),
+        warmup_tasks_pending_revocation: without_epochs(&revoking.warmup),
     }
 }
 
 fn from_current_value(value: StreamsGroupCurrentMemberAssignmentValue) -> CurrentTasks {
     let epoch = value.member_epoch;
-    let others = |lists| {
+    let without_epochs = |lists| {
         from_lists(lists, |list: TaskIds| {
             (list.subtopology_id, list.partitions)
         })
@@ -217,8 +217,8 @@ fn from_current_value(value: StreamsGroupCurrentMemberAssignmentValue) -> Curren
                 .into_iter()
                 .flat_map(|list| with_epochs(list, epoch))
                 .collect(),
-            standby: others(standby),
-            warmup: others(warmup),
+            standby: without_epochs(standby),
+            warmup: without_epochs(warmup),
         })
     };
     CurrentTasks {
@@ -238,33 +238,33 @@ fn from_current_value(value: StreamsGroupCurrentMemberAssignmentValue) -> Curren
 fn with_epochs(list: TaskIds, member_epoch: i32) -> Vec<(Task, i32)> {
     let id = list.subtopology_id.detached();
     let epochs = list.assignment_epochs.unwrap_or_default();
-    let whole = epochs.len() == list.partitions.len();
+    let has_epochs = epochs.len() == list.partitions.len();
     let partitions = list.partitions.into_iter().enumerate();
     let with_epoch = partitions.map(|(i, partition)| {
-        let epoch = if whole { epochs[i] } else { member_epoch };
+        let epoch = if has_epochs { epochs[i] } else { member_epoch };
         ((id.clone(), partition), epoch)
     });
     with_epoch.collect()
 }
 
-fn own_metadata(mut value: StreamsGroupMetadataValue) -> StreamsGroupMetadataValue {
+fn detach_metadata(mut value: StreamsGroupMetadataValue) -> StreamsGroupMetadataValue {
     for config in value.last_assignment_configs.iter_mut().flatten() {
         (config.key, config.value) = (config.key.detached(), config.value.detached());
     }
     value
 }
 
-fn own_member(mut value: StreamsGroupMemberMetadataValue) -> StreamsGroupMemberMetadataValue {
+fn detach_member(mut value: StreamsGroupMemberMetadataValue) -> StreamsGroupMemberMetadataValue {
     for tag in &mut value.client_tags {
         (tag.key, tag.value) = (tag.key.detached(), tag.value.detached());
     }
     if let Some(endpoint) = &mut value.user_endpoint {
         endpoint.host = endpoint.host.detached();
     }
-    let own = |text: Option<Str>| text.map(|text| text.detached());
+    let detach = |text: Option<Str>| text.map(|text| text.detached());
     StreamsGroupMemberMetadataValue {
-        instance_id: own(value.instance_id),
-        rack_id: own(value.rack_id),
+        instance_id: detach(value.instance_id),
+        rack_id: detach(value.rack_id),
         client_id: value.client_id.detached(),
         client_host: value.client_host.detached(),
         process_id: value.process_id.detached(),

@@ -45,11 +45,11 @@ impl RecordedTopology {
     }
 
     /// `value` holds the standard Kafka fields decoded from `raw`.
-    pub(crate) fn decoded(value: StreamsGroupTopologyValue, raw: &Bytes) -> RecordedTopology {
+    pub(crate) fn from_value(value: StreamsGroupTopologyValue, raw: &Bytes) -> RecordedTopology {
         let description = description(raw).ok().flatten();
         RecordedTopology {
             epoch: value.epoch,
-            subtopologies: value.subtopologies.into_iter().map(own).collect(),
+            subtopologies: value.subtopologies.into_iter().map(detach_subtopology).collect(),
             description: description.map(|bytes| Bytes::copy_from_slice(&bytes)),
         }
     }
@@ -73,7 +73,7 @@ fn description(raw: &Bytes) -> Result<Option<Bytes>, DecodeError> {
 }
 
 /// Copies the data out of the read buffer.
-pub(crate) fn own(mut subtopology: Subtopology) -> Subtopology {
+pub(crate) fn detach_subtopology(mut subtopology: Subtopology) -> Subtopology {
     let texts = [
         &mut subtopology.source_topics,
         &mut subtopology.source_topic_regex,

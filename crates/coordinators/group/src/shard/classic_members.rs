@@ -23,21 +23,21 @@ use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::{GroupChange, MemberChange, Target, dynamic_member, static_member};
 use crate::consumer::member::{ConsumerMember, MemberState};
-use crate::joining::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
+use crate::join::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
 use crate::shard::migrate::Downgrade;
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::context::{Timer, ShardContext, after_ms};
 
 impl GroupShard {
-    pub(crate) fn join_consumer(
+    pub(crate) fn classic_join(
         &mut self,
-        joining: &JoinAttempt<'_>,
+        attempt: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match self.decide_join(joining, context) {
+        match self.decide_join(attempt, context) {
             Ok(write) => Some(write),
             Err((member_id, code)) => {
-                joining.refuse(&member_id, code, context);
+                attempt.reject(&member_id, code, context);
                 None
             }
         }
@@ -46,97 +46,97 @@ impl GroupShard {
     /// An error includes the member id for the response.
     fn decide_join(
         &mut self,
-        joining: &JoinAttempt<'_>,
+        attempt: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
     ) -> Result<Write, (Str, ErrorCode)> {
-        let request = joining.request;
+        let request = attempt.request;
         let instance_id = request.group_instance_id.as_ref();
-        let unknown = request.member_id.is_empty();
-        let refused = |refusal: Refusal| (Str::EMPTY, refusal.code);
+        let is_new = request.member_id.is_empty();
+        let to_error = |refusal: Refusal| (Str::EMPTY, refusal.code);
         if self.config.consumer.migration == MigrationPolicy::Disabled {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }
         let change = self.consumer_group_for(&request.group_id, false);
-        let mut change = change.map_err(refused)?;
-        let member_id = if unknown {
+        let mut change = change.map_err(to_error)?;
+        let member_id = if is_new {
             Str::from(Uuid::random(context.prng).to_string())
         } else {
             request.member_id.detached()
         };
-        self.consumer
+        self.consumer_manager
             .check_group_size(&change.group, &member_id, instance_id)
-            .map_err(refused)?;
+            .map_err(to_error)?;
         if !supports(&change.group, request) {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }
-        let named = instance_id.is_some() || !unknown;
-        if !named && joining.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
+        let is_identified = instance_id.is_some() || !is_new;
+        if !is_identified && attempt.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
             return Err((member_id, ErrorCode::MemberIdRequired));
         }
         let old = match instance_id {
             None => dynamic_member(&change.group, &member_id, true),
-            Some(id) => static_member(&mut change, &member_id, id, unknown, true),
+            Some(id) => static_member(&mut change, &member_id, id, is_new, true),
         };
-        let old = old.map_err(refused)?;
-        self.take_in(change, joining, &old, context).map_err(refused)
+        let old = old.map_err(to_error)?;
+        self.add_classic_member(change, attempt, &old, context).map_err(to_error)
     }
 
-    fn take_in(
+    fn add_classic_member(
         &mut self,
         mut change: GroupChange,
-        joining: &JoinAttempt<'_>,
+        attempt: &JoinAttempt<'_>,
         old: &ConsumerMember,
         context: &mut ShardContext<'_>,
     ) -> Result<Write, Refusal> {
-        let protocol = &joining.request.protocols[0];
+        let protocol = &attempt.request.protocols[0];
         let subscription = Subscription::read(&protocol.metadata, &*self.topics);
         let subscription = subscription.map_err(|_| ErrorCode::UnknownServerError)?;
         let group = change.group.clone();
-        let instance_id = joining.request.group_instance_id.as_ref();
+        let instance_id = attempt.request.group_instance_id.as_ref();
         let replaced = instance_id.and_then(|id| group.static_member(id)).cloned();
         let replaced = replaced
             .filter(|member| self.may_downgrade(&group, std::slice::from_ref(member), true));
         let owned = subscription.owned.clone();
-        let changed = MemberChange {
+        let update = MemberChange {
             old,
-            new: member_of(old, joining, subscription),
+            new: updated_member(old, attempt, subscription),
             reported: Some(&owned),
         };
-        let noted = self.consumer.note(&mut change, &changed, context)?;
+        let epoch_update = self.consumer_manager.record_member_change(&mut change, &update, context)?;
         if let Some(replaced) = replaced {
-            let stale = group.assignment_epoch < noted.epoch;
-            let mut new = changed.new;
+            let stale = group.assignment_epoch < epoch_update.epoch;
+            let mut new = update.new;
             if !stale {
                 let target = Target {
                     epoch: group.assignment_epoch,
                     partitions: &group.target_of(&new.id, new.instance_id.as_ref()),
-                    subscription_changed: noted.subscription_changed,
+                    subscription_changed: epoch_update.subscription_changed,
                 };
                 new = self
-                    .consumer
+                    .consumer_manager
                     .reconcile(&mut change, &new, &target, Some(&owned), context)?;
             }
             let downgrade = Downgrade {
                 group: &group,
                 leaving: &[replaced],
                 joining: Some(&new),
-                rebalances: stale,
+                needs_rebalance: stale,
             };
             let write = self.downgrade(&downgrade, change.records, context)?;
-            return Ok(write.respond(joining.ticket, joined(&new)));
+            return Ok(write.respond(attempt.ticket, join_response(&new)));
         }
-        let new = self.consumer.advance(&mut change, &changed, &noted, context)?;
+        let new = self.consumer_manager.assign_and_reconcile(&mut change, &update, &epoch_update, context)?;
         context.cancel(&Timer::ClassicJoin(group.id.clone(), new.id.clone()));
-        self.consumer.schedule_member_session(&group, &new, context);
+        self.consumer_manager.schedule_member_session(&group, &new, context);
         let sync = Timer::ClassicSync(group.id.clone(), new.id.clone());
-        context.schedule(sync, after_ms(context.now, joining.rebalance_timeout_ms()));
-        let write = self.consumer.write_of(change, joining.context);
-        let write = write.map_after(FollowUp::Consumer);
-        Ok(write.respond(joining.ticket, joined(&new)))
+        context.schedule(sync, after_ms(context.now, attempt.rebalance_timeout_ms()));
+        let write = self.consumer_manager.build_write(change, attempt.context);
+        let write = write.map_follow_up(FollowUp::Consumer);
+        Ok(write.respond(attempt.ticket, join_response(&new)))
     }
 
     /// Returns the SyncGroup response or an error.
-    pub(crate) fn sync_consumer(
+    pub(crate) fn classic_sync(
         &mut self,
         group: &ConsumerGroup,
         request: &SyncGroupRequest,
@@ -148,7 +148,7 @@ impl GroupShard {
             return Err(ErrorCode::IllegalGeneration);
         }
         let protocol = first_protocol(member).ok_or(ErrorCode::UnknownServerError)?;
-        let differs = |requested: &Option<Str>, own: &str| requested.as_ref().is_some_and(|a| *a != own);
+        let differs = |requested: &Option<Str>, actual: &str| requested.as_ref().is_some_and(|a| *a != actual);
         if differs(&request.protocol_type, CONSUMER_PROTOCOL_TYPE)
             || differs(&request.protocol_name, &protocol.name)
         {
@@ -159,11 +159,11 @@ impl GroupShard {
             await_join(group, member, context);
             return Err(ErrorCode::RebalanceInProgress);
         }
-        let owned = embedded::of_owned(&member.assigned);
+        let owned = embedded::owned_by_topic(&member.assigned);
         let assignment = embedded::write_assignment(owned, &protocol.metadata, &*self.topics);
         let assignment = assignment.map_err(|_| ErrorCode::UnknownServerError)?;
         context.cancel(&Timer::ClassicSync(group.id.clone(), member.id.clone()));
-        self.consumer.schedule_member_session(group, member, context);
+        self.consumer_manager.schedule_member_session(group, member, context);
         Ok(SyncGroupResponse {
             protocol_type: request.protocol_type.clone(),
             protocol_name: request.protocol_name.clone(),
@@ -172,7 +172,7 @@ impl GroupShard {
         })
     }
 
-    pub(crate) fn heartbeat_consumer(
+    pub(crate) fn classic_heartbeat(
         &mut self,
         group: &ConsumerGroup,
         request: &HeartbeatRequest,
@@ -186,14 +186,14 @@ impl GroupShard {
         if request.generation_id != member.epoch {
             return ErrorCode::IllegalGeneration;
         }
-        self.consumer.schedule_member_session(group, member, context);
-        let rejoins = match member.state {
+        self.consumer_manager.schedule_member_session(group, member, context);
+        let must_rejoin = match member.state {
             _ if self.is_behind(group, member, context) => true,
             MemberState::UnrevokedPartitions => true,
             MemberState::UnreleasedPartitions => !waits_for_others(group, member),
             MemberState::Stable | MemberState::Unknown => false,
         };
-        if !rejoins {
+        if !must_rejoin {
             return ErrorCode::None;
         }
         await_join(group, member, context);
@@ -203,14 +203,14 @@ impl GroupShard {
     /// Whether there is a newer target than the member has. If all members use the classic protocol, the next target is
     /// computed when one of them rejoins. (Kafka makes them wait.)
     fn is_behind(&self, group: &ConsumerGroup, member: &ConsumerMember, context: &ShardContext<'_>) -> bool {
-        let alone = group.classic_members == group.members.len();
+        let all_classic = group.classic_members == group.members.len();
         let due =
-            alone && group.epoch > group.assignment_epoch && self.consumer.may_assign(group, context);
+            all_classic && group.epoch > group.assignment_epoch && self.consumer_manager.may_assign(group, context);
         member.epoch < group.assignment_epoch || due
     }
 
     /// Handles LeaveGroup, which can remove members of either protocol. Administrators use it to remove static members.
-    pub(crate) fn leave_classic(
+    pub(crate) fn classic_leave(
         &mut self,
         group: &Arc<ConsumerGroup>,
         request: &LeaveGroupRequest,
@@ -242,22 +242,22 @@ impl GroupShard {
 
 /// Whether a member with these protocols is compatible with the other classic members.
 fn supports(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
-    let by_all = |name: &Str| {
+    let supported_by_all = |name: &Str| {
         group.classic_protocols.get(name).copied().unwrap_or(0) == group.classic_members
     };
     request.protocol_type == CONSUMER_PROTOCOL_TYPE
         && request
             .protocols
             .iter()
-            .any(|protocol| by_all(&protocol.name))
+            .any(|protocol| supported_by_all(&protocol.name))
 }
 
-fn member_of(
+fn updated_member(
     old: &ConsumerMember,
-    joining: &JoinAttempt<'_>,
+    attempt: &JoinAttempt<'_>,
     subscription: Subscription,
 ) -> ConsumerMember {
-    let request = joining.request;
+    let request = attempt.request;
     let protocols = request.protocols.iter().map(|protocol| ClassicProtocol {
         name: protocol.name.detached(),
         metadata: bytes::Bytes::copy_from_slice(&protocol.metadata),
@@ -270,7 +270,7 @@ fn member_of(
     ConsumerMember {
         instance_id: instance_id.or_else(|| old.instance_id.clone()),
         rack_id: subscription.rack_id.or_else(|| old.rack_id.clone()),
-        rebalance_timeout_ms: match joining.rebalance_timeout_ms() {
+        rebalance_timeout_ms: match attempt.rebalance_timeout_ms() {
             -1 => old.rebalance_timeout_ms,
             timeout => timeout,
         },
@@ -280,15 +280,15 @@ fn member_of(
             Arc::new(subscription.topics)
         },
         regex: Some(Str::EMPTY),
-        client_id: joining.context.client_id.detached(),
-        client_host: joining.context.host(),
+        client_id: attempt.context.client_id.detached(),
+        client_host: attempt.context.host(),
         classic: Some(Arc::new(classic)),
         ..old.clone()
     }
 }
 
 /// The JoinGroup response. It names no leader, because the coordinator assigns.
-fn joined(member: &ConsumerMember) -> JoinGroupResponse {
+fn join_response(member: &ConsumerMember) -> JoinGroupResponse {
     JoinGroupResponse {
         generation_id: member.epoch,
         protocol_type: Some(CONSUMER_PROTOCOL_TYPE.into()),
@@ -343,8 +343,8 @@ fn leaving_member<'a>(
 fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
     let target = group.target_of(&member.id, None);
     target.iter().any(|(&topic, partitions)| {
-        let has = member.assigned.get(&topic);
-        let missing = |p: &&i32| !has.is_some_and(|has| has.contains_key(p));
+        let assigned = member.assigned.get(&topic);
+        let missing = |p: &&i32| !assigned.is_some_and(|assigned| assigned.contains_key(p));
         let mut missing = partitions.iter().filter(missing);
         missing.any(|&partition| group.partition_epoch(topic, partition).is_some())
     })

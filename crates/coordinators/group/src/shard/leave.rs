@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_base::reached;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 
-use crate::consumer::fence::away;
+use crate::consumer::fence::temporarily_left;
 use crate::consumer::heartbeat::{dynamic_member, known_static_member};
 use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberState, Refusal};
 use crate::record::ConsumerRecord;
@@ -31,12 +31,12 @@ impl GroupShard {
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        let for_a_while =
+        let is_temporary =
             request.instance_id.is_some() && request.member_epoch == LEAVE_STATIC_EPOCH;
-        if for_a_while {
-            let away = away(member);
+        if is_temporary {
+            let departed = temporarily_left(member);
             let record =
-                ConsumerRecord::Current(away.id.clone(), Some(Box::new(away.to_current())));
+                ConsumerRecord::Current(departed.id.clone(), Some(Box::new(departed.to_current())));
             change.records.push(group.record(record));
             return Ok((Write::new(change.records), response));
         }
@@ -59,19 +59,19 @@ impl GroupShard {
                 group,
                 leaving: &members,
                 joining: None,
-                rebalances: true,
+                needs_rebalance: true,
             };
             match self.downgrade(&downgrade, Vec::new(), context) {
                 Ok(write) => return write,
                 Err(refusal) => tracing::warn!(group = %group.id, "why" = refusal.message),
             }
         }
-        let write = self.consumer.fence(group, &members, context);
-        write.map_after(FollowUp::Consumer)
+        let write = self.consumer_manager.fence(group, &members, context);
+        write.map_follow_up(FollowUp::Consumer)
     }
 
     /// Fences a member whose session, join or sync timeout has expired.
-    pub(crate) fn member_timer(
+    pub(crate) fn on_member_timeout(
         &mut self,
         group_id: &Str,
         member_id: &Str,
@@ -85,7 +85,7 @@ impl GroupShard {
     }
 
     /// Handles a member that did not revoke its partitions in time.
-    pub(crate) fn rebalance_timer(
+    pub(crate) fn on_rebalance_timeout(
         &mut self,
         group_id: &Str,
         member_id: &Str,
@@ -93,10 +93,10 @@ impl GroupShard {
     ) -> Option<Write> {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?;
-        let holds = member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
-        if holds {
+        let is_unrevoked = member.state == MemberState::UnrevokedPartitions && member.epoch >= 0;
+        if is_unrevoked {
             reached("a member does not give back its partitions in time");
-            self.member_timer(
+            self.on_member_timeout(
                 group_id,
                 member_id,
                 "it did not release its revoked partitions in time",

@@ -20,7 +20,7 @@ use crate::consumer::fence::cancel_member_timers;
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
-use crate::consumer::{Refusal, refuse};
+use crate::consumer::{Refusal, reject};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::shard::{FollowUp, Group, GroupShard, Write};
 use crate::topics::Topics;
@@ -32,98 +32,98 @@ pub(crate) struct Downgrade<'a> {
     pub(crate) leaving: &'a [Arc<ConsumerMember>],
     /// A static member that takes the place of the one that leaves.
     pub(crate) joining: Option<&'a ConsumerMember>,
-    pub(crate) rebalances: bool,
+    pub(crate) needs_rebalance: bool,
 }
 
 impl GroupShard {
     // From classic to consumer.
 
     /// Returns the request's group, creating it if a member joins a group that does not exist.
-    pub(crate) fn consumer_group_for(&mut self, id: &Str, joins: bool) -> Result<GroupChange, Refusal> {
+    pub(crate) fn consumer_group_for(&mut self, id: &Str, is_joining: bool) -> Result<GroupChange, Refusal> {
         let mut records = Vec::new();
         let new = || Arc::new(ConsumerGroup::new(id.detached()));
         let group = match self.groups.get(id) {
             Some(Group::Consumer(group)) => group.clone(),
-            None if joins => new(),
-            Some(Group::Classic(group)) if joins && group.is_empty() => {
+            None if is_joining => new(),
+            Some(Group::Classic(group)) if is_joining && group.is_empty() => {
                 records.push(GroupRecord::classic_tombstone(&id.detached()));
                 new()
             }
-            Some(Group::Classic(group)) if joins => {
+            Some(Group::Classic(group)) if is_joining => {
                 let classic = group.clone();
                 return self.upgrade(&classic);
             }
             None => {
-                return refuse(
+                return reject(
                     ErrorCode::GroupIdNotFound,
                     format!("Consumer group {id} not found."),
                 );
             }
             Some(_) => {
                 let reason = format!("Group {id} is not a consumer group.");
-                return refuse(ErrorCode::GroupIdNotFound, reason);
+                return reject(ErrorCode::GroupIdNotFound, reason);
             }
         };
         Ok(GroupChange {
             group,
             records,
-            resolve: None,
-            upgrades: false,
+            regexes_to_resolve: None,
+            is_upgrade: false,
         })
     }
 
     /// # Errors
     /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
     pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<GroupChange, Refusal> {
-        let no = |reason: &str| {
+        let cannot_upgrade = |reason: &str| {
             let reason = format!(
                 "Cannot upgrade classic group {} to consumer group because {reason}.",
                 classic.id
             );
             tracing::info!("{reason}");
-            refuse(ErrorCode::GroupIdNotFound, reason)
+            reject(ErrorCode::GroupIdNotFound, reason)
         };
         let members_max = usize::try_from(self.config.consumer.members_max).unwrap_or(0);
-        if !self.config.consumer.migration.upgrades() {
-            return no("online upgrade is disabled");
+        if !self.config.consumer.migration.allows_upgrade() {
+            return cannot_upgrade("online upgrade is disabled");
         }
         if !classic.uses_consumer_protocol() {
-            return no("the group does not use the consumer embedded protocol");
+            return cannot_upgrade("the group does not use the consumer embedded protocol");
         }
         if classic.members.len() > members_max {
-            return no("the group size exceeds the consumer group maximum size");
+            return cannot_upgrade("the group size exceeds the consumer group maximum size");
         }
-        let members = match members_of(classic, &*self.topics) {
+        let members = match to_consumer_members(classic, &*self.topics) {
             Ok(members) => members,
             Err(EmbeddedError::Malformed) => {
-                return no("the embedded consumer protocol is malformed");
+                return cannot_upgrade("the embedded consumer protocol is malformed");
             }
             Err(EmbeddedError::CustomAssignor) => {
-                return no(
+                return cannot_upgrade(
                     "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
                      default assignor before re-attempting the upgrade",
                 );
             }
         };
-        Ok(self.upgraded(classic, members))
+        Ok(self.build_upgrade(classic, members))
     }
 
-    fn upgraded(&mut self, classic: &ClassicGroup, members: Vec<ConsumerMember>) -> GroupChange {
+    fn build_upgrade(&mut self, classic: &ClassicGroup, members: Vec<ConsumerMember>) -> GroupChange {
         let mut group = ConsumerGroup::new(classic.id.clone());
         let mut records = vec![GroupRecord::classic_tombstone(&classic.id)];
-        let mut put = |group: &mut ConsumerGroup, record: ConsumerRecord| {
+        let mut apply = |group: &mut ConsumerGroup, record: ConsumerRecord| {
             records.push(group.record(record.clone()));
             group.replay(record);
         };
         for member in &members {
             let value = Some(Box::new(member.to_metadata()));
-            put(&mut group, ConsumerRecord::Member(member.id.clone(), value));
+            apply(&mut group, ConsumerRecord::Member(member.id.clone(), value));
         }
-        let hash = self.consumer.metadata_hash(&group.subscriptions);
-        put(&mut group, ConsumerRecord::epoch(classic.generation, hash));
+        let hash = self.consumer_manager.metadata_hash(&group.subscriptions);
+        apply(&mut group, ConsumerRecord::epoch(classic.generation, hash));
         for member in &members {
             let target = Some(target_of(member));
-            put(
+            apply(
                 &mut group,
                 ConsumerRecord::Target(member.id.clone(), target),
             );
@@ -132,10 +132,10 @@ impl GroupShard {
             assignment_epoch: classic.generation,
             assignment_timestamp: 0,
         };
-        put(&mut group, ConsumerRecord::TargetMetadata(Some(metadata)));
+        apply(&mut group, ConsumerRecord::TargetMetadata(Some(metadata)));
         for member in &members {
             let value = Some(Box::new(member.to_current()));
-            put(
+            apply(
                 &mut group,
                 ConsumerRecord::Current(member.id.clone(), value),
             );
@@ -143,8 +143,8 @@ impl GroupShard {
         GroupChange {
             group: Arc::new(group),
             records,
-            resolve: None,
-            upgrades: true,
+            regexes_to_resolve: None,
+            is_upgrade: true,
         }
     }
 
@@ -160,7 +160,7 @@ impl GroupShard {
             .members()
             .filter(|member| member.uses_classic_protocol())
         {
-            self.consumer.schedule_member_session(group, member, context);
+            self.consumer_manager.schedule_member_session(group, member, context);
         }
     }
 
@@ -178,17 +178,17 @@ impl GroupShard {
             .iter()
             .filter(|member| member.uses_classic_protocol());
         let classic = classic.count();
-        let stay = group.members.len() - leaving.len();
-        if group.classic_members - classic != stay || (replaced && classic > 0) {
+        let remaining = group.members.len() - leaving.len();
+        if group.classic_members - classic != remaining || (replaced && classic > 0) {
             return false;
         }
-        let after = stay + usize::from(replaced);
-        let fits = after <= usize::try_from(self.config.members_max).unwrap_or(0);
-        let may = fits && self.config.consumer.migration.downgrades();
-        if after > 0 && !may {
-            tracing::info!(group = %group.id, after, "cannot downgrade a consumer group that has only classic members");
+        let size_after = remaining + usize::from(replaced);
+        let fits = size_after <= usize::try_from(self.config.members_max).unwrap_or(0);
+        let allowed = fits && self.config.consumer.migration.allows_downgrade();
+        if size_after > 0 && !allowed {
+            tracing::info!(group = %group.id, after = size_after, "cannot downgrade a consumer group that has only classic members");
         }
-        after > 0 && may
+        size_after > 0 && allowed
     }
 
     /// # Errors
@@ -200,19 +200,19 @@ impl GroupShard {
         context: &mut ShardContext<'_>,
     ) -> Result<Write, Refusal> {
         let group = change.group;
-        let classic = classic_of(change, &*self.topics, context);
+        let classic = to_classic_group(change, &*self.topics, context);
         let Ok(classic) = classic else {
             let reason = format!(
                 "Cannot downgrade the consumer group {}: a subscription is malformed.",
                 group.id
             );
-            return refuse(ErrorCode::GroupIdNotFound, reason);
+            return reject(ErrorCode::GroupIdNotFound, reason);
         };
         reached("a consumer group becomes a classic group");
         tracing::info!(group = %group.id, "converting a consumer group to a classic group");
         let leaving = change.leaving.first();
         let renamed = change.joining.zip(leaving);
-        group.end(renamed.map(|(new, old)| (&old.id, &new.id)), &mut records);
+        group.push_tombstones(renamed.map(|(new, old)| (&old.id, &new.id)), &mut records);
         records.push(classic.to_record(|member| member.assignment.clone()));
         for member in group.members() {
             cancel_member_timers(&group.id, &member.id, context);
@@ -228,13 +228,13 @@ impl GroupShard {
             for member_id in &members {
                 classic.reschedule_session(member_id, context);
             }
-            if change.rebalances {
+            if change.needs_rebalance {
                 let write = classic.prepare_rebalance(&config, context);
                 debug_assert!(write.is_none(), "no member has joined yet");
             }
         }
         let write = Write::new(records).without_replay();
-        Ok(write.after(FollowUp::Downgraded(group.clone())))
+        Ok(write.follow_up(FollowUp::Downgraded(group.clone())))
     }
 
     /// The write failed, so the group reverts to its previous type.
@@ -259,14 +259,14 @@ impl GroupShard {
         context.cancel(&Timer::Join(group.id.clone()));
         self.remove_group(&group.id);
         for member in group.members() {
-            self.consumer.schedule_member_session(&group, member, context);
+            self.consumer_manager.schedule_member_session(&group, member, context);
         }
         self.insert_group(group.id.clone(), Group::Consumer(group));
     }
 }
 
 /// Converts the members of a classic group to consumer group members, each with its last assignment.
-fn members_of(
+fn to_consumer_members(
     classic: &ClassicGroup,
     topics: &dyn Topics,
 ) -> Result<Vec<ConsumerMember>, EmbeddedError> {
@@ -274,17 +274,17 @@ fn members_of(
     // No protocol is selected before the first generation.
     let protocol = protocol.or_else(|| classic.select_protocol());
     let protocol = protocol.ok_or(EmbeddedError::Malformed)?;
-    let mut taken: BTreeSet<(Uuid, i32)> = BTreeSet::new();
+    let mut seen: BTreeSet<(Uuid, i32)> = BTreeSet::new();
     let mut members = Vec::with_capacity(classic.members.len());
     for member in classic.members.values() {
         let metadata = member.metadata(&protocol).ok_or(EmbeddedError::Malformed)?;
         let subscription = Subscription::read(metadata, topics)?;
         let assigned = embedded::read_assignment(&member.assignment, topics)?;
-        let each = assigned
+        let partitions = assigned
             .iter()
             .flat_map(|(id, set)| set.iter().map(|p| (*id, *p)));
-        for partition in each {
-            if !taken.insert(partition) {
+        for partition in partitions {
+            if !seen.insert(partition) {
                 // No server-side assignor assigns a partition to several members.
                 return Err(EmbeddedError::CustomAssignor);
             }
@@ -336,7 +336,7 @@ fn target_of(member: &ConsumerMember) -> Partitions {
 }
 
 /// Builds the classic group from the remaining members, each with its target as its assignment.
-fn classic_of(
+fn to_classic_group(
     change: &Downgrade<'_>,
     topics: &dyn Topics,
     context: &ShardContext<'_>,
@@ -356,10 +356,10 @@ fn classic_of(
     classic.choose_protocol();
     for member_id in classic.member_ids().cloned().collect::<Vec<_>>() {
         let joining = change.joining.filter(|joining| joining.id == member_id);
-        let left = joining.and(change.leaving.first());
-        let target = group.target_of(left.map_or(&member_id, |left| &left.id), None);
+        let replaced = joining.and(change.leaving.first());
+        let target = group.target_of(replaced.map_or(&member_id, |replaced| &replaced.id), None);
         classic.assign(&member_id, |subscription| {
-            embedded::write_assignment(embedded::of_target(&target), subscription, topics)
+            embedded::write_assignment(embedded::target_by_topic(&target), subscription, topics)
         })?;
     }
     Ok(classic)

@@ -7,7 +7,7 @@
 mod classic_members;
 mod leave;
 pub(crate) mod migrate;
-mod seen;
+mod summary;
 mod shares;
 pub(crate) mod streams;
 
@@ -23,7 +23,7 @@ use milena_protocol::{GroupMetadataValue, JoinGroupResponse, Str};
 use crate::classic::{self, ClassicGroup};
 use crate::config::GroupConfig;
 use crate::consumer::{self, ConsumerGroup, ConsumerGroups};
-use crate::joining::{join_error, sync_error};
+use crate::join::{join_error, sync_error};
 use crate::kind::GroupKind;
 use crate::offsets::{OffsetTable, Offsets};
 use crate::record::{ConsumerRecord, GroupRecord, SeenVersions, ShareGroupRecord, StreamsRecord};
@@ -32,7 +32,7 @@ use crate::streams::{StreamsGroup, StreamsGroups};
 use crate::topics::Topics;
 use crate::context::{StateTask, Timer, ShardContext};
 
-pub use seen::GroupSummary;
+pub use summary::GroupSummary;
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
 
@@ -94,21 +94,21 @@ pub struct CommittedState {
     pub offsets: OffsetTable,
 }
 
-/// One partition's groups. Invariant: `known` holds the keys of `groups`, `consumers`, `shares` and `streams` the groups of those kinds.
+/// One partition's groups. Invariant: `group_ids` holds the keys of `groups`, `consumers`, `shares` and `streams` the groups of those kinds.
 pub struct GroupShard {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,
     pub(crate) groups: BTreeMap<Str, Group>,
-    known: OrdSet<Str>,
+    group_ids: OrdSet<Str>,
     consumers: OrdMap<Str, Arc<ConsumerGroup>>,
     shares: OrdMap<Str, Arc<ShareGroup>>,
     streams: OrdMap<Str, Arc<StreamsGroup>>,
     pub(crate) offsets: Offsets,
-    pub(crate) consumer: ConsumerGroups,
-    pub(crate) share: ShareGroups,
-    pub(crate) streaming: StreamsGroups,
+    pub(crate) consumer_manager: ConsumerGroups,
+    pub(crate) share_manager: ShareGroups,
+    pub(crate) streams_manager: StreamsGroups,
     /// The record versions found during loading.
-    seen: SeenVersions,
+    seen_versions: SeenVersions,
 }
 
 impl std::fmt::Debug for GroupShard {
@@ -132,13 +132,13 @@ impl GroupShard {
     }
 
     pub(crate) fn insert_group(&mut self, id: Str, group: Group) {
-        self.leave_maps_of_kinds(&id);
+        self.remove_from_type_maps(&id);
         self.put_group(id, group);
     }
 
     /// `id` must not be in any of the per-type maps.
     fn put_group(&mut self, id: Str, group: Group) {
-        self.known.insert(id.clone());
+        self.group_ids.insert(id.clone());
         match &group {
             Group::Consumer(group) => _ = self.consumers.insert(id.clone(), group.clone()),
             Group::Share(group) => _ = self.shares.insert(id.clone(), group.clone()),
@@ -148,18 +148,18 @@ impl GroupShard {
         self.groups.insert(id, group);
     }
 
-    fn leave_maps_of_kinds(&mut self, id: &Str) {
+    fn remove_from_type_maps(&mut self, id: &Str) {
         self.consumers.remove(id);
         self.shares.remove(id);
         self.streams.remove(id);
     }
 
     pub(crate) fn remove_group(&mut self, id: &Str) -> Option<Group> {
-        self.known.remove(id);
-        self.leave_maps_of_kinds(id);
-        self.consumer.forget(id);
-        self.share.forget(id);
-        self.streaming.forget(id);
+        self.group_ids.remove(id);
+        self.remove_from_type_maps(id);
+        self.consumer_manager.remove(id);
+        self.share_manager.remove_cached(id);
+        self.streams_manager.remove_cached(id);
         self.groups.remove(id)
     }
 
@@ -171,15 +171,15 @@ impl GroupShard {
     }
 
     pub(crate) fn topics_changed(&mut self, names: &[Str], created: bool) {
-        self.consumer
+        self.consumer_manager
             .topics_changed(names, created, &self.consumers);
         let shares = &self.shares;
-        self.share.topics_changed(names, |id| {
+        self.share_manager.topics_changed(names, |id| {
             let group = shares.get(id);
             group.is_none_or(|group| names.iter().any(|name| group.is_subscribed_to(name)))
         });
         let streams = &self.streams;
-        self.streaming.topics_changed(names, |id| {
+        self.streams_manager.topics_changed(names, |id| {
             let group = streams.get(id);
             group.is_none_or(|group| group.uses_any_of(names))
         });
@@ -216,14 +216,14 @@ impl GroupShard {
     }
 
     /// Runs an operation on a classic group.
-    pub(crate) fn classic(
+    pub(crate) fn with_classic(
         &mut self,
         id: Str,
         decide: impl FnOnce(&mut ClassicGroup, &GroupConfig) -> Option<classic::Write>,
     ) -> Option<Write> {
         let config = self.config.clone();
         let write = decide(self.classic_mut(&id)?, &config)?;
-        Some(write.map_after(|after| FollowUp::Classic(id, after)))
+        Some(write.map_follow_up(|follow_up| FollowUp::Classic(id, follow_up)))
     }
 
     /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
@@ -233,17 +233,17 @@ impl GroupShard {
         for (id, group) in &self.groups {
             let (offsets, group) = (&self.offsets, group.kind());
             let before = records.len();
-            let nothing_left = offsets.expire(id, group, retention_ms, wall_ms, &mut records);
+            let all_expired = offsets.expire(id, group, retention_ms, wall_ms, &mut records);
             let expired = records.len() - before;
             if expired > 0 {
                 tracing::info!(group = %id, partitions = expired, "committed offsets have expired");
             }
-            if nothing_left && group.may_be_forgotten() {
+            if all_expired && group.may_expire() {
                 reached("a group without members and offsets is forgotten");
                 group.tombstones(id, &mut records);
             }
         }
-        Write::new(records).divisible()
+        Write::new(records).non_atomic()
     }
 
     fn schedule_expiry(&self, context: &mut ShardContext<'_>) {
@@ -301,14 +301,14 @@ impl GroupShard {
         &mut self,
         id: Str,
         mut group: Arc<G>,
-        of_kind: fn(Arc<G>) -> Group,
+        wrap: fn(Arc<G>) -> Group,
         replay: impl FnOnce(&mut G) -> bool,
     ) {
         // Remove the group from the maps first, so that it is updated in place if there is no other reference.
         self.groups.remove(&id);
-        self.leave_maps_of_kinds(&id);
+        self.remove_from_type_maps(&id);
         if replay(Arc::make_mut(&mut group)) {
-            self.put_group(id, of_kind(group))
+            self.put_group(id, wrap(group))
         } else {
             _ = self.remove_group(&id);
         }
@@ -316,7 +316,7 @@ impl GroupShard {
 
     // Follow-up actions.
 
-    fn created(
+    fn on_create_failed(
         &mut self,
         id: &Str,
         ticket: Ticket<JoinGroupResponse>,
@@ -328,11 +328,11 @@ impl GroupShard {
         let Some(group) = self.classic_mut(id) else {
             return;
         };
-        let waits = group
+        let awaiting = group
             .members
             .values()
             .find(|member| member.awaiting_join == Some(ticket));
-        if let Some(member_id) = waits.map(|member| member.id.clone()) {
+        if let Some(member_id) = awaiting.map(|member| member.id.clone()) {
             group.respond_to_join(&member_id, context, |_| join_error(Str::EMPTY, code));
         }
         if error == ErrorCode::RequestTimedOut {
@@ -365,15 +365,15 @@ impl Shard for GroupShard {
             config: config.clone(),
             topics: topics.clone(),
             groups: BTreeMap::new(),
-            known: OrdSet::new(),
+            group_ids: OrdSet::new(),
             consumers: OrdMap::new(),
             shares: OrdMap::new(),
             streams: OrdMap::new(),
             offsets: Offsets::default(),
-            consumer: ConsumerGroups::new(config.clone(), topics.clone()),
-            share: ShareGroups::new(index, config.clone(), topics.clone()),
-            streaming: StreamsGroups::new(config.clone(), topics.clone()),
-            seen: SeenVersions::default(),
+            consumer_manager: ConsumerGroups::new(config.clone(), topics.clone()),
+            share_manager: ShareGroups::new(index, config.clone(), topics.clone()),
+            streams_manager: StreamsGroups::new(config.clone(), topics.clone()),
+            seen_versions: SeenVersions::default(),
         }
     }
 
@@ -384,72 +384,72 @@ impl Shard for GroupShard {
         }
     }
 
-    fn timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         match timer {
             Timer::Session(id, member_id) if self.consumers.contains_key(&id) => {
-                self.member_timer(&id, &member_id, "its session timed out", context)
+                self.on_member_timeout(&id, &member_id, "its session timed out", context)
             }
             Timer::Session(id, member_id) if self.shares.contains_key(&id) => {
-                self.share_session_timer(&id, &member_id, context)
+                self.on_share_session_timeout(&id, &member_id, context)
             }
             Timer::Session(id, member_id) if self.streams.contains_key(&id) => {
-                self.streams_session_timer(&id, &member_id, context)
+                self.on_streams_session_timeout(&id, &member_id, context)
             }
             Timer::Rebalance(id, member_id) if self.streams.contains_key(&id) => {
-                self.streams_rebalance_timer(&id, &member_id, context)
+                self.on_streams_rebalance_timeout(&id, &member_id, context)
             }
             Timer::Join(id) if self.streams.contains_key(&id) => {
-                self.streams_delay_timer(&id, context)
+                self.on_streams_delay_elapsed(&id, context)
             }
-            Timer::Rebalance(id, member_id) => self.rebalance_timer(&id, &member_id, context),
+            Timer::Rebalance(id, member_id) => self.on_rebalance_timeout(&id, &member_id, context),
             Timer::ClassicJoin(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not rejoin in time", context)
+                self.on_member_timeout(&id, &member_id, "it did not rejoin in time", context)
             }
             Timer::ClassicSync(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not send SyncGroup in time", context)
+                self.on_member_timeout(&id, &member_id, "it did not send SyncGroup in time", context)
             }
-            Timer::Session(id, member_id) => self.classic(id, |group, config| {
-                group.session_timer(&member_id, config, context)
+            Timer::Session(id, member_id) => self.with_classic(id, |group, config| {
+                group.on_session_timeout(&member_id, config, context)
             }),
-            Timer::Join(id) => self.classic(id, |group, config| group.join_timer(config, context)),
-            Timer::Sync(id) => self.classic(id, |group, config| group.sync_timer(config, context)),
+            Timer::Join(id) => self.with_classic(id, |group, config| group.on_join_timeout(config, context)),
+            Timer::Sync(id) => self.with_classic(id, |group, config| group.on_sync_timeout(config, context)),
             Timer::Expire => {
                 self.schedule_expiry(context);
                 let groups = &self.groups;
-                self.consumer.retain(|id| groups.contains_key(id));
-                self.share.retain(|id| groups.contains_key(id));
-                self.streaming.retain(|id| groups.contains_key(id));
+                self.consumer_manager.retain(|id| groups.contains_key(id));
+                self.share_manager.retain(|id| groups.contains_key(id));
+                self.streams_manager.retain(|id| groups.contains_key(id));
                 Some(self.expire(context.now.wall.0))
             }
         }
     }
 
-    fn after(
+    fn on_write_complete(
         &mut self,
-        after: FollowUp,
+        follow_up: FollowUp,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match after {
+        match follow_up {
             FollowUp::Created {
                 group,
                 ticket,
                 replaced,
             } => {
                 let error = result.err()?;
-                self.created(&group, ticket, replaced, error, context);
+                self.on_create_failed(&group, ticket, replaced, error, context);
                 None
             }
-            FollowUp::Classic(id, after) => {
-                self.classic(id, |group, config| group.after(after, result, config, context))
+            FollowUp::Classic(id, follow_up) => {
+                self.with_classic(id, |group, config| group.on_write_complete(follow_up, result, config, context))
             }
             FollowUp::Consumer(consumer::FollowUp::ResolveRegexes(resolve)) => {
                 let group = self.consumer_group(&resolve.group);
-                let write = self.consumer.resolve_regexes(&resolve, group, result, context);
-                Some(write?.map_after(FollowUp::Consumer))
+                let write = self.consumer_manager.resolve_regexes(&resolve, group, result, context);
+                Some(write?.map_follow_up(FollowUp::Consumer))
             }
-            FollowUp::Share(after) => {
-                self.share.after(after, result, context);
+            FollowUp::Share(follow_up) => {
+                self.share_manager.on_write_complete(follow_up, result, context);
                 None
             }
             FollowUp::Downgraded(group) => {
@@ -482,19 +482,19 @@ impl Shard for GroupShard {
         self.offsets.end_transaction(producer_id, committed);
     }
 
-    fn loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn on_loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         self.schedule_expiry(context);
         let config = self.config.clone();
         let members_max = usize::try_from(config.members_max).unwrap_or(0);
-        self.consumer.begin();
+        self.consumer_manager.reset();
         for group in self.consumers.values() {
-            self.consumer.load(group, context);
+            self.consumer_manager.load(group, context);
         }
         for group in self.shares.values() {
-            self.share.load(group, context);
+            self.share_manager.load(group, context);
         }
         for group in self.streams.values() {
-            self.streaming.load(group, context);
+            self.streams_manager.load(group, context);
         }
         for group in self.groups.values_mut() {
             let Group::Classic(group) = group else {
@@ -512,8 +512,8 @@ impl Shard for GroupShard {
         None
     }
 
-    fn unloaded(&mut self, context: &mut ShardContext<'_>) {
-        self.share.unload(context);
+    fn on_unloaded(&mut self, context: &mut ShardContext<'_>) {
+        self.share_manager.unload(context);
         let error = ErrorCode::NotCoordinator;
         for group in self.groups.values_mut() {
             let Group::Classic(group) = group else {
@@ -532,7 +532,7 @@ impl Shard for GroupShard {
 
     fn snapshot(&self) -> CommittedState {
         CommittedState {
-            groups: self.known.clone(),
+            groups: self.group_ids.clone(),
             consumers: self.consumers.clone(),
             shares: self.shares.clone(),
             streams: self.streams.clone(),
@@ -544,11 +544,11 @@ impl Shard for GroupShard {
         record.encode().map_err(|error| error.to_string())
     }
 
-    fn encode_here(&self, record: &GroupRecord) -> Result<KeyValue, String> {
-        if !self.topics.may_go_back() {
+    fn encode_for_log(&self, record: &GroupRecord) -> Result<KeyValue, String> {
+        if !self.topics.may_roll_back() {
             return GroupShard::encode(record);
         }
-        let versions = self.seen.readable(self.config.offsets_retention_ms);
+        let versions = self.seen_versions.readable(self.config.offsets_retention_ms);
         let encoded = record.encode_as(versions);
         encoded.map_err(|error| error.to_string())
     }
@@ -557,7 +557,7 @@ impl Shard for GroupShard {
         GroupRecord::decode(record)
     }
 
-    fn look_at(&mut self, record: &KeyValue) {
-        self.seen.note(record);
+    fn inspect(&mut self, record: &KeyValue) {
+        self.seen_versions.observe(record);
     }
 }

@@ -7,10 +7,10 @@ use milena_coordinator::Ticket;
 use milena_protocol::Str;
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 
-use crate::kind::{GroupKind, Refusal, refuse};
+use crate::kind::{GroupKind, Refusal, reject};
 use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{FollowUp, GroupShard, Write};
-use crate::share::{ShareGroup, StateCallback, each};
+use crate::share::{ShareGroup, StateCallback, partition_ids};
 use crate::topics::DeletedTopic;
 use crate::context::{StateOperation, ShardContext};
 
@@ -20,27 +20,27 @@ impl GroupShard {
         self.shares.get(id).cloned()
     }
 
-    /// Returns the request's group, creating it if `makes` is set. A group of another type is not converted.
+    /// Returns the request's group, creating it if `create` is set. A group of another type is not converted.
     pub(crate) fn share_group_for(
         &self,
         id: &Str,
-        makes: bool,
+        create: bool,
     ) -> Result<Arc<ShareGroup>, Refusal> {
         match self.shares.get(id) {
             Some(group) => Ok(group.clone()),
             None if self.groups.contains_key(id) => {
                 let reason = format!("Group {id} is not a share group.");
-                refuse(ErrorCode::GroupIdNotFound, reason)
+                reject(ErrorCode::GroupIdNotFound, reason)
             }
-            None if makes => Ok(Arc::new(ShareGroup::new(id.detached()))),
-            None => refuse(
+            None if create => Ok(Arc::new(ShareGroup::new(id.detached()))),
+            None => reject(
                 ErrorCode::GroupIdNotFound,
                 format!("Share group {id} not found."),
             ),
         }
     }
 
-    pub(super) fn share_session_timer(
+    pub(super) fn on_share_session_timeout(
         &mut self,
         group_id: &Str,
         member_id: &Str,
@@ -49,8 +49,8 @@ impl GroupShard {
         let group = self.share_group(group_id)?;
         let member = group.members.get(member_id)?;
         tracing::info!(group = %group_id, member = %member_id, "member is fenced: its session timed out");
-        let write = self.share.remove(&group, member, context);
-        Some(write.map_after(FollowUp::Share))
+        let write = self.share_manager.remove(&group, member, context);
+        Some(write.map_follow_up(FollowUp::Share))
     }
 
     /// A share group is deleted after its states in the share coordinator. Returns `None` if it has none or is not a
@@ -63,8 +63,8 @@ impl GroupShard {
         let group = self.share_group(id)?;
         group.validate_delete().ok()?;
         let topics = &group.topics;
-        let mut partitions: Vec<TopicIdPartition> = each(&topics.initialized).collect();
-        partitions.extend(each(&topics.initializing));
+        let mut partitions: Vec<TopicIdPartition> = partition_ids(&topics.initialized).collect();
+        partitions.extend(partition_ids(&topics.initializing));
         let mut deleting = topics.deleting.clone();
         for (id, name) in &topics.deleting {
             let count = self.topics.partitions(name).unwrap_or(0);
@@ -84,10 +84,10 @@ impl GroupShard {
         })];
         let operations = partitions
             .into_iter()
-            .map(|of| (of, StateOperation::Delete));
+            .map(|partition| (partition, StateOperation::Delete));
         let callback = StateCallback::GroupDeleted(ticket, id.clone());
-        let write = self.share.request_after_commit(id, records, operations.collect(), callback);
-        Some(write.map_after(FollowUp::Share))
+        let write = self.share_manager.request_after_commit(id, records, operations.collect(), callback);
+        Some(write.map_follow_up(FollowUp::Share))
     }
 
     /// The share coordinator removes the states of deleted topics itself.

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use milena_base::ErrorCode;
 use milena_protocol::Str;
 
-use crate::kind::{Refusal, refuse};
+use crate::kind::{Refusal, reject};
 use crate::record::GroupRecord;
 use crate::shard::{Group, GroupShard, Write};
 use crate::streams::{self, GroupChange, StreamsGroup};
 use crate::context::ShardContext;
 
 /// Streams group writes have no follow-up action.
-pub(crate) fn whole(write: streams::Write) -> Write {
-    write.map_after(|never| match never {})
+pub(crate) fn to_shard_write(write: streams::Write) -> Write {
+    write.map_follow_up(|never| match never {})
 }
 
 impl GroupShard {
@@ -24,7 +24,7 @@ impl GroupShard {
     }
 
     /// Returns the request's group. A join creates it if it does not exist or is an empty classic group.
-    pub(crate) fn streams_group_for(&self, id: &Str, joins: bool) -> Result<GroupChange, Refusal> {
+    pub(crate) fn streams_group_for(&self, id: &Str, is_joining: bool) -> Result<GroupChange, Refusal> {
         let new = |records| GroupChange {
             group: Arc::new(StreamsGroup::new(id.detached())),
             records,
@@ -34,46 +34,46 @@ impl GroupShard {
                 group: group.clone(),
                 records: Vec::new(),
             }),
-            None if joins => Ok(new(Vec::new())),
-            Some(Group::Classic(group)) if joins && group.is_empty() => {
+            None if is_joining => Ok(new(Vec::new())),
+            Some(Group::Classic(group)) if is_joining && group.is_empty() => {
                 tracing::info!(group = %id, "converting an empty classic group to a streams group");
                 Ok(new(vec![GroupRecord::classic_tombstone(&id.detached())]))
             }
-            None => refuse(
+            None => reject(
                 ErrorCode::GroupIdNotFound,
                 format!("Streams group {id} not found."),
             ),
             Some(_) => {
                 let reason = format!("Group {id} is not a streams group.");
-                refuse(ErrorCode::GroupIdNotFound, reason)
+                reject(ErrorCode::GroupIdNotFound, reason)
             }
         }
     }
 
-    pub(super) fn streams_session_timer(
+    pub(super) fn on_streams_session_timeout(
         &mut self,
         group_id: &Str,
         member_id: &Str,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        let write = self.streaming.session_over(&group, member_id, context);
-        write.map(whole)
+        let write = self.streams_manager.on_session_timeout(&group, member_id, context);
+        write.map(to_shard_write)
     }
 
-    pub(super) fn streams_rebalance_timer(
+    pub(super) fn on_streams_rebalance_timeout(
         &mut self,
         group_id: &Str,
         member_id: &Str,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        let write = self.streaming.rebalance_over(&group, member_id, context);
-        write.map(whole)
+        let write = self.streams_manager.on_rebalance_timeout(&group, member_id, context);
+        write.map(to_shard_write)
     }
 
-    pub(super) fn streams_delay_timer(&mut self, group_id: &Str, context: &ShardContext<'_>) -> Option<Write> {
+    pub(super) fn on_streams_delay_elapsed(&mut self, group_id: &Str, context: &ShardContext<'_>) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        self.streaming.initial_delay_over(&group, context).map(whole)
+        self.streams_manager.on_initial_delay_elapsed(&group, context).map(to_shard_write)
     }
 }

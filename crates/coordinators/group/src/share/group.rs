@@ -64,7 +64,7 @@ impl ShareGroup {
     }
 
     /// The members in Kafka's order.
-    pub(crate) fn in_order(&self) -> impl Iterator<Item = &Arc<ShareMember>> {
+    pub(crate) fn members_in_order(&self) -> impl Iterator<Item = &Arc<ShareMember>> {
         self.order.iter().filter_map(|id| self.members.get(id))
     }
 
@@ -93,8 +93,8 @@ impl ShareGroup {
     /// Whether any initialized partition is in no member's target.
     pub(crate) fn has_unassigned(&self) -> bool {
         let is_unassigned = |(id, (name, partitions)): (&Uuid, &(Str, BTreeSet<i32>))| {
-            let of_topic = self.targets.values().filter_map(|target| target.get(id));
-            let assigned: BTreeSet<i32> = of_topic.flatten().copied().collect();
+            let topic_targets = self.targets.values().filter_map(|target| target.get(id));
+            let assigned: BTreeSet<i32> = topic_targets.flatten().copied().collect();
             self.subscriptions.contains_key(name) && assigned != *partitions
         };
         let find = || self.topics.initialized.iter().any(is_unassigned);
@@ -135,7 +135,7 @@ impl ShareGroup {
             assignment_epoch: self.assignment_epoch,
             assignor_name: simple::NAME.into(),
             members: self
-                .in_order()
+                .members_in_order()
                 .map(|member| member.describe(names))
                 .collect(),
             ..Default::default()
@@ -197,10 +197,10 @@ impl ShareGroup {
     fn put_member(&mut self, mut member: ShareMember) {
         let old = self.members.get(&member.id).cloned();
         // Members usually subscribe to the same topics, so equal sets share one allocation.
-        if let Some(some) = self.members.values().next()
-            && some.topics == member.topics
+        if let Some(sample) = self.members.values().next()
+            && sample.topics == member.topics
         {
-            member.topics = some.topics.clone();
+            member.topics = sample.topics.clone();
         }
         self.subscriptions = self.subscriptions_with(old.as_deref(), Some(&member));
         if old.is_none() || self.order.is_full() {

@@ -11,7 +11,7 @@ use milena_protocol::{
 };
 
 use crate::assignor::Partitions;
-use crate::kind::{Refusal, check_group_size, unknown_member, wrong_epoch};
+use crate::kind::{Refusal, check_group_size, unknown_member, fenced_epoch};
 use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
@@ -26,14 +26,14 @@ impl ShareGroups {
     pub(crate) fn heartbeat(
         &mut self,
         group: &Arc<ShareGroup>,
-        context: &RequestContext,
+        request_context: &RequestContext,
         request: &ShareGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
         self.check_group_size(group, &request.member_id)?;
-        let old = member(group, request)?;
+        let old = get_or_create_member(group, request)?;
         check_epoch(&old, request.member_epoch)?;
-        let mut new = updated_member(&old, context, request);
+        let mut new = updated_member(&old, request_context, request);
         let mut records = Vec::new();
         if new != old {
             let value = Some(Box::new(new.to_metadata()));
@@ -45,16 +45,16 @@ impl ShareGroups {
         let due = group.assignment_epoch < epoch
             && may_assign(group.assignment_timestamp, wait_ms, context.now);
         let (target_epoch, target) = if due {
-            let with = (&new, &subscriptions);
+            let changed = (&new, &subscriptions);
             let topics = &*self.topics;
-            let own = target::assign(group, with, epoch, topics, context.now, &mut records);
-            (epoch, own)
+            let member_target = target::assign(group, changed, epoch, topics, context.now, &mut records);
+            (epoch, member_target)
         } else {
             let target = group.targets.get(&new.id).cloned();
             (group.assignment_epoch, target.unwrap_or_default())
         };
         if new.epoch() != target_epoch || epoch != group.epoch {
-            self.take_target(group, &mut new, target_epoch, target, &mut records);
+            self.apply_target(group, &mut new, target_epoch, target, &mut records);
         }
         let timer = Timer::Session(group.id.clone(), new.id.clone());
         context.schedule(timer, after_ms(context.now, settings.session_timeout_ms));
@@ -62,7 +62,7 @@ impl ShareGroups {
             || request.subscribed_topic_names.is_some()
             || old.assigned.partitions != new.assigned.partitions;
         let interval_ms = settings.heartbeat_interval_ms;
-        let write = self.write(group, epoch, &subscriptions, records);
+        let write = self.heartbeat_write(group, epoch, &subscriptions, records);
         let response = ShareGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch(),
@@ -90,8 +90,8 @@ impl ShareGroups {
             group.record(ShareGroupRecord::Member(member.id.clone(), None)),
         ];
         let subscriptions = group.subscriptions_with(Some(member), None);
-        let seen = &mut self.seen;
-        let hash = seen.metadata_hash(&*self.topics, subscriptions.keys());
+        let hashes = &mut self.metadata;
+        let hash = hashes.metadata_hash(&*self.topics, subscriptions.keys());
         let epoch = group.epoch + 1;
         records.push(group.epoch_record(epoch, hash));
         if group.members.len() == 1 {
@@ -130,26 +130,26 @@ impl ShareGroups {
         now: Now,
         records: &mut Vec<GroupRecord>,
     ) -> (i32, Subscriptions) {
-        let lags = group.assignment_epoch >= group.epoch && group.has_unassigned();
-        let bump = old.topics != new.topics || lags;
-        if !bump && !self.seen.is_stale(&group.id, group.epoch, now) {
+        let needs_assignment = group.assignment_epoch >= group.epoch && group.has_unassigned();
+        let bump = old.topics != new.topics || needs_assignment;
+        if !bump && !self.metadata.is_stale(&group.id, group.epoch, now) {
             return (group.epoch, group.subscriptions.clone());
         }
         let subscriptions = group.subscriptions_with(Some(old), Some(new));
-        let seen = &mut self.seen;
-        let hash = seen.metadata_hash(&*self.topics, subscriptions.keys());
+        let hashes = &mut self.metadata;
+        let hash = hashes.metadata_hash(&*self.topics, subscriptions.keys());
         let mut epoch = group.epoch;
         if bump || hash != group.metadata_hash {
             epoch += 1;
             records.push(group.epoch_record(epoch, hash));
             tracing::debug!(group = %group.id, epoch, "bumped the share group epoch");
         }
-        seen.mark_fresh(&group.id, epoch, now);
+        hashes.mark_fresh(&group.id, epoch, now);
         (epoch, subscriptions)
     }
 
     /// Assigns the member its target, limited to its subscribed topics.
-    fn take_target(
+    fn apply_target(
         &self,
         group: &ShareGroup,
         member: &mut ShareMember,
@@ -157,15 +157,15 @@ impl ShareGroups {
         target: Arc<Partitions>,
         records: &mut Vec<GroupRecord>,
     ) {
-        let wants = |id| {
+        let is_subscribed = |id| {
             let name = self.topics.name(id);
             name.is_some_and(|name| member.topics.contains(&name))
         };
-        let partitions = if target.keys().all(|id| wants(*id)) {
+        let partitions = if target.keys().all(|id| is_subscribed(*id)) {
             target
         } else {
             let mut subscribed = Partitions::clone(&target);
-            subscribed.retain(|id, _| wants(*id));
+            subscribed.retain(|id, _| is_subscribed(*id));
             Arc::new(subscribed)
         };
         let previous_epoch = if epoch == member.epoch() {
@@ -186,7 +186,7 @@ impl ShareGroups {
     }
 }
 
-fn member(
+fn get_or_create_member(
     group: &ShareGroup,
     request: &ShareGroupHeartbeatRequest,
 ) -> Result<ShareMember, Refusal> {
@@ -200,17 +200,17 @@ fn member(
 
 /// A member may be one epoch behind if it missed the last response.
 fn check_epoch(member: &ShareMember, epoch: i32) -> Result<(), Refusal> {
-    let known = [JOIN_EPOCH, member.epoch(), member.assigned.previous_epoch];
-    if known.contains(&epoch) {
+    let valid = [JOIN_EPOCH, member.epoch(), member.assigned.previous_epoch];
+    if valid.contains(&epoch) {
         return Ok(());
     }
-    wrong_epoch(epoch, member.epoch(), "partitions")
+    fenced_epoch(epoch, member.epoch(), "partitions")
 }
 
 /// Updates a member from a request. Omitted fields keep their values.
 fn updated_member(
     old: &ShareMember,
-    context: &RequestContext,
+    request_context: &RequestContext,
     request: &ShareGroupHeartbeatRequest,
 ) -> ShareMember {
     let names = request.subscribed_topic_names.as_ref();
@@ -219,8 +219,8 @@ fn updated_member(
     let rack = request.rack_id.as_ref().map(Str::detached);
     ShareMember {
         rack_id: rack.or_else(|| old.rack_id.clone()),
-        client_id: context.client_id.detached(),
-        client_host: context.host(),
+        client_id: request_context.client_id.detached(),
+        client_host: request_context.host(),
         topics: topics.map_or_else(|| old.topics.clone(), Arc::new),
         ..old.clone()
     }

@@ -21,7 +21,7 @@ impl GroupKind for ShareGroup {
         self.state()
     }
 
-    fn members(&self) -> usize {
+    fn member_count(&self) -> usize {
         self.members.len()
     }
 
@@ -29,12 +29,12 @@ impl GroupKind for ShareGroup {
         self.subscriptions.contains_key(topic)
     }
 
-    fn offsets_expire_since(&self) -> Option<RetentionStart> {
+    fn retention_start(&self) -> Option<RetentionStart> {
         None
     }
 
     /// Deleting the group would lose its progress.
-    fn may_be_forgotten(&self) -> bool {
+    fn may_expire(&self) -> bool {
         false
     }
 
@@ -61,13 +61,13 @@ impl GroupKind for ShareGroup {
 
     /// In the order that Kafka's replay requires.
     fn tombstones(&self, _: &Str, records: &mut Vec<GroupRecord>) {
-        let mut end = |record| records.push(self.record(record));
+        let mut push = |record| records.push(self.record(record));
         let ids = || self.members.keys().cloned();
-        ids().for_each(|id| end(ShareGroupRecord::Current(id, None)));
-        ids().for_each(|id| end(ShareGroupRecord::Target(id, None)));
-        end(ShareGroupRecord::TargetMetadata(None));
-        ids().for_each(|id| end(ShareGroupRecord::Member(id, None)));
-        end(ShareGroupRecord::Topics(None));
-        end(ShareGroupRecord::Metadata(None));
+        ids().for_each(|id| push(ShareGroupRecord::Current(id, None)));
+        ids().for_each(|id| push(ShareGroupRecord::Target(id, None)));
+        push(ShareGroupRecord::TargetMetadata(None));
+        ids().for_each(|id| push(ShareGroupRecord::Member(id, None)));
+        push(ShareGroupRecord::Topics(None));
+        push(ShareGroupRecord::Metadata(None));
     }
 }

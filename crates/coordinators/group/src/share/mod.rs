@@ -3,19 +3,19 @@
 //! coordinator stores their delivery state. Source: Kafka's `ShareGroup` and the share half of `GroupMetadataManager`.
 //!
 //! Epochs work as in consumer groups, but a member moves to its target immediately, without revocation. A partition is
-//! assigned only after the share coordinator has initialized its state ([`states`]).
+//! assigned only after the share coordinator has initialized its state ([`state_requests`]).
 
 mod group;
 mod heartbeat;
 mod kind;
 mod member;
-mod states;
+mod state_requests;
 mod target;
 
 pub use group::ShareGroup;
 pub use member::ShareMember;
-pub use states::{FollowUp, ShareProgress};
-pub(crate) use states::{StateResults, StateCallback, PendingStateRequest, each, with_initializing};
+pub use state_requests::{FollowUp, ShareProgress};
+pub(crate) use state_requests::{StateResults, StateCallback, PendingStateRequest, partition_ids, with_initializing};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,10 +35,10 @@ pub(crate) struct ShareGroups {
     shard: i32,
     config: Arc<GroupConfig>,
     topics: Arc<dyn Topics + Send + Sync>,
-    seen: MetadataCache,
+    metadata: MetadataCache,
     /// Pending requests to the share coordinator, by number.
-    waiting: BTreeMap<u64, PendingStateRequest>,
-    last: u64,
+    pending: BTreeMap<u64, PendingStateRequest>,
+    last_request: u64,
 }
 
 impl ShareGroups {
@@ -51,29 +51,29 @@ impl ShareGroups {
             shard,
             config,
             topics,
-            seen: MetadataCache::default(),
-            waiting: BTreeMap::new(),
-            last: 0,
+            metadata: MetadataCache::default(),
+            pending: BTreeMap::new(),
+            last_request: 0,
         }
     }
 
-    pub(crate) fn topics_changed(&mut self, names: &[Str], concerns: impl Fn(&Str) -> bool) {
-        self.seen.changed(names);
-        self.seen.retain(|id| !concerns(id));
+    pub(crate) fn topics_changed(&mut self, names: &[Str], is_affected: impl Fn(&Str) -> bool) {
+        self.metadata.invalidate(names);
+        self.metadata.retain(|id| !is_affected(id));
     }
 
-    pub(crate) fn forget(&mut self, group_id: &Str) {
-        self.seen.forget(group_id);
+    pub(crate) fn remove_cached(&mut self, group_id: &Str) {
+        self.metadata.remove(group_id);
     }
 
     /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
     /// never are.
-    pub(crate) fn retain(&mut self, is_there: impl Fn(&Str) -> bool) {
-        self.seen.retain(is_there);
+    pub(crate) fn retain(&mut self, exists: impl Fn(&Str) -> bool) {
+        self.metadata.retain(exists);
     }
 
     fn settings_of(&self, group_id: &str) -> ConsumerGroupSettings {
-        let own = self.topics.share_settings(group_id);
-        own.unwrap_or(self.config.share.defaults)
+        let overrides = self.topics.share_settings(group_id);
+        overrides.unwrap_or(self.config.share.defaults)
     }
 }

@@ -22,21 +22,21 @@ pub(super) fn assign(
     records: &mut Vec<GroupRecord>,
 ) -> Arc<Partitions> {
     let mut members: Vec<&ShareMember> = group
-        .in_order()
-        .map(|of| if of.id == member.id { member } else { &**of })
+        .members_in_order()
+        .map(|each| if each.id == member.id { member } else { &**each })
         .collect();
     if !group.members.contains_key(&member.id) {
         members.push(member);
     }
     let mut ids = TopicIdResolver::new(topics);
-    let specs = members.iter().map(|of| MemberSpec {
-        id: of.id.clone(),
+    let specs = members.iter().map(|each| MemberSpec {
+        id: each.id.clone(),
         instance_id: None,
-        topics: ids.of(of.topics.clone()),
-        target: group.targets.get(&of.id).cloned().unwrap_or_default(),
+        topics: ids.resolve(each.topics.clone()),
+        target: group.targets.get(&each.id).cloned().unwrap_or_default(),
     });
     let specs: Vec<MemberSpec> = specs.collect();
-    let counts = ids.counts;
+    let counts = ids.partition_counts;
     // Partitions are not assigned until their share state is initialized.
     let assignable = |id: Uuid| {
         let count = counts.get(&id).copied().unwrap_or(0);
@@ -51,16 +51,16 @@ pub(super) fn assign(
         members: specs,
         assignable: &assignable,
     });
-    let mut own = Arc::default();
-    let mut targeted: Vec<_> = members.into_iter().zip(targets).collect();
-    targeted.sort_by_key(|(of, _)| &of.id);
-    for (of, target) in targeted {
-        if group.targets.get(&of.id).is_none_or(|old| *old != target) {
+    let mut member_target = Arc::default();
+    let mut assignments: Vec<_> = members.into_iter().zip(targets).collect();
+    assignments.sort_by_key(|(each, _)| &each.id);
+    for (each, target) in assignments {
+        if group.targets.get(&each.id).is_none_or(|old| *old != target) {
             let value = Some(Partitions::clone(&target));
-            records.push(group.record(ShareGroupRecord::Target(of.id.clone(), value)));
+            records.push(group.record(ShareGroupRecord::Target(each.id.clone(), value)));
         }
-        if of.id == member.id {
-            own = target;
+        if each.id == member.id {
+            member_target = target;
         }
     }
     let metadata = ShareGroupTargetAssignmentMetadataValue {
@@ -68,5 +68,5 @@ pub(super) fn assign(
         assignment_timestamp: now.wall.0,
     };
     records.push(group.record(ShareGroupRecord::TargetMetadata(Some(metadata))));
-    own
+    member_target
 }

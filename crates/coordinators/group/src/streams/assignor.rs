@@ -34,25 +34,25 @@ pub fn assign(
     if members.is_empty() {
         return Vec::new();
     }
-    let mut assigning = StickyAssignor::new(members, subtopologies, standbys);
+    let mut assignor = StickyAssignor::new(members, subtopologies, standbys);
     let tasks = |stateful_only: bool| {
-        let some = subtopologies.iter();
-        let some = some.filter(move |s| s.is_stateful || !stateful_only);
-        some.flat_map(|s| (0..s.tasks).map(|partition| (s.id.clone(), partition)))
+        let selected = subtopologies.iter();
+        let selected = selected.filter(move |s| s.is_stateful || !stateful_only);
+        selected.flat_map(|s| (0..s.tasks).map(|partition| (s.id.clone(), partition)))
             .collect::<Vec<Task>>()
     };
-    assigning.assign_active(tasks(false));
+    assignor.assign_active(tasks(false));
     if standbys > 0 {
-        assigning.assign_standby(tasks(true), standbys);
+        assignor.assign_standby(tasks(true), standbys);
     }
-    assigning.targets
+    assignor.targets
 }
 
 /// The task quota per member. A member that reaches it gets no more tasks, and the quota is recomputed for the rest.
 struct Quota {
     tasks: usize,
     members: usize,
-    each: usize,
+    per_member: usize,
 }
 
 impl Quota {
@@ -60,13 +60,13 @@ impl Quota {
         Quota {
             tasks,
             members,
-            each: tasks.div_ceil(members.max(1)),
+            per_member: tasks.div_ceil(members.max(1)),
         }
     }
 
     /// Records a member's new task count.
-    fn note(&mut self, count: usize) {
-        if count == self.each {
+    fn update(&mut self, count: usize) {
+        if count == self.per_member {
             let members = self.members.saturating_sub(1);
             *self = Quota::new(self.tasks.saturating_sub(count), members);
         }
@@ -90,8 +90,8 @@ impl Load {
 
 impl Ord for Load {
     fn cmp(&self, other: &Load) -> Ordering {
-        let (own, others) = (self.tasks * other.members, other.tasks * self.members);
-        own.cmp(&others).then(self.process.cmp(&other.process))
+        let (own_load, other_load) = (self.tasks * other.members, other.tasks * self.members);
+        own_load.cmp(&other_load).then(self.process.cmp(&other.process))
     }
 }
 
@@ -126,11 +126,11 @@ struct StickyAssignor {
     by_load: BTreeSet<Load>,
     targets: Vec<TargetTasks>,
     /// The member that runs a task now.
-    runs: BTreeMap<Task, usize>,
+    active_owner: BTreeMap<Task, usize>,
     /// The members that have a copy of each task's state, best first.
     copies: BTreeMap<Task, Vec<usize>>,
     active: Quota,
-    all: Quota,
+    total: Quota,
 }
 
 impl StickyAssignor {
@@ -139,20 +139,20 @@ impl StickyAssignor {
         subtopologies: &[SubtopologySpec],
         standbys: usize,
     ) -> StickyAssignor {
-        let mut places: BTreeMap<&Str, usize> = BTreeMap::new();
+        let mut indexes: BTreeMap<&Str, usize> = BTreeMap::new();
         let mut processes: Vec<Process> = Vec::new();
         let mut process_of = Vec::with_capacity(members.len());
-        let mut runs = BTreeMap::new();
+        let mut active_owner = BTreeMap::new();
         for (at, member) in members.iter().enumerate() {
-            let place = *places.entry(member.process_id).or_insert(processes.len());
-            if place == processes.len() {
+            let index = *indexes.entry(member.process_id).or_insert(processes.len());
+            if index == processes.len() {
                 processes.push(Process::default());
             }
-            processes[place].members.push(at);
-            process_of.push(place);
-            runs.extend(member.tasks.active.keys().map(|task| (task.clone(), at)));
+            processes[index].members.push(at);
+            process_of.push(index);
+            active_owner.extend(member.tasks.active.keys().map(|task| (task.clone(), at)));
         }
-        let sum = |of: &dyn Fn(&SubtopologySpec) -> usize| subtopologies.iter().map(of).sum();
+        let sum = |count: &dyn Fn(&SubtopologySpec) -> usize| subtopologies.iter().map(count).sum();
         let tasks = |s: &SubtopologySpec| usize::try_from(s.tasks).unwrap_or(0);
         let active: usize = sum(&tasks);
         let copies: usize = sum(&|s| {
@@ -162,33 +162,33 @@ impl StickyAssignor {
                 0
             }
         });
-        let mut assigning = StickyAssignor {
+        let mut assignor = StickyAssignor {
             processes,
             process_of,
             counts: vec![0; members.len()],
             by_load: BTreeSet::new(),
             targets: vec![TargetTasks::default(); members.len()],
-            runs,
+            active_owner,
             copies: copies_of(members),
             active: Quota::new(active, members.len()),
-            all: Quota::new(active + copies, members.len()),
+            total: Quota::new(active + copies, members.len()),
         };
-        let loads = (0..assigning.processes.len()).map(|process| assigning.load(process));
-        assigning.by_load = loads.collect();
-        assigning
+        let loads = (0..assignor.processes.len()).map(|process| assignor.load(process));
+        assignor.by_load = loads.collect();
+        assignor
     }
 
     fn load(&self, process: usize) -> Load {
-        let of = &self.processes[process];
-        let tasks = of.members.iter().map(|member| self.counts[*member]).sum();
+        let state = &self.processes[process];
+        let tasks = state.members.iter().map(|member| self.counts[*member]).sum();
         Load {
             tasks,
-            members: of.members.len(),
+            members: state.members.len(),
             process,
         }
     }
 
-    fn give(&mut self, member: usize, task: Task, is_active: bool) {
+    fn assign_task(&mut self, member: usize, task: Task, is_active: bool) {
         let process = self.process_of[member];
         let before = self.load(process);
         self.by_load.remove(&before);
@@ -206,33 +206,33 @@ impl StickyAssignor {
         };
         let count = self.counts[member];
         if is_active {
-            self.active.note(count);
+            self.active.update(count);
         }
-        self.all.note(count);
+        self.total.update(count);
     }
 
     /// Prefers the current owner, then a member with a copy of the state, then the least loaded member.
     fn assign_active(&mut self, mut tasks: Vec<Task>) {
         tasks.sort_by(|(a, x), (b, y)| x.cmp(y).then(a.cmp(b)));
         tasks.retain(|task| {
-            let member = self.runs.get(task).copied();
-            let member = member.filter(|member| self.counts[*member] < self.active.each);
+            let member = self.active_owner.get(task).copied();
+            let member = member.filter(|member| self.counts[*member] < self.active.per_member);
             member
-                .inspect(|member| self.give(*member, task.clone(), true))
+                .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
         });
         tasks.retain(|task| {
             let member = self.best_copy(task, false);
-            let member = member.filter(|member| self.counts[*member] < self.active.each);
+            let member = member.filter(|member| self.counts[*member] < self.active.per_member);
             member
-                .inspect(|member| self.give(*member, task.clone(), true))
+                .inspect(|member| self.assign_task(*member, task.clone(), true))
                 .is_none()
         });
         tasks.sort();
         for task in tasks {
-            let least = self.by_load.first().map(|load| load.process);
-            if let Some(process) = least {
-                self.give(self.idlest_of(process), task, true);
+            let least_loaded = self.by_load.first().map(|load| load.process);
+            if let Some(process) = least_loaded {
+                self.assign_task(self.least_loaded_member(process), task, true);
             }
         }
     }
@@ -242,45 +242,45 @@ impl StickyAssignor {
         tasks.sort_by(|(a, x), (b, y)| y.cmp(x).then(b.cmp(a)));
         let mut rest: Vec<(Task, usize)> = Vec::new();
         for task in tasks {
-            let given = (0..standbys)
-                .take_while(|_| self.give_back_copy(&task))
+            let assigned = (0..standbys)
+                .take_while(|_| self.assign_sticky_standby(&task))
                 .count();
-            if given < standbys {
-                rest.push((task, standbys - given));
+            if assigned < standbys {
+                rest.push((task, standbys - assigned));
             }
         }
         rest.sort_by(|(a, _), (b, _)| b.cmp(a));
-        let mut short = 0;
+        let mut shortfall = 0;
         for (task, needed) in rest {
-            for given in 0..needed {
+            for assigned in 0..needed {
                 let mut by_load = self.by_load.iter().map(|load| load.process);
                 let free = by_load.find(|at| !self.processes[*at].tasks.contains(&task));
                 let Some(process) = free else {
-                    short += needed - given;
+                    shortfall += needed - assigned;
                     break;
                 };
-                self.give(self.idlest_of(process), task.clone(), false);
+                self.assign_task(self.least_loaded_member(process), task.clone(), false);
             }
         }
-        if short > 0 {
-            tracing::warn!(short, "there are too few processes for all standby tasks");
+        if shortfall > 0 {
+            tracing::warn!(short = shortfall, "there are too few processes for all standby tasks");
         }
     }
 
     /// Assigns a standby task to a member that has its state. Returns false if that would exceed the member's quota.
-    fn give_back_copy(&mut self, task: &Task) -> bool {
-        let ran = self.runs.get(task).copied();
-        let ran = ran.filter(|member| !self.has(*member, task));
-        let fits = |member: &usize| self.counts[*member] < self.all.each;
-        let member = ran.filter(fits);
+    fn assign_sticky_standby(&mut self, task: &Task) -> bool {
+        let owner = self.active_owner.get(task).copied();
+        let owner = owner.filter(|member| !self.process_has(*member, task));
+        let fits = |member: &usize| self.counts[*member] < self.total.per_member;
+        let member = owner.filter(fits);
         let member = member.or_else(|| self.best_copy(task, true).filter(fits));
         member
-            .inspect(|member| self.give(*member, task.clone(), false))
+            .inspect(|member| self.assign_task(*member, task.clone(), false))
             .is_some()
     }
 
     /// Whether a member's process has the task.
-    fn has(&self, member: usize, task: &Task) -> bool {
+    fn process_has(&self, member: usize, task: &Task) -> bool {
         self.processes[self.process_of[member]].tasks.contains(task)
     }
 
@@ -288,7 +288,7 @@ impl StickyAssignor {
     fn best_copy(&self, task: &Task, on_new_process: bool) -> Option<usize> {
         let mut best: Option<usize> = None;
         for &member in self.copies.get(task).into_iter().flatten() {
-            if on_new_process && self.has(member, task) {
+            if on_new_process && self.process_has(member, task) {
                 continue;
             }
             let load = |member: usize| self.load(self.process_of[member]);
@@ -302,10 +302,10 @@ impl StickyAssignor {
         best
     }
 
-    fn idlest_of(&self, process: usize) -> usize {
+    fn least_loaded_member(&self, process: usize) -> usize {
         let members = self.processes[process].members.iter().copied();
-        let idlest = members.min_by_key(|member| (self.counts[*member], *member));
-        idlest.expect("a process has a member")
+        let least_loaded = members.min_by_key(|member| (self.counts[*member], *member));
+        least_loaded.expect("a process has a member")
     }
 }
 
@@ -320,8 +320,8 @@ fn copies_of(members: &[TaskMember<'_>]) -> BTreeMap<Task, Vec<usize>> {
                 .or_default()
                 .push((false, offset, at));
         }
-        let others = member.offsets.iter();
-        for (task, offset) in others.filter(|(task, _)| !member.tasks.standby.contains(*task)) {
+        let other_load = member.offsets.iter();
+        for (task, offset) in other_load.filter(|(task, _)| !member.tasks.standby.contains(*task)) {
             found
                 .entry(task.clone())
                 .or_default()
@@ -329,7 +329,7 @@ fn copies_of(members: &[TaskMember<'_>]) -> BTreeMap<Task, Vec<usize>> {
         }
     }
     let ranked = found.into_iter().map(|(task, mut copies)| {
-        copies.sort_by_key(|(is_left_over, offset, at)| (*is_left_over, Reverse(*offset), *at));
+        copies.sort_by_key(|(is_leftover, offset, at)| (*is_leftover, Reverse(*offset), *at));
         (task, copies.into_iter().map(|(_, _, at)| at).collect())
     });
     ranked.collect()

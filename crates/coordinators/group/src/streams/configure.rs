@@ -9,8 +9,8 @@ use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfi
 use milena_protocol::streams_group_heartbeat_response::Status;
 use milena_protocol::streams_group_topology_value::{Subtopology, TopicInfo};
 
-use crate::kind::{Refusal, refuse};
-use crate::streams::status::{StatusCode, some_of};
+use crate::kind::{Refusal, reject};
+use crate::streams::status::{StatusCode, summarize};
 use crate::streams::topology::{Topology, copartitioned, sources_of};
 use crate::topics::Topics;
 
@@ -56,10 +56,10 @@ pub(crate) fn configure(
     hash: i64,
     topics: &dyn Topics,
 ) -> Result<ConfiguredTopology, Refusal> {
-    let mut configuring = TopologyConfigurer {
+    let mut configurer = TopologyConfigurer {
         subtopologies: &topology.record.subtopologies,
         topics,
-        decided: BTreeMap::new(),
+        resolved: BTreeMap::new(),
     };
     let mut configured = ConfiguredTopology {
         epoch: topology.epoch(),
@@ -69,9 +69,9 @@ pub(crate) fn configure(
         missing: Vec::new(),
         status: None,
     };
-    match configuring.configure(&mut configured) {
+    match configurer.configure(&mut configured) {
         Ok(()) => Ok(configured),
-        Err(ConfigureError::Topology(reason)) => refuse(ErrorCode::StreamsInvalidTopology, reason),
+        Err(ConfigureError::Topology(reason)) => reject(ErrorCode::StreamsInvalidTopology, reason),
         Err(ConfigureError::Topics(status)) => Ok(ConfiguredTopology {
             subtopologies: BTreeMap::new(),
             missing: Vec::new(),
@@ -85,18 +85,18 @@ struct TopologyConfigurer<'a> {
     subtopologies: &'a [Subtopology],
     topics: &'a dyn Topics,
     /// The partition counts of internal topics that are resolved so far.
-    decided: BTreeMap<&'a Str, i32>,
+    resolved: BTreeMap<&'a Str, i32>,
 }
 
 impl<'a> TopologyConfigurer<'a> {
     fn configure(&mut self, configured: &mut ConfiguredTopology) -> Result<(), ConfigureError> {
         self.check_sources()?;
-        self.decide_repartition_topics()?;
+        self.resolve_repartition_topics()?;
         self.align_copartitioned()?;
         for subtopology in self.subtopologies {
             let tasks = self.largest_source(subtopology).unwrap_or(0);
             for changelog in &subtopology.state_changelog_topics {
-                self.decided.insert(&changelog.name, tasks);
+                self.resolved.insert(&changelog.name, tasks);
             }
             let configured_subtopology = ConfiguredSubtopology {
                 tasks,
@@ -106,21 +106,21 @@ impl<'a> TopologyConfigurer<'a> {
             let id = subtopology.subtopology_id.clone();
             configured.subtopologies.insert(id, configured_subtopology);
         }
-        let decided = self.decided.iter();
-        configured.partitions = decided.map(|(name, n)| (Str::clone(name), *n)).collect();
+        let resolved = self.resolved.iter();
+        configured.partitions = resolved.map(|(name, n)| (Str::clone(name), *n)).collect();
         configured.missing = self.missing_topics()?;
         if !configured.missing.is_empty() {
             let names: Vec<Str> = configured.missing.iter().map(|t| t.name.clone()).collect();
-            let reason = format!("Internal topics are missing: {}", some_of(names.iter()));
-            configured.status = Some(StatusCode::MissingInternalTopics.with(reason));
+            let reason = format!("Internal topics are missing: {}", summarize(names.iter()));
+            configured.status = Some(StatusCode::MissingInternalTopics.with_detail(reason));
         }
         Ok(())
     }
 
     /// The partition count of an existing or planned topic.
     fn partitions(&self, topic: &Str) -> Option<i32> {
-        let there = self.topics.partitions(topic);
-        there.or_else(|| self.decided.get(topic).copied())
+        let existing = self.topics.partitions(topic);
+        existing.or_else(|| self.resolved.get(topic).copied())
     }
 
     fn largest_source(&self, subtopology: &Subtopology) -> Option<i32> {
@@ -138,28 +138,28 @@ impl<'a> TopologyConfigurer<'a> {
             let missing: Vec<&Str> = missing.into_iter().collect();
             let reason = format!(
                 "Source topics {} are missing.",
-                some_of(missing.iter().copied())
+                summarize(missing.iter().copied())
             );
-            Err(ConfigureError::Topics(StatusCode::MissingSourceTopics.with(reason)))
+            Err(ConfigureError::Topics(StatusCode::MissingSourceTopics.with_detail(reason)))
         }
     }
 
     /// A repartition topic has the partition count that the topology specifies, or that of the largest source of the
     /// subtopology that writes it. Resolving one topic may therefore resolve others.
-    fn decide_repartition_topics(&mut self) -> Result<(), ConfigureError> {
+    fn resolve_repartition_topics(&mut self) -> Result<(), ConfigureError> {
         let subtopologies = self.subtopologies;
         let mut readers: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
         for (at, subtopology) in subtopologies.iter().enumerate() {
             for topic in &subtopology.repartition_source_topics {
                 readers.entry(&topic.name).or_default().push(at);
                 if topic.partitions != 0 {
-                    self.decided.insert(&topic.name, topic.partitions);
+                    self.resolved.insert(&topic.name, topic.partitions);
                 }
             }
         }
-        let mut open: VecDeque<usize> = (0..subtopologies.len()).collect();
+        let mut queue: VecDeque<usize> = (0..subtopologies.len()).collect();
         let mut done = vec![false; subtopologies.len()];
-        while let Some(at) = open.pop_front() {
+        while let Some(at) = queue.pop_front() {
             if done[at] {
                 continue;
             }
@@ -168,15 +168,15 @@ impl<'a> TopologyConfigurer<'a> {
             };
             done[at] = true;
             for sink in &subtopologies[at].repartition_sink_topics {
-                self.decided.entry(sink).or_insert_with(|| {
+                self.resolved.entry(sink).or_insert_with(|| {
                     // Only once for each topic, however many subtopologies write it.
-                    open.extend(readers.get(sink).into_iter().flatten());
+                    queue.extend(readers.get(sink).into_iter().flatten());
                     partitions
                 });
             }
         }
-        let settled = |topic: &&Str| self.decided.contains_key(*topic);
-        match readers.keys().find(|topic| !settled(topic)) {
+        let is_resolved = |topic: &&Str| self.resolved.contains_key(*topic);
+        match readers.keys().find(|topic| !is_resolved(topic)) {
             None => Ok(()),
             Some(topic) => Err(ConfigureError::Topology(format!(
                 "The number of partitions of repartition topic {topic} can't be told: no subtopology writes it, or only one that reads it."
@@ -206,25 +206,25 @@ impl<'a> TopologyConfigurer<'a> {
     ) -> Result<(), ConfigureError> {
         let count = |topic: &&'a Str| (*topic, self.partitions(topic).unwrap_or(0));
         let counts: BTreeMap<&'a Str, i32> = topics.iter().map(count).collect();
-        let of = |predicate: &dyn Fn(&Str) -> bool| {
-            let some = counts.iter().filter(|(topic, _)| predicate(topic));
-            some.map(|(topic, n)| (*topic, *n))
+        let select = |predicate: &dyn Fn(&Str) -> bool| {
+            let selected = counts.iter().filter(|(topic, _)| predicate(topic));
+            selected.map(|(topic, n)| (*topic, *n))
                 .collect::<BTreeMap<_, _>>()
         };
-        let external = of(&|topic| !fixed.contains_key(topic));
-        let settled = of(&|topic| fixed.get(topic).is_some_and(|n| *n != 0));
-        let partitions = match (external.is_empty(), settled.is_empty()) {
-            (false, _) => the_same(&external)?,
-            (true, false) => the_same(&settled)?,
+        let external = select(&|topic| !fixed.contains_key(topic));
+        let specified = select(&|topic| fixed.get(topic).is_some_and(|n| *n != 0));
+        let partitions = match (external.is_empty(), specified.is_empty()) {
+            (false, _) => common_count(&external)?,
+            (true, false) => common_count(&specified)?,
             (true, true) => counts.values().copied().max().unwrap_or(0),
         };
-        if let Some((topic, n)) = settled.iter().find(|(_, n)| **n != partitions) {
-            return wrongly_partitioned(format!(
+        if let Some((topic, n)) = specified.iter().find(|(_, n)| **n != partitions) {
+            return incorrectly_partitioned(format!(
                 "Number of partitions [{n}] of repartition topic [{topic}] doesn't match number of partitions [{partitions}] of the source topic."
             ));
         }
         let internal = topics.iter().filter(|topic| fixed.contains_key(*topic));
-        self.decided
+        self.resolved
             .extend(internal.map(|topic| (*topic, partitions)));
         Ok(())
     }
@@ -235,17 +235,17 @@ impl<'a> TopologyConfigurer<'a> {
         for subtopology in self.subtopologies {
             let repartition = subtopology.repartition_source_topics.iter();
             for topic in repartition.chain(&subtopology.state_changelog_topics) {
-                let decided = self.decided.get(&topic.name).copied().unwrap_or(0);
+                let resolved = self.resolved.get(&topic.name).copied().unwrap_or(0);
                 let expected = match topic.partitions {
-                    0 => decided,
+                    0 => resolved,
                     fixed => fixed,
                 };
                 match self.topics.partitions(&topic.name) {
                     None => _ = missing.insert(&topic.name, creatable(topic, expected)),
-                    Some(there) if there == expected => {}
-                    Some(there) => {
-                        return wrongly_partitioned(format!(
-                            "Existing topic {} has different number of partitions: expected {expected}, found {there}",
+                    Some(existing) if existing == expected => {}
+                    Some(existing) => {
+                        return incorrectly_partitioned(format!(
+                            "Existing topic {} has different number of partitions: expected {expected}, found {existing}",
                             topic.name
                         ));
                     }
@@ -256,20 +256,20 @@ impl<'a> TopologyConfigurer<'a> {
     }
 }
 
-fn the_same(counts: &BTreeMap<&Str, i32>) -> Result<i32, ConfigureError> {
+fn common_count(counts: &BTreeMap<&Str, i32>) -> Result<i32, ConfigureError> {
     let first = counts.values().next().copied().unwrap_or(0);
     if counts.values().all(|n| *n == first) {
         return Ok(first);
     }
     let all: Vec<String> = counts.iter().map(|(t, n)| format!("{t}={n}")).collect();
-    wrongly_partitioned(format!(
+    incorrectly_partitioned(format!(
         "Following topics do not have the same number of partitions: [{{{}}}]",
         all.join(", ")
     ))
 }
 
-fn wrongly_partitioned<T>(reason: String) -> Result<T, ConfigureError> {
-    let status = StatusCode::IncorrectlyPartitionedTopics.with(reason);
+fn incorrectly_partitioned<T>(reason: String) -> Result<T, ConfigureError> {
+    let status = StatusCode::IncorrectlyPartitionedTopics.with_detail(reason);
     Err(ConfigureError::Topics(status))
 }
 

@@ -13,7 +13,7 @@ use crate::record::{Task, to_lists};
 use crate::streams::description;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
-use crate::streams::soft::{SoftState, StreamsGroups};
+use crate::streams::soft_state::{SoftState, StreamsGroups};
 use crate::streams::topology::Topology;
 
 /// Kafka's `TopologyDescriptionStatus`.
@@ -23,14 +23,14 @@ const AVAILABLE: i8 = 3;
 
 impl StreamsGroups {
     pub(crate) fn describe(&self, group: &StreamsGroup, with_description: bool) -> DescribedGroup {
-        let soft = self.known(&group.id);
+        let soft_state = self.soft_state(&group.id);
         let mut described = DescribedGroup {
             group_id: group.id.clone(),
             group_state: group.state().into(),
             group_epoch: group.epoch(),
             assignment_epoch: group.assignment_epoch,
-            topology: group.topology.as_ref().map(|of| topology(of, soft)),
-            members: group.members().map(|of| member(group, of, soft)).collect(),
+            topology: group.topology.as_ref().map(|it| describe_topology(it, soft_state)),
+            members: group.members().map(|it| describe_member(group, it, soft_state)).collect(),
             assignor_name: Some(self.settings_of(&group.id).assignor),
             ..Default::default()
         };
@@ -49,12 +49,12 @@ impl StreamsGroups {
 }
 
 /// Once all topics exist, internal topics are reported with their computed partition counts.
-fn topology(topology: &Topology, soft: Option<&SoftState>) -> Described {
-    let configured = soft.and_then(|soft| soft.configured.as_ref());
-    let configured = configured.filter(|of| of.status.is_none() && of.epoch == topology.epoch());
+fn describe_topology(topology: &Topology, soft_state: Option<&SoftState>) -> Described {
+    let configured = soft_state.and_then(|soft_state| soft_state.configured.as_ref());
+    let configured = configured.filter(|it| it.status.is_none() && it.epoch == topology.epoch());
     let info = |topic: &recorded::TopicInfo| TopicInfo {
         name: topic.name.clone(),
-        partitions: match configured.and_then(|of| of.partitions.get(&topic.name)) {
+        partitions: match configured.and_then(|it| it.partitions.get(&topic.name)) {
             Some(partitions) if topic.partitions == 0 => *partitions,
             _ => topic.partitions,
         },
@@ -75,12 +75,12 @@ fn topology(topology: &Topology, soft: Option<&SoftState>) -> Described {
     };
     let subtopologies = topology.record.subtopologies.iter();
     let mut subtopologies: Vec<Subtopology> = subtopologies
-        .map(|of| Subtopology {
-            subtopology_id: of.subtopology_id.clone(),
-            source_topics: sorted(&of.source_topics),
-            repartition_sink_topics: sorted(&of.repartition_sink_topics),
-            state_changelog_topics: infos(&of.state_changelog_topics),
-            repartition_source_topics: infos(&of.repartition_source_topics),
+        .map(|it| Subtopology {
+            subtopology_id: it.subtopology_id.clone(),
+            source_topics: sorted(&it.source_topics),
+            repartition_sink_topics: sorted(&it.repartition_sink_topics),
+            state_changelog_topics: infos(&it.state_changelog_topics),
+            repartition_source_topics: infos(&it.repartition_source_topics),
         })
         .collect();
     subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
@@ -96,15 +96,15 @@ fn sorted(names: &[Str]) -> Vec<Str> {
     names
 }
 
-fn member(group: &StreamsGroup, member: &StreamsMember, soft: Option<&SoftState>) -> Member {
+fn describe_member(group: &StreamsGroup, member: &StreamsMember, soft_state: Option<&SoftState>) -> Member {
     let target = group.targets.get(&member.id).cloned().unwrap_or_default();
-    let has = &member.assigned;
+    let assigned = &member.assigned;
     let tags = member.client_tags.iter().map(|(key, value)| KeyValue {
         key: key.clone(),
         value: value.clone(),
     });
-    let reported = |of: fn(&SoftState) -> &BTreeMap<Str, BTreeMap<Task, i64>>| {
-        let offsets = soft.and_then(|soft| of(soft).get(&member.id));
+    let reported = |select: fn(&SoftState) -> &BTreeMap<Str, BTreeMap<Task, i64>>| {
+        let offsets = soft_state.and_then(|soft_state| select(soft_state).get(&member.id));
         let offset = |((id, partition), offset): (&Task, &i64)| TaskOffset {
             subtopology_id: id.clone(),
             partition: *partition,
@@ -126,23 +126,23 @@ fn member(group: &StreamsGroup, member: &StreamsMember, soft: Option<&SoftState>
             port: endpoint.port,
         }),
         client_tags: tags.collect(),
-        task_offsets: reported(|soft| &soft.offsets),
-        task_end_offsets: reported(|soft| &soft.end_offsets),
+        task_offsets: reported(|soft_state| &soft_state.offsets),
+        task_end_offsets: reported(|soft_state| &soft_state.end_offsets),
         assignment: Assignment {
-            active_tasks: lists(has.active.keys()),
-            standby_tasks: lists(&has.standby),
-            warmup_tasks: lists(&has.warmup),
+            active_tasks: to_task_ids(assigned.active.keys()),
+            standby_tasks: to_task_ids(&assigned.standby),
+            warmup_tasks: to_task_ids(&assigned.warmup),
         },
         target_assignment: Assignment {
-            active_tasks: lists(&target.active),
-            standby_tasks: lists(&target.standby),
-            warmup_tasks: lists(&target.warmup),
+            active_tasks: to_task_ids(&target.active),
+            standby_tasks: to_task_ids(&target.standby),
+            warmup_tasks: to_task_ids(&target.warmup),
         },
         is_classic: false,
     }
 }
 
-fn lists<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<TaskIds> {
+fn to_task_ids<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<TaskIds> {
     to_lists(tasks, |subtopology_id, partitions| TaskIds {
         subtopology_id,
         partitions,

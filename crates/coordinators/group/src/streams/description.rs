@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Now};
 use milena_protocol::streams_group_describe_response as response;
-use milena_protocol::streams_group_topology_description_update_request as sent;
+use milena_protocol::streams_group_topology_description_update_request as request;
 use milena_protocol::{
     Str, StreamsGroupTopologyDescriptionUpdateRequest, decode_versioned, encode_versioned,
 };
 
-use crate::kind::{Refusal, refuse, unknown_member};
+use crate::kind::{Refusal, reject, unknown_member};
 use crate::record::{GroupRecord, RecordedTopology, StreamsRecord};
 use crate::streams::group::StreamsGroup;
-use crate::streams::soft::{DescriptionRequests, StreamsGroups};
+use crate::streams::soft_state::{DescriptionRequests, StreamsGroups};
 use crate::streams::topology::Topology;
 
 const VERSION: i16 = 0;
@@ -29,7 +29,7 @@ const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
 impl StreamsGroups {
     /// Whether this member should send the description. It is requested from one member at a time.
-    pub(crate) fn wants_description(
+    pub(crate) fn should_request_description(
         &mut self,
         group_id: &Str,
         topology: &Topology,
@@ -39,23 +39,23 @@ impl StreamsGroups {
             return false;
         }
         let epoch = topology.epoch();
-        let requests = &mut self.soft(group_id).description;
-        let before = requests.as_ref().filter(|requests| requests.topology_epoch == epoch);
-        if before.is_some_and(|requests| now.mono < requests.again) {
+        let requests = &mut self.soft_state_mut(group_id).description;
+        let previous = requests.as_ref().filter(|requests| requests.topology_epoch == epoch);
+        if previous.is_some_and(|requests| now.mono < requests.retry_at) {
             return false;
         }
-        let times = before.map_or(0, |requests| requests.times + 1);
-        let wait = RETRY_BACKOFF * 2u32.pow(times.min(7));
+        let attempts = previous.map_or(0, |requests| requests.attempts + 1);
+        let backoff = RETRY_BACKOFF * 2u32.pow(attempts.min(7));
         *requests = Some(DescriptionRequests {
             topology_epoch: epoch,
-            times,
-            again: now.mono + wait.min(RETRY_BACKOFF_MAX),
+            attempts,
+            retry_at: now.mono + backoff.min(RETRY_BACKOFF_MAX),
         });
         true
     }
 
     /// The record that holds the description. `group` is committed.
-    pub(crate) fn keep_description(
+    pub(crate) fn description_record(
         &self,
         group: &StreamsGroup,
         request: &StreamsGroupTopologyDescriptionUpdateRequest,
@@ -65,17 +65,17 @@ impl StreamsGroups {
             return unknown_member(id, &group.id);
         }
         let topology = group.topology.as_ref();
-        let topology = topology.filter(|of| of.epoch() == request.topology_epoch);
+        let topology = topology.filter(|it| it.epoch() == request.topology_epoch);
         let Some(topology) = topology else {
-            let current = group.topology.as_ref().map_or(-1, |of| of.epoch());
+            let current = group.topology.as_ref().map_or(-1, |it| it.epoch());
             let reason = format!(
                 "Topology epoch {} does not match the group's current topology epoch {current}.",
                 request.topology_epoch
             );
-            return refuse(ErrorCode::InvalidRequest, reason);
+            return reject(ErrorCode::InvalidRequest, reason);
         };
-        check(&request.topology_description)?;
-        let alone = StreamsGroupTopologyDescriptionUpdateRequest {
+        validate(&request.topology_description)?;
+        let stripped = StreamsGroupTopologyDescriptionUpdateRequest {
             topology_description: request.topology_description.clone(),
             ..Default::default()
         };
@@ -83,7 +83,7 @@ impl StreamsGroups {
             code: ErrorCode::StreamsTopologyDescriptionUpdateFailed,
             message: Some("The topology description is too large to be kept.".to_owned()),
         };
-        let description = encode_versioned(&alone, VERSION).map_err(|_| too_large())?;
+        let description = encode_versioned(&stripped, VERSION).map_err(|_| too_large())?;
         let record = RecordedTopology {
             description: Some(description),
             ..topology.record.clone()
@@ -97,20 +97,20 @@ impl StreamsGroups {
     }
 }
 
-fn check(description: &sent::TopologyDescription) -> Result<(), Refusal> {
-    let mut nodes = description.subtopologies.iter().flat_map(|of| &of.nodes);
+fn validate(description: &request::TopologyDescription) -> Result<(), Refusal> {
+    let mut nodes = description.subtopologies.iter().flat_map(|it| &it.nodes);
     if let Some(node) = nodes.find(|node| !(SOURCE..=SINK).contains(&node.node_type)) {
         let reason = format!("Unknown topology node type: {}", node.node_type);
-        return refuse(ErrorCode::InvalidRequest, reason);
+        return reject(ErrorCode::InvalidRequest, reason);
     }
     let mut stores = description.global_stores.iter();
-    let fits = |store: &sent::TopologyDescriptionGlobalStore| {
+    let is_valid = |store: &request::TopologyDescriptionGlobalStore| {
         (store.source.node_type, store.processor.node_type) == (SOURCE, PROCESSOR)
     };
-    if stores.all(fits) {
+    if stores.all(is_valid) {
         Ok(())
     } else {
-        refuse(
+        reject(
             ErrorCode::InvalidRequest,
             "Global store must be composed of a source and a processor node.",
         )
@@ -119,19 +119,19 @@ fn check(description: &sent::TopologyDescription) -> Result<(), Refusal> {
 
 /// Returns `None` if a later release wrote the description in an unknown format.
 pub(crate) fn read(description: &Bytes) -> Option<response::TopologyDescription> {
-    let read = decode_versioned::<StreamsGroupTopologyDescriptionUpdateRequest>(description);
-    let description = read.ok()?.0.topology_description;
-    let subtopologies = description.subtopologies.into_iter().map(|of| {
-        let nodes = of.nodes.into_iter().map(node).collect();
+    let decoded = decode_versioned::<StreamsGroupTopologyDescriptionUpdateRequest>(description);
+    let description = decoded.ok()?.0.topology_description;
+    let subtopologies = description.subtopologies.into_iter().map(|it| {
+        let nodes = it.nodes.into_iter().map(describe_node).collect();
         response::TopologyDescriptionSubtopology {
-            subtopology_id: of.subtopology_id,
+            subtopology_id: it.subtopology_id,
             nodes,
         }
     });
     let stores = description.global_stores.into_iter();
     let stores = stores.map(|store| response::TopologyDescriptionGlobalStore {
-        source: node(store.source),
-        processor: node(store.processor),
+        source: describe_node(store.source),
+        processor: describe_node(store.processor),
     });
     Some(response::TopologyDescription {
         subtopologies: subtopologies.collect(),
@@ -139,7 +139,7 @@ pub(crate) fn read(description: &Bytes) -> Option<response::TopologyDescription>
     })
 }
 
-fn node(node: sent::TopologyDescriptionNode) -> response::TopologyDescriptionNode {
+fn describe_node(node: request::TopologyDescriptionNode) -> response::TopologyDescriptionNode {
     response::TopologyDescriptionNode {
         name: node.name,
         node_type: node.node_type,

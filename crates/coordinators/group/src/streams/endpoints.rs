@@ -9,7 +9,7 @@ use crate::record::{Task, to_lists};
 use crate::streams::configure::ConfiguredTopology;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
-use crate::streams::soft::StreamsGroups;
+use crate::streams::soft_state::StreamsGroups;
 
 impl StreamsGroups {
     /// `changed` is the new state of a member, which may replace another member.
@@ -21,18 +21,18 @@ impl StreamsGroups {
         configured: &ConfiguredTopology,
     ) -> Vec<EndpointToPartitions> {
         let others = group.members();
-        let others = others.filter(|of| of.id != changed.id && Some(&of.id) != replaced);
+        let others = others.filter(|it| it.id != changed.id && Some(&it.id) != replaced);
         let members = others.chain(std::iter::once(changed));
         let with_endpoint = members.filter_map(|member| {
             let endpoint = member.user_endpoint.as_ref()?;
-            let has = &member.assigned;
-            let copies = has.standby.union(&has.warmup);
+            let assigned = &member.assigned;
+            let copies = assigned.standby.union(&assigned.warmup);
             Some(EndpointToPartitions {
                 user_endpoint: Endpoint {
                     host: endpoint.host.clone(),
                     port: endpoint.port,
                 },
-                active_partitions: self.partitions(has.active.keys(), configured),
+                active_partitions: self.partitions(assigned.active.keys(), configured),
                 standby_partitions: self.partitions(copies, configured),
             })
         });
@@ -48,7 +48,7 @@ impl StreamsGroups {
         let mut all = Vec::new();
         for (id, partitions) in to_lists(tasks, |id, partitions| (id, partitions)) {
             let subtopology = configured.subtopologies.get(&id);
-            for topic in subtopology.into_iter().flat_map(|of| &of.sources) {
+            for topic in subtopology.into_iter().flat_map(|it| &it.sources) {
                 let count = self.topics.partitions(topic).unwrap_or(0);
                 let mut partitions = partitions.clone();
                 partitions.retain(|partition| *partition < count);

@@ -13,7 +13,7 @@ use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
 use crate::streams::heartbeat::{StreamsHeartbeatResult, dynamic_member, known_static_member};
 use crate::streams::member::{MemberState, StreamsMember};
-use crate::streams::soft::StreamsGroups;
+use crate::streams::soft_state::StreamsGroups;
 use crate::streams::{GroupChange, LEAVE_STATIC_EPOCH, Write};
 use crate::context::{Timer, ShardContext, after_ms};
 
@@ -29,9 +29,9 @@ impl StreamsGroups {
             Some(instance_id) => known_static_member(group, id, instance_id)?,
             None => dynamic_member(group, id, false)?,
         };
-        let soft = self.soft(&group.id);
-        if request.shutdown_application && soft.stopped_by.is_none() {
-            soft.stopped_by = Some(member.id.clone());
+        let soft_state = self.soft_state_mut(&group.id);
+        if request.shutdown_application && soft_state.shutdown_requested_by.is_none() {
+            soft_state.shutdown_requested_by = Some(member.id.clone());
         }
         let response = StreamsHeartbeatResult {
             response: StreamsGroupHeartbeatResponse {
@@ -40,13 +40,13 @@ impl StreamsGroups {
                 status: Some(Vec::new()),
                 ..Default::default()
             },
-            missing: Vec::new(),
+            missing_topics: Vec::new(),
         };
-        let for_a_while =
+        let is_temporary =
             request.instance_id.is_some() && request.member_epoch == LEAVE_STATIC_EPOCH;
-        if for_a_while {
-            let away = member.away().to_current();
-            let record = group.record(StreamsRecord::Current(member.id, Some(away)));
+        if is_temporary {
+            let departed = member.temporarily_left().to_current();
+            let record = group.record(StreamsRecord::Current(member.id, Some(departed)));
             return Ok((Write::new(vec![record]), response));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves the streams group");
@@ -63,9 +63,9 @@ impl StreamsGroups {
         for timer in [Timer::Session, Timer::Rebalance] {
             context.cancel(&timer(group.id.clone(), member_id.clone()));
         }
-        let soft = self.soft(&group.id);
-        soft.offsets.remove(member_id);
-        soft.end_offsets.remove(member_id);
+        let soft_state = self.soft_state_mut(&group.id);
+        soft_state.offsets.remove(member_id);
+        soft_state.end_offsets.remove(member_id);
         let mut change = GroupChange {
             group: group.clone(),
             records: Vec::new(),
@@ -77,7 +77,7 @@ impl StreamsGroups {
         let record = StreamsRecord::Metadata(Some(metadata));
         change.records.push(group.record(record));
         if group.members.len() == 1 {
-            soft.stopped_by = None;
+            soft_state.shutdown_requested_by = None;
             let value = StreamsGroupTargetAssignmentMetadataValue {
                 assignment_epoch: epoch,
                 // The next member to join must not wait for the assignment interval.
@@ -90,7 +90,7 @@ impl StreamsGroups {
     }
 
     /// Handles a member's session timeout.
-    pub(crate) fn session_over(
+    pub(crate) fn on_session_timeout(
         &mut self,
         group: &Arc<StreamsGroup>,
         member_id: &Str,
@@ -102,7 +102,7 @@ impl StreamsGroups {
     }
 
     /// Handles a member that did not revoke its tasks in time.
-    pub(crate) fn rebalance_over(
+    pub(crate) fn on_rebalance_timeout(
         &mut self,
         group: &Arc<StreamsGroup>,
         member_id: &Str,

@@ -132,7 +132,7 @@ impl StreamsGroup {
             }
             StreamsRecord::Member(id, None) => {
                 if let Some(old) = self.members.remove(&id) {
-                    self.forget_member(&old);
+                    self.unindex_member(&old);
                 }
             }
             StreamsRecord::Current(id, Some(value)) => {
@@ -164,10 +164,10 @@ impl StreamsGroup {
 
     fn put_member(&mut self, member: StreamsMember) {
         if let Some(old) = self.members.get(&member.id).cloned() {
-            self.forget_member(&old);
+            self.unindex_member(&old);
         }
-        self.hold(&member.assigned, &member.process_id);
-        self.hold(&member.pending_revocation, &member.process_id);
+        self.claim(&member.assigned, &member.process_id);
+        self.claim(&member.pending_revocation, &member.process_id);
         if let Some(instance_id) = &member.instance_id {
             self.static_members
                 .insert(instance_id.clone(), member.id.clone());
@@ -175,7 +175,7 @@ impl StreamsGroup {
         self.members.insert(member.id.clone(), Arc::new(member));
     }
 
-    fn forget_member(&mut self, old: &StreamsMember) {
+    fn unindex_member(&mut self, old: &StreamsMember) {
         self.release(&old.assigned, &old.process_id);
         self.release(&old.pending_revocation, &old.process_id);
         if let Some(instance_id) = &old.instance_id {
@@ -183,7 +183,7 @@ impl StreamsGroup {
         }
     }
 
-    fn hold(&mut self, tasks: &MemberTasks, process: &Str) {
+    fn claim(&mut self, tasks: &MemberTasks, process: &Str) {
         for task in tasks.active.keys() {
             self.active.insert(task.clone(), process.clone());
         }

@@ -16,14 +16,14 @@ use milena_protocol::{
 
 use crate::config::StreamsGroupSettings;
 use crate::kind::{
-    Refusal, check_group_size, instance_in_use, refuse, unknown_member, wrong_epoch, wrong_instance,
+    Refusal, check_group_size, instance_in_use, reject, unknown_member, fenced_epoch, instance_mismatch,
 };
 use crate::record::{StreamsRecord, TargetTasks, Task, to_lists};
 use crate::streams::configure::{ConfiguredTopology, configure};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::{MemberState, StreamsMember};
 use crate::streams::reconcile::{Reconciler, ReportedTasks};
-use crate::streams::soft::StreamsGroups;
+use crate::streams::soft_state::StreamsGroups;
 use crate::streams::status::StatusCode;
 use crate::streams::target::TargetAssignmentBuilder;
 use crate::streams::topology::{Topology, from_request};
@@ -34,12 +34,12 @@ use crate::context::{Timer, ShardContext, after_ms, may_assign};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsHeartbeatResult {
     pub response: StreamsGroupHeartbeatResponse,
-    pub missing: Vec<CreatableTopic>,
+    pub missing_topics: Vec<CreatableTopic>,
 }
 
 impl Failable for StreamsHeartbeatResult {
     fn failed(self, error: ErrorCode) -> StreamsHeartbeatResult {
-        StreamsHeartbeatResult::refusal(error, None)
+        StreamsHeartbeatResult::error(error, None)
     }
 }
 
@@ -54,14 +54,14 @@ impl Response for StreamsHeartbeatResult {
 }
 
 impl StreamsHeartbeatResult {
-    pub(crate) fn refusal(error: ErrorCode, message: Option<String>) -> StreamsHeartbeatResult {
+    pub(crate) fn error(error: ErrorCode, message: Option<String>) -> StreamsHeartbeatResult {
         StreamsHeartbeatResult {
             response: StreamsGroupHeartbeatResponse {
                 error_code: error.code(),
                 error_message: message.map(Str::from),
                 ..Default::default()
             },
-            missing: Vec::new(),
+            missing_topics: Vec::new(),
         }
     }
 }
@@ -84,46 +84,46 @@ impl StreamsGroups {
     pub(crate) fn heartbeat(
         &mut self,
         mut change: GroupChange,
-        context: &RequestContext,
+        request_context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
-        let joins = request.member_epoch == JOIN_EPOCH;
+        let is_joining = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_deref();
         self.check_group_size(&change.group, &request.member_id, instance_id)?;
         let (old, replaced) = match instance_id {
             None => (
-                dynamic_member(&change.group, &request.member_id, joins)?,
+                dynamic_member(&change.group, &request.member_id, is_joining)?,
                 None,
             ),
             Some(instance_id) => {
-                static_member(&mut change, &request.member_id, instance_id, joins)?
+                static_member(&mut change, &request.member_id, instance_id, is_joining)?
             }
         };
         check_epoch(&old, request)?;
-        let mut beat = HeartbeatState {
+        let mut state = HeartbeatState {
             request,
-            version: context.api_version,
+            version: request_context.api_version,
             settings: self.settings_of(&request.group_id),
-            new: old.updated_from(context, request),
+            new: old.updated_from(request_context, request),
             change,
             replaced,
             old,
             status: Vec::new(),
         };
-        let mut due = beat.note_member();
-        let topology = beat.note_topology()?;
-        due |= self.look_at_topics(&beat, &topology, context)?;
-        let configured = self.configured(&beat);
-        beat.check_tasks(&configured)?;
-        self.note_offsets(&beat, &configured)?;
-        let epoch = self.update_epoch(&mut beat, &topology, &configured, due, context);
-        let (target_epoch, target) = self.update_target(&mut beat, &configured, epoch, context);
-        beat.reconcile(target_epoch, &target, context)?;
-        let timer = Timer::Session(beat.change.group.id.clone(), beat.new.id.clone());
-        context.schedule(timer, after_ms(context.now, beat.settings.session_timeout_ms));
-        let response = self.build_response(&mut beat, &topology, &configured, context);
-        Ok((Write::new(beat.change.records), response))
+        let mut due = state.record_member();
+        let topology = state.record_topology()?;
+        due |= self.refresh_topics(&state, &topology, context)?;
+        let configured = self.configured(&state);
+        state.check_tasks(&configured)?;
+        self.store_offsets(&state, &configured)?;
+        let epoch = self.update_epoch(&mut state, &topology, &configured, due, context);
+        let (target_epoch, target) = self.update_target(&mut state, &configured, epoch, context);
+        state.reconcile(target_epoch, &target, context)?;
+        let timer = Timer::Session(state.change.group.id.clone(), state.new.id.clone());
+        context.schedule(timer, after_ms(context.now, state.settings.session_timeout_ms));
+        let response = self.build_response(&mut state, &topology, &configured, context);
+        Ok((Write::new(state.change.records), response))
     }
 
     fn check_group_size(
@@ -132,55 +132,55 @@ impl StreamsGroups {
         member_id: &str,
         instance_id: Option<&str>,
     ) -> Result<(), Refusal> {
-        let returns = instance_id.is_some_and(|id| group.static_members.contains_key(id));
-        let is_known = returns || group.members.contains_key(member_id);
+        let is_returning = instance_id.is_some_and(|id| group.static_members.contains_key(id));
+        let is_known = is_returning || group.members.contains_key(member_id);
         let max = self.config.streams.members_max;
         check_group_size("streams", group.members.len(), max, is_known)
     }
 
     /// Refreshes the topology's topic metadata if it may be stale. Returns whether it changed.
-    fn look_at_topics(
+    fn refresh_topics(
         &mut self,
-        beat: &HeartbeatState<'_>,
+        state: &HeartbeatState<'_>,
         topology: &Topology,
         context: &ShardContext<'_>,
     ) -> Result<bool, Refusal> {
-        let group = &beat.change.group;
+        let group = &state.change.group;
         let topics = self.topics.clone();
         let recorded = group.metadata.metadata_hash;
-        let known = self
-            .known(&group.id)
-            .and_then(|soft| soft.configured.clone());
-        let known = known.filter(|of| of.epoch == topology.epoch() && group.topology.is_some());
-        if let Some(known) = &known
-            && !self.seen.is_stale(&group.id, group.epoch(), context.now)
+        let cached = self
+            .soft_state(&group.id)
+            .and_then(|soft_state| soft_state.configured.clone());
+        let cached = cached.filter(|it| it.epoch == topology.epoch() && group.topology.is_some());
+        if let Some(cached) = &cached
+            && !self.metadata.is_stale(&group.id, group.epoch(), context.now)
         {
-            return Ok(known.hash != recorded);
+            return Ok(cached.hash != recorded);
         }
-        let hash = self.seen.metadata_hash(&*topics, topology.topics.iter());
-        if known.is_none_or(|known| known.hash != hash) {
+        let hash = self.metadata.metadata_hash(&*topics, topology.topics.iter());
+        if cached.is_none_or(|cached| cached.hash != hash) {
             let configured = configure(topology, hash, &*topics)?;
-            self.soft(&group.id).configured = Some(Arc::new(configured));
+            self.soft_state_mut(&group.id).configured = Some(Arc::new(configured));
         }
-        self.seen.mark_fresh(&group.id, group.epoch(), context.now);
+        self.metadata.mark_fresh(&group.id, group.epoch(), context.now);
         Ok(hash != recorded)
     }
 
-    fn configured(&mut self, beat: &HeartbeatState<'_>) -> Arc<ConfiguredTopology> {
-        let configured = self.soft(&beat.change.group.id).configured.clone();
+    fn configured(&mut self, state: &HeartbeatState<'_>) -> Arc<ConfiguredTopology> {
+        let configured = self.soft_state_mut(&state.change.group.id).configured.clone();
         configured.expect("it was looked at just now")
     }
 
     /// Stores the task offsets that a member reports, ignoring unknown tasks.
-    fn note_offsets(&mut self, beat: &HeartbeatState<'_>, configured: &ConfiguredTopology) -> Result<(), Refusal> {
-        let soft = self.soft(&beat.change.group.id);
-        let (reported, reported_end_offsets) = (&beat.request.task_offsets, &beat.request.task_end_offsets);
-        for (reported, known) in [
-            (reported, &mut soft.offsets),
-            (reported_end_offsets, &mut soft.end_offsets),
+    fn store_offsets(&mut self, state: &HeartbeatState<'_>, configured: &ConfiguredTopology) -> Result<(), Refusal> {
+        let soft_state = self.soft_state_mut(&state.change.group.id);
+        let (reported, reported_end_offsets) = (&state.request.task_offsets, &state.request.task_end_offsets);
+        for (reported, stored) in [
+            (reported, &mut soft_state.offsets),
+            (reported_end_offsets, &mut soft_state.end_offsets),
         ] {
             if let Some(reported) = reported {
-                known.insert(beat.new.id.clone(), offsets(reported, configured)?);
+                stored.insert(state.new.id.clone(), parse_offsets(reported, configured)?);
             }
         }
         Ok(())
@@ -189,18 +189,18 @@ impl StreamsGroups {
     /// Bumps the group epoch on changes.
     fn update_epoch(
         &mut self,
-        beat: &mut HeartbeatState<'_>,
+        state: &mut HeartbeatState<'_>,
         topology: &Topology,
         configured: &ConfiguredTopology,
         due: bool,
         context: &mut ShardContext<'_>,
     ) -> i32 {
-        let group = beat.change.group.clone();
+        let group = state.change.group.clone();
         let validated = match configured.status {
             None => topology.epoch(),
             Some(_) => -1,
         };
-        let configs = Some(assignment_configs(&beat.settings));
+        let configs = Some(assignment_configs(&state.settings));
         let before = &group.metadata;
         let due = due
             || validated != before.validated_topology_epoch
@@ -213,11 +213,11 @@ impl StreamsGroups {
             metadata.last_assignment_configs = configs;
             let epoch = metadata.epoch;
             let record = StreamsRecord::Metadata(Some(metadata));
-            beat.change.records.push(group.record(record));
-            self.seen.mark_fresh(&group.id, epoch, context.now);
+            state.change.records.push(group.record(record));
+            self.metadata.mark_fresh(&group.id, epoch, context.now);
             tracing::debug!(group = %group.id, epoch, "bumped the streams group epoch");
         }
-        let delay = beat.settings.initial_rebalance_delay_ms;
+        let delay = state.settings.initial_rebalance_delay_ms;
         let timer = Timer::Join(group.id.clone());
         if group.is_empty() && delay > 0 && context.deadline(&timer).is_none() {
             context.schedule(timer, after_ms(context.now, delay));
@@ -228,175 +228,175 @@ impl StreamsGroups {
     /// Computes a new target if one is due. Returns the current target's epoch and the member's part of it.
     fn update_target(
         &mut self,
-        beat: &mut HeartbeatState<'_>,
+        state: &mut HeartbeatState<'_>,
         configured: &ConfiguredTopology,
         epoch: i32,
         context: &ShardContext<'_>,
     ) -> (i32, Arc<TargetTasks>) {
-        let group = beat.change.group.clone();
+        let group = state.change.group.clone();
         if context.deadline(&Timer::Join(group.id.clone())).is_some() {
             let reason = "Assignment delayed due to the configured initial rebalance delay.";
-            beat.status.push(StatusCode::AssignmentDelayed.with(reason));
+            state.status.push(StatusCode::AssignmentDelayed.with_detail(reason));
             return (group.assignment_epoch, Arc::default());
         }
-        let known = || {
-            let id = beat.replaced.as_ref().unwrap_or(&beat.new.id);
+        let current = || {
+            let id = state.replaced.as_ref().unwrap_or(&state.new.id);
             let target = group.targets.get(id).cloned().unwrap_or_default();
             (group.assignment_epoch, target)
         };
         if group.assignment_epoch >= epoch {
-            return known();
+            return current();
         }
-        let interval = beat.settings.assignment_interval_ms;
+        let interval = state.settings.assignment_interval_ms;
         if !may_assign(group.assignment_timestamp, interval, context.now) {
-            let known = known();
+            let current = current();
             let reason = "Assignment delayed due to the configured assignment interval.";
-            beat.status.push(StatusCode::AssignmentDelayed.with(reason));
-            return known;
+            state.status.push(StatusCode::AssignmentDelayed.with_detail(reason));
+            return current;
         }
-        let targeting = TargetAssignmentBuilder {
+        let builder = TargetAssignmentBuilder {
             group: &group,
             configured,
             epoch,
-            standbys: beat.settings.standbys(),
-            offsets: &self.soft(&group.id).offsets,
+            standbys: state.settings.standbys(),
+            offsets: &self.soft_state_mut(&group.id).offsets,
             now: context.now,
         };
-        let changed = Some((&beat.new, beat.replaced.as_ref()));
-        let target = targeting.assign(changed, &mut beat.change.records);
+        let changed = Some((&state.new, state.replaced.as_ref()));
+        let target = builder.assign(changed, &mut state.change.records);
         (epoch, target)
     }
 
     /// Handles the end of a new group's initial rebalance delay.
-    pub(crate) fn initial_delay_over(
+    pub(crate) fn on_initial_delay_elapsed(
         &mut self,
         group: &Arc<StreamsGroup>,
         context: &ShardContext<'_>,
     ) -> Option<Write> {
-        let configured = self.known(&group.id)?.configured.clone()?;
+        let configured = self.soft_state(&group.id)?.configured.clone()?;
         if group.is_empty() || group.epoch() <= group.assignment_epoch {
             return None;
         }
         reached("a streams group has waited for its first members");
-        let targeting = TargetAssignmentBuilder {
+        let builder = TargetAssignmentBuilder {
             group,
             configured: &configured,
             epoch: group.epoch(),
             standbys: self.settings_of(&group.id).standbys(),
-            offsets: &self.soft(&group.id).offsets,
+            offsets: &self.soft_state_mut(&group.id).offsets,
             now: context.now,
         };
         let mut records = Vec::new();
-        targeting.assign(None, &mut records);
+        builder.assign(None, &mut records);
         Some(Write::new(records))
     }
 
     /// The response includes tasks if they changed or if the member is joining.
     fn build_response(
         &mut self,
-        beat: &mut HeartbeatState<'_>,
+        state: &mut HeartbeatState<'_>,
         topology: &Topology,
         configured: &ConfiguredTopology,
         context: &ShardContext<'_>,
     ) -> StreamsHeartbeatResult {
-        let (old, new) = (&beat.old, &beat.new);
-        let joins = beat.request.member_epoch == JOIN_EPOCH;
+        let (old, new) = (&state.old, &state.new);
+        let is_joining = state.request.member_epoch == JOIN_EPOCH;
         let tasks_changed = old.assigned != new.assigned;
-        let has = Some(&new.assigned).filter(|_| joins || tasks_changed);
+        let assigned = Some(&new.assigned).filter(|_| is_joining || tasks_changed);
         let mut response = StreamsGroupHeartbeatResponse {
             member_id: new.id.clone(),
             member_epoch: new.epoch,
-            heartbeat_interval_ms: beat.settings.heartbeat_interval_ms,
-            task_offset_interval_ms: beat.settings.task_offset_interval_ms,
-            acceptable_recovery_lag: beat.settings.acceptable_recovery_lag,
-            active_tasks: has.map(|has| given(has.active.keys())),
-            standby_tasks: has.map(|has| given(&has.standby)),
-            warmup_tasks: has.map(|has| given(&has.warmup)),
+            heartbeat_interval_ms: state.settings.heartbeat_interval_ms,
+            task_offset_interval_ms: state.settings.task_offset_interval_ms,
+            acceptable_recovery_lag: state.settings.acceptable_recovery_lag,
+            active_tasks: assigned.map(|assigned| to_task_ids(assigned.active.keys())),
+            standby_tasks: assigned.map(|assigned| to_task_ids(&assigned.standby)),
+            warmup_tasks: assigned.map(|assigned| to_task_ids(&assigned.warmup)),
             ..Default::default()
         };
         let endpoint_changed = old.user_endpoint != new.user_endpoint;
-        let soft = self.soft(&beat.change.group.id);
+        let soft_state = self.soft_state_mut(&state.change.group.id);
         if endpoint_changed || tasks_changed && new.user_endpoint.is_some() {
-            soft.endpoints_epoch += 1;
+            soft_state.endpoints_epoch += 1;
         }
-        response.endpoint_information_epoch = soft.endpoints_epoch;
-        if soft.endpoints_epoch != beat.request.endpoint_information_epoch {
-            let replaced = beat.replaced.as_ref();
-            let endpoints = self.endpoints(&beat.change.group, new, replaced, configured);
+        response.endpoint_information_epoch = soft_state.endpoints_epoch;
+        if soft_state.endpoints_epoch != state.request.endpoint_information_epoch {
+            let replaced = state.replaced.as_ref();
+            let endpoints = self.endpoints(&state.change.group, new, replaced, configured);
             response.partitions_by_user_endpoint = Some(endpoints);
         }
-        response.topology_description_required = beat.version > 0
+        response.topology_description_required = state.version > 0
             && new.topology_epoch >= topology.epoch()
-            && self.wants_description(&beat.change.group.id, topology, context.now);
-        self.add_status(beat, configured);
-        response.status = Some(std::mem::take(&mut beat.status));
+            && self.should_request_description(&state.change.group.id, topology, context.now);
+        self.add_status(state, configured);
+        response.status = Some(std::mem::take(&mut state.status));
         StreamsHeartbeatResult {
             response,
-            missing: configured.missing.clone(),
+            missing_topics: configured.missing.clone(),
         }
     }
 
-    fn add_status(&mut self, beat: &mut HeartbeatState<'_>, configured: &ConfiguredTopology) {
-        beat.status.extend(configured.status.clone());
-        let soft = self.soft(&beat.change.group.id);
-        if beat.request.shutdown_application && soft.stopped_by.is_none() {
-            soft.stopped_by = Some(beat.new.id.clone());
+    fn add_status(&mut self, state: &mut HeartbeatState<'_>, configured: &ConfiguredTopology) {
+        state.status.extend(configured.status.clone());
+        let soft_state = self.soft_state_mut(&state.change.group.id);
+        if state.request.shutdown_application && soft_state.shutdown_requested_by.is_none() {
+            soft_state.shutdown_requested_by = Some(state.new.id.clone());
         }
-        if let Some(member) = &soft.stopped_by {
+        if let Some(member) = &soft_state.shutdown_requested_by {
             let reason = format!(
                 "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
             );
-            beat.status.push(StatusCode::ShutdownApplication.with(reason));
+            state.status.push(StatusCode::ShutdownApplication.with_detail(reason));
         }
-        let tags = beat.settings.rack_tags.iter();
-        let missing = tags.filter(|tag| !beat.new.client_tags.contains_key(*tag));
+        let tags = state.settings.rack_tags.iter();
+        let missing = tags.filter(|tag| !state.new.client_tags.contains_key(*tag));
         let missing: Vec<&str> = missing.map(Str::as_str).collect();
         // Version 0 clients fail on an unknown status.
-        if beat.version > 0 && !missing.is_empty() {
+        if state.version > 0 && !missing.is_empty() {
             let reason = format!(
                 "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>'.",
                 missing.join(", ")
             );
-            beat.status.push(StatusCode::MissingClientTags.with(reason));
+            state.status.push(StatusCode::MissingClientTags.with_detail(reason));
         }
     }
 }
 
 impl HeartbeatState<'_> {
     /// Records the member's changes. Returns whether they can affect the assignment.
-    fn note_member(&mut self) -> bool {
+    fn record_member(&mut self) -> bool {
         if self.old == self.new {
             return false;
         }
         let value = Some(Box::new(self.new.to_metadata()));
         let record = StreamsRecord::Member(self.new.id.clone(), value);
         self.change.records.push(self.change.group.record(record));
-        self.request.instance_id.is_none() || !self.old.works_as(&self.new)
+        self.request.instance_id.is_none() || !self.old.is_equivalent_to(&self.new)
     }
 
     /// The first member provides the topology. An older one is ignored, and a newer one is rejected.
-    fn note_topology(&mut self) -> Result<Arc<Topology>, Refusal> {
+    fn record_topology(&mut self) -> Result<Arc<Topology>, Refusal> {
         let group = &self.change.group;
-        let brought = match &self.request.topology {
+        let provided = match &self.request.topology {
             None => None,
             Some(topology) => Some(from_request(topology)?),
         };
-        let topology = match (&group.topology, brought) {
-            (Some(known), None) => known.clone(),
-            (Some(known), Some(brought)) if known.epoch() > brought.epoch => known.clone(),
-            (Some(known), Some(brought)) if known.is_same(&brought) => known.clone(),
+        let topology = match (&group.topology, provided) {
+            (Some(existing), None) => existing.clone(),
+            (Some(existing), Some(provided)) if existing.epoch() > provided.epoch => existing.clone(),
+            (Some(existing), Some(provided)) if existing.is_same(&provided) => existing.clone(),
             (Some(_), Some(_)) => {
                 let reason = "Topology updates are not supported yet.";
-                return refuse(ErrorCode::InvalidRequest, reason);
+                return reject(ErrorCode::InvalidRequest, reason);
             }
-            (None, Some(brought)) => {
-                let record = StreamsRecord::Topology(Some(brought.clone()));
+            (None, Some(provided)) => {
+                let record = StreamsRecord::Topology(Some(provided.clone()));
                 self.change.records.push(group.record(record));
-                Arc::new(Topology::new(brought))
+                Arc::new(Topology::new(provided))
             }
             (None, None) => {
                 let reason = "The group has no topology; a member that joins brings it.";
-                return refuse(ErrorCode::FencedMemberEpoch, reason);
+                return reject(ErrorCode::FencedMemberEpoch, reason);
             }
         };
         if self.new.topology_epoch < topology.epoch() {
@@ -405,14 +405,14 @@ impl HeartbeatState<'_> {
                 self.new.topology_epoch,
                 topology.epoch()
             );
-            self.status.push(StatusCode::StaleTopology.with(reason));
+            self.status.push(StatusCode::StaleTopology.with_detail(reason));
         }
         Ok(topology)
     }
 
     /// A member cannot own tasks that do not exist.
     fn check_tasks(&self, configured: &ConfiguredTopology) -> Result<(), Refusal> {
-        let Some(reported) = ReportedTasks::of(self.request).filter(|_| configured.status.is_none())
+        let Some(reported) = ReportedTasks::from_request(self.request).filter(|_| configured.status.is_none())
         else {
             return Ok(());
         };
@@ -432,13 +432,13 @@ impl HeartbeatState<'_> {
             return Ok(());
         }
         let group = self.change.group.clone();
-        let reconciling = Reconciler {
+        let reconciler = Reconciler {
             group: &group,
             target_epoch,
             target,
-            reported: ReportedTasks::of(self.request),
+            reported: ReportedTasks::from_request(self.request),
         };
-        let next = reconciling.step(&self.new)?;
+        let next = reconciler.step(&self.new)?;
         if next == self.new {
             return Ok(());
         }
@@ -455,7 +455,7 @@ impl HeartbeatState<'_> {
     }
 }
 
-fn given<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<AssignedTasks> {
+fn to_task_ids<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<AssignedTasks> {
     to_lists(tasks, |subtopology_id, partitions| AssignedTasks {
         subtopology_id,
         partitions,
@@ -467,26 +467,26 @@ fn check_lists(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(),
         let id = &list.subtopology_id;
         let Some(subtopology) = configured.subtopologies.get(id) else {
             let reason = format!("Subtopology {id} does not exist in the topology.");
-            return refuse(ErrorCode::InvalidRequest, reason);
+            return reject(ErrorCode::InvalidRequest, reason);
         };
         let tasks = 0..subtopology.tasks;
-        if let Some(wrong) = list.partitions.iter().find(|p| !tasks.contains(*p)) {
+        if let Some(invalid) = list.partitions.iter().find(|p| !tasks.contains(*p)) {
             let reason = format!(
-                "Task {wrong} for subtopology {id} is invalid. Number of tasks for this subtopology: {}",
+                "Task {invalid} for subtopology {id} is invalid. Number of tasks for this subtopology: {}",
                 subtopology.tasks
             );
-            return refuse(ErrorCode::InvalidRequest, reason);
+            return reject(ErrorCode::InvalidRequest, reason);
         }
     }
     Ok(())
 }
 
-fn offsets(reported: &[TaskOffset], configured: &ConfiguredTopology) -> Result<BTreeMap<Task, i64>, Refusal> {
+fn parse_offsets(reported: &[TaskOffset], configured: &ConfiguredTopology) -> Result<BTreeMap<Task, i64>, Refusal> {
     let mut offsets = BTreeMap::new();
     let exists = |reported: &&TaskOffset| {
         let subtopology = configured.subtopologies.get(&reported.subtopology_id);
         let subtopology = subtopology.filter(|_| configured.status.is_none());
-        subtopology.is_some_and(|of| (0..of.tasks).contains(&reported.partition))
+        subtopology.is_some_and(|it| (0..it.tasks).contains(&reported.partition))
     };
     for reported in reported.iter().filter(exists) {
         let task = (reported.subtopology_id.detached(), reported.partition);
@@ -495,7 +495,7 @@ fn offsets(reported: &[TaskOffset], configured: &ConfiguredTopology) -> Result<B
                 "Task offsets contain a duplicate entry for subtopology {} and partition {}.",
                 reported.subtopology_id, reported.partition
             );
-            return refuse(ErrorCode::InvalidRequest, reason);
+            return reject(ErrorCode::InvalidRequest, reason);
         }
     }
     Ok(offsets)
@@ -519,11 +519,11 @@ fn assignment_configs(settings: &StreamsGroupSettings) -> Vec<LastAssignmentConf
 pub(crate) fn dynamic_member(
     group: &StreamsGroup,
     member_id: &Str,
-    joins: bool,
+    is_joining: bool,
 ) -> Result<StreamsMember, Refusal> {
     match group.members.get(member_id) {
         Some(member) => Ok(StreamsMember::clone(member)),
-        None if joins => Ok(StreamsMember::new(member_id.detached())),
+        None if is_joining => Ok(StreamsMember::new(member_id.detached())),
         None => unknown_member(member_id, &group.id),
     }
 }
@@ -534,10 +534,10 @@ fn static_member(
     change: &mut GroupChange,
     member_id: &Str,
     instance_id: &str,
-    joins: bool,
+    is_joining: bool,
 ) -> Result<(StreamsMember, Option<Str>), Refusal> {
     let group = change.group.clone();
-    if !joins {
+    if !is_joining {
         return Ok((known_static_member(&group, member_id, instance_id)?, None));
     }
     let Some(existing) = group.static_member(instance_id) else {
@@ -564,7 +564,7 @@ pub(crate) fn known_static_member(
 ) -> Result<StreamsMember, Refusal> {
     match group.static_member(instance_id) {
         Some(existing) if existing.id == *member_id => Ok(StreamsMember::clone(existing)),
-        other => wrong_instance(instance_id, other.map(|other| &other.id)),
+        other => instance_mismatch(instance_id, other.map(|other| &other.id)),
     }
 }
 
@@ -577,11 +577,11 @@ fn check_epoch(
     if epoch == JOIN_EPOCH || epoch == member.epoch {
         return Ok(());
     }
-    let is_within = |reported: ReportedTasks<'_>| reported.is_within(&member.assigned);
-    let late = epoch == member.previous_epoch && ReportedTasks::of(request).is_some_and(is_within);
-    if epoch < member.epoch && late {
+    let is_subset = |reported: ReportedTasks<'_>| reported.is_subset_of(&member.assigned);
+    let missed_response = epoch == member.previous_epoch && ReportedTasks::from_request(request).is_some_and(is_subset);
+    if epoch < member.epoch && missed_response {
         reached("a member of a streams group did not hear of its new epoch");
         return Ok(());
     }
-    wrong_epoch(epoch, member.epoch, "tasks")
+    fenced_epoch(epoch, member.epoch, "tasks")
 }

@@ -13,7 +13,7 @@ use crate::streams::member::StreamsMember;
 
 impl StreamsGroup {
     /// A member whose epoch has advanced may commit for tasks that it has owned since this epoch or earlier.
-    fn had_since(
+    fn check_owned_since(
         &self,
         member: &StreamsMember,
         epoch: i32,
@@ -24,8 +24,8 @@ impl StreamsGroup {
         let subtopology = sources.and_then(|sources| sources.get(topic));
         let task = subtopology.map(|id| (id.clone(), partition));
         let since = task.and_then(|task| {
-            let (has, gives) = (&member.assigned.active, &member.pending_revocation.active);
-            has.get(&task).or_else(|| gives.get(&task)).copied()
+            let (assigned, revoking) = (&member.assigned.active, &member.pending_revocation.active);
+            assigned.get(&task).or_else(|| revoking.get(&task)).copied()
         });
         match since {
             Some(since) if epoch >= since => Ok(()),
@@ -47,7 +47,7 @@ impl GroupKind for StreamsGroup {
         self.state()
     }
 
-    fn members(&self) -> usize {
+    fn member_count(&self) -> usize {
         self.members.len()
     }
 
@@ -58,11 +58,11 @@ impl GroupKind for StreamsGroup {
     }
 
     /// Each offset's retention starts at its own commit.
-    fn offsets_expire_since(&self) -> Option<RetentionStart> {
+    fn retention_start(&self) -> Option<RetentionStart> {
         Some(RetentionStart::Commit)
     }
 
-    fn may_be_forgotten(&self) -> bool {
+    fn may_expire(&self) -> bool {
         self.is_empty()
     }
 
@@ -91,9 +91,9 @@ impl GroupKind for StreamsGroup {
             Ordering::Less => {}
         }
         for topic in &request.topics {
-            let taken = topic.partitions.iter();
-            for partition in taken.filter(|p| !commit.metadata_too_large(p)) {
-                self.had_since(member, epoch, &topic.name, partition.partition_index)?;
+            let partitions = topic.partitions.iter();
+            for partition in partitions.filter(|p| !commit.metadata_too_large(p)) {
+                self.check_owned_since(member, epoch, &topic.name, partition.partition_index)?;
             }
         }
         Ok(())
@@ -115,13 +115,13 @@ impl GroupKind for StreamsGroup {
 
     /// In the order that Kafka's replay requires.
     fn tombstones(&self, _: &Str, records: &mut Vec<GroupRecord>) {
-        let mut end = |record| records.push(self.record(record));
+        let mut push = |record| records.push(self.record(record));
         let ids = || self.members.keys().cloned();
-        ids().for_each(|id| end(StreamsRecord::Current(id, None)));
-        ids().for_each(|id| end(StreamsRecord::Target(id, None)));
-        end(StreamsRecord::TargetMetadata(None));
-        ids().for_each(|id| end(StreamsRecord::Member(id, None)));
-        end(StreamsRecord::Metadata(None));
-        end(StreamsRecord::Topology(None));
+        ids().for_each(|id| push(StreamsRecord::Current(id, None)));
+        ids().for_each(|id| push(StreamsRecord::Target(id, None)));
+        push(StreamsRecord::TargetMetadata(None));
+        ids().for_each(|id| push(StreamsRecord::Member(id, None)));
+        push(StreamsRecord::Metadata(None));
+        push(StreamsRecord::Topology(None));
     }
 }

@@ -92,10 +92,10 @@ impl StreamsMember {
     /// Updates the member from a request. Omitted fields keep their values.
     pub(crate) fn updated_from(
         &self,
-        context: &RequestContext,
+        request_context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,
     ) -> StreamsMember {
-        let or = |new: &Option<Str>, old: &Option<Str>| match new {
+        let or_previous = |new: &Option<Str>, old: &Option<Str>| match new {
             Some(new) => Some(new.detached()),
             None => old.clone(),
         };
@@ -110,8 +110,8 @@ impl StreamsMember {
         let process_id = request.process_id.as_ref().map(Str::detached);
         let topology_epoch = request.topology.as_ref().map(|topology| topology.epoch);
         StreamsMember {
-            instance_id: or(&request.instance_id, &self.instance_id),
-            rack_id: or(&request.rack_id, &self.rack_id),
+            instance_id: or_previous(&request.instance_id, &self.instance_id),
+            rack_id: or_previous(&request.rack_id, &self.rack_id),
             rebalance_timeout_ms: match request.rebalance_timeout_ms {
                 -1 => self.rebalance_timeout_ms,
                 timeout => timeout,
@@ -123,14 +123,14 @@ impl StreamsMember {
                 _ => endpoint.or_else(|| self.user_endpoint.clone()),
             },
             client_tags: tags.unwrap_or_else(|| self.client_tags.clone()),
-            client_id: context.client_id.detached(),
-            client_host: context.host(),
+            client_id: request_context.client_id.detached(),
+            client_host: request_context.host(),
             ..self.clone()
         }
     }
 
     /// Whether a change of the member can affect the assignment. A static member's new id cannot.
-    pub(crate) fn works_as(&self, other: &StreamsMember) -> bool {
+    pub(crate) fn is_equivalent_to(&self, other: &StreamsMember) -> bool {
         self.topology_epoch == other.topology_epoch
             && self.rack_id == other.rack_id
             && self.client_tags == other.client_tags
@@ -138,7 +138,7 @@ impl StreamsMember {
     }
 
     /// A static member that leaves temporarily keeps its tasks, and its replacement may commit for them.
-    pub(crate) fn away(&self) -> StreamsMember {
+    pub(crate) fn temporarily_left(&self) -> StreamsMember {
         let mut assigned = MemberTasks::clone(&self.assigned);
         assigned.active.values_mut().for_each(|epoch| *epoch = 0);
         StreamsMember {

@@ -21,7 +21,7 @@ mod heartbeat;
 mod kind;
 mod member;
 mod reconcile;
-mod soft;
+mod soft_state;
 mod status;
 mod target;
 mod topology;
@@ -30,7 +30,7 @@ pub use assignor::{SubtopologySpec, TaskMember, assign};
 pub use group::StreamsGroup;
 pub use heartbeat::StreamsHeartbeatResult;
 pub use member::StreamsMember;
-pub(crate) use soft::StreamsGroups;
+pub(crate) use soft_state::StreamsGroups;
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -22,7 +22,7 @@ pub(crate) struct ReportedTasks<'a> {
 
 impl<'a> ReportedTasks<'a> {
     /// `None` if the member did not report its tasks and may own any.
-    pub(crate) fn of(request: &'a StreamsGroupHeartbeatRequest) -> Option<ReportedTasks<'a>> {
+    pub(crate) fn from_request(request: &'a StreamsGroupHeartbeatRequest) -> Option<ReportedTasks<'a>> {
         Some(ReportedTasks {
             active: request.active_tasks.as_deref()?,
             standby: request.standby_tasks.as_deref()?,
@@ -36,20 +36,20 @@ impl<'a> ReportedTasks<'a> {
 
     /// Whether the member still owns any of these tasks.
     fn overlaps(&self, tasks: &MemberTasks) -> bool {
-        each(self.active).any(|task| tasks.active.contains_key(&task))
-            || each(self.standby).any(|task| tasks.standby.contains(&task))
-            || each(self.warmup).any(|task| tasks.warmup.contains(&task))
+        tasks_of(self.active).any(|task| tasks.active.contains_key(&task))
+            || tasks_of(self.standby).any(|task| tasks.standby.contains(&task))
+            || tasks_of(self.warmup).any(|task| tasks.warmup.contains(&task))
     }
 
     /// Whether the member owns only these tasks.
-    pub(crate) fn is_within(&self, tasks: &MemberTasks) -> bool {
-        each(self.active).all(|task| tasks.active.contains_key(&task))
-            && each(self.standby).all(|task| tasks.standby.contains(&task))
-            && each(self.warmup).all(|task| tasks.warmup.contains(&task))
+    pub(crate) fn is_subset_of(&self, tasks: &MemberTasks) -> bool {
+        tasks_of(self.active).all(|task| tasks.active.contains_key(&task))
+            && tasks_of(self.standby).all(|task| tasks.standby.contains(&task))
+            && tasks_of(self.warmup).all(|task| tasks.warmup.contains(&task))
     }
 }
 
-fn each(lists: &[TaskIds]) -> impl Iterator<Item = Task> {
+fn tasks_of(lists: &[TaskIds]) -> impl Iterator<Item = Task> {
     lists.iter().flat_map(|list| {
         let partitions = list.partitions.iter();
         partitions.map(|partition| (list.subtopology_id.clone(), *partition))
@@ -67,7 +67,7 @@ pub(crate) struct Reconciler<'a> {
 /// The tasks of one role: kept, revoked, and newly assigned.
 #[derive(Default)]
 struct Difference {
-    kept: Tasks,
+    retained: Tasks,
     revoked: Tasks,
     free: Tasks,
     /// Whether other members still own part of the target.
@@ -75,24 +75,24 @@ struct Difference {
 }
 
 impl Difference {
-    fn between(current: &Tasks, target: &Tasks, is_taken: impl Fn(&Task) -> bool) -> Difference {
+    fn between(current: &Tasks, target: &Tasks, has_owner: impl Fn(&Task) -> bool) -> Difference {
         let missing = target.difference(current);
-        let (taken, free): (Tasks, Tasks) = missing.cloned().partition(is_taken);
+        let (owned, free): (Tasks, Tasks) = missing.cloned().partition(has_owner);
         Difference {
-            kept: current.intersection(target).cloned().collect(),
+            retained: current.intersection(target).cloned().collect(),
             revoked: current.difference(target).cloned().collect(),
             free,
-            unreleased: !taken.is_empty(),
+            unreleased: !owned.is_empty(),
         }
     }
 
     /// The member owns the task in another role, so it switches roles without waiting.
-    fn take_over(&mut self, task: &Task) -> bool {
-        let takes = self.free.remove(task);
-        if takes {
-            self.kept.insert(task.clone());
+    fn switch_role(&mut self, task: &Task) -> bool {
+        let switched = self.free.remove(task);
+        if switched {
+            self.retained.insert(task.clone());
         }
-        takes
+        switched
     }
 }
 
@@ -104,15 +104,15 @@ impl Reconciler<'_> {
     pub(crate) fn step(&self, member: &StreamsMember) -> Result<StreamsMember, ErrorCode> {
         Ok(match member.state {
             MemberState::Stable if member.epoch == self.target_epoch => member.clone(),
-            MemberState::Stable | MemberState::UnreleasedTasks => self.next(member, member.epoch),
-            MemberState::UnrevokedTasks if self.still_has(&member.pending_revocation) => {
+            MemberState::Stable | MemberState::UnreleasedTasks => self.next_assignment(member, member.epoch),
+            MemberState::UnrevokedTasks if self.still_owns(&member.pending_revocation) => {
                 member.clone()
             }
             // The member has completed the revocation from its last epoch.
-            MemberState::UnrevokedTasks => self.next(member, member.epoch + 1),
+            MemberState::UnrevokedTasks => self.next_assignment(member, member.epoch + 1),
             MemberState::Unknown => {
                 if self.reported.is_some_and(|reported| reported.is_empty()) {
-                    self.next(member, self.target_epoch)
+                    self.next_assignment(member, self.target_epoch)
                 } else {
                     return Err(ErrorCode::FencedMemberEpoch);
                 }
@@ -121,24 +121,24 @@ impl Reconciler<'_> {
     }
 
     /// A member that does not report its tasks may still own all of them.
-    fn still_has(&self, tasks: &MemberTasks) -> bool {
+    fn still_owns(&self, tasks: &MemberTasks) -> bool {
         let reported = self.reported;
         reported.is_none_or(|reported| reported.overlaps(tasks))
     }
 
-    fn next(&self, member: &StreamsMember, epoch: i32) -> StreamsMember {
-        let has = &*member.assigned;
+    fn next_assignment(&self, member: &StreamsMember, epoch: i32) -> StreamsMember {
+        let assigned = &*member.assigned;
         let (mut active, mut standby, mut warmup) = self.differences(member);
-        has.active
+        assigned.active
             .keys()
-            .for_each(|task| _ = standby.take_over(task));
-        for task in &has.standby {
-            if warmup.take_over(task) {
+            .for_each(|task| _ = standby.switch_role(task));
+        for task in &assigned.standby {
+            if warmup.switch_role(task) {
                 standby.revoked.remove(task);
             }
         }
-        for task in &has.warmup {
-            if standby.take_over(task) {
+        for task in &assigned.warmup {
+            if standby.switch_role(task) {
                 warmup.revoked.remove(task);
             }
         }
@@ -146,40 +146,40 @@ impl Reconciler<'_> {
         let becomes_active = |task: &Task| self.target.active.contains(task);
         standby.revoked.retain(|task| !becomes_active(task));
         warmup.revoked.retain(|task| !becomes_active(task));
-        let since = |task: Task| {
-            let since = has.active.get(&task).copied().unwrap_or(self.target_epoch);
-            (task, since)
+        let with_epoch = |task: Task| {
+            let with_epoch = assigned.active.get(&task).copied().unwrap_or(self.target_epoch);
+            (task, with_epoch)
         };
         let revoked = MemberTasks {
             active: std::mem::take(&mut active.revoked)
                 .into_iter()
-                .map(since)
+                .map(with_epoch)
                 .collect(),
             standby: std::mem::take(&mut standby.revoked),
             warmup: std::mem::take(&mut warmup.revoked),
         };
-        let waits = !revoked.is_empty() && self.still_has(&revoked);
-        for (copies, role) in [(&has.standby, &mut standby), (&has.warmup, &mut warmup)] {
-            let later =
-                |task: &&Task| becomes_active(task) && (waits || !active.free.contains(*task));
-            role.kept.extend(copies.iter().filter(later).cloned());
+        let must_revoke = !revoked.is_empty() && self.still_owns(&revoked);
+        for (copies, role) in [(&assigned.standby, &mut standby), (&assigned.warmup, &mut warmup)] {
+            let is_deferred =
+                |task: &&Task| becomes_active(task) && (must_revoke || !active.free.contains(*task));
+            role.retained.extend(copies.iter().filter(is_deferred).cloned());
         }
         let unreleased = active.unreleased || standby.unreleased || warmup.unreleased;
-        if !waits {
+        if !must_revoke {
             for role in [&mut active, &mut standby, &mut warmup] {
-                role.kept.append(&mut role.free);
+                role.retained.append(&mut role.free);
             }
         }
         let assigned = MemberTasks {
-            active: active.kept.into_iter().map(since).collect(),
-            standby: standby.kept,
-            warmup: warmup.kept,
+            active: active.retained.into_iter().map(with_epoch).collect(),
+            standby: standby.retained,
+            warmup: warmup.retained,
         };
-        let none = MemberTasks::default();
-        let (state, epoch, pending) = match (waits, unreleased) {
+        let empty = MemberTasks::default();
+        let (state, epoch, pending) = match (must_revoke, unreleased) {
             (true, _) => (MemberState::UnrevokedTasks, epoch, revoked),
-            (false, true) => (MemberState::UnreleasedTasks, self.target_epoch, none),
-            (false, false) => (MemberState::Stable, self.target_epoch, none),
+            (false, true) => (MemberState::UnreleasedTasks, self.target_epoch, empty),
+            (false, false) => (MemberState::Stable, self.target_epoch, empty),
         };
         StreamsMember {
             state,
@@ -192,23 +192,23 @@ impl Reconciler<'_> {
     }
 
     fn differences(&self, member: &StreamsMember) -> (Difference, Difference, Difference) {
-        let (group, process, has) = (self.group, &member.process_id, &*member.assigned);
-        let runs_here = |task: &Task| group.active_process(task) == Some(process);
+        let (group, process, assigned) = (self.group, &member.process_id, &*member.assigned);
+        let is_active_in_process = |task: &Task| group.active_process(task) == Some(process);
         let other_standby =
-            |task: &Task| group.has_standby(task, process) && !has.standby.contains(task);
+            |task: &Task| group.has_standby(task, process) && !assigned.standby.contains(task);
         let other_warmup =
-            |task: &Task| group.has_warmup(task, process) && !has.warmup.contains(task);
-        let active: Tasks = has.active.keys().cloned().collect();
+            |task: &Task| group.has_warmup(task, process) && !assigned.warmup.contains(task);
+        let active: Tasks = assigned.active.keys().cloned().collect();
         let active = Difference::between(&active, &self.target.active, |task| {
             group.active_process(task).is_some() || other_standby(task) || other_warmup(task)
         });
-        let standby = Difference::between(&has.standby, &self.target.standby, |task| {
-            runs_here(task) && !has.active.contains_key(task)
+        let standby = Difference::between(&assigned.standby, &self.target.standby, |task| {
+            is_active_in_process(task) && !assigned.active.contains_key(task)
                 || group.has_standby(task, process)
                 || other_warmup(task)
         });
-        let warmup = Difference::between(&has.warmup, &self.target.warmup, |task| {
-            runs_here(task) || other_standby(task) || group.has_warmup(task, process)
+        let warmup = Difference::between(&assigned.warmup, &self.target.warmup, |task| {
+            is_active_in_process(task) || other_standby(task) || group.has_warmup(task, process)
         });
         (active, standby, warmup)
     }

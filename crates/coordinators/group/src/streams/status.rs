@@ -16,7 +16,7 @@ pub(crate) enum StatusCode {
 }
 
 impl StatusCode {
-    pub(crate) fn with(self, detail: impl Into<String>) -> Status {
+    pub(crate) fn with_detail(self, detail: impl Into<String>) -> Status {
         Status {
             status_code: self as i8,
             status_detail: Str::from(detail.into()),
@@ -25,7 +25,7 @@ impl StatusCode {
 }
 
 /// The first few names, and how many more there are.
-pub(crate) fn some_of<'a>(names: impl ExactSizeIterator<Item = &'a Str>) -> String {
+pub(crate) fn summarize<'a>(names: impl ExactSizeIterator<Item = &'a Str>) -> String {
     const SHOWN: usize = 3;
     let more = names.len().saturating_sub(SHOWN);
     let shown: Vec<&str> = names.take(SHOWN).map(Str::as_str).collect();

@@ -39,7 +39,7 @@ impl TargetAssignmentBuilder<'_> {
         if let Some(replaced) = replaced {
             members.remove(replaced);
         }
-        let mut own = Arc::default();
+        let mut member_target = Arc::default();
         for (member, target) in members.values().zip(self.targets(&members)) {
             let is_new = new.is_some_and(|new| new.id == member.id);
             let before = match replaced.filter(|_| is_new) {
@@ -56,7 +56,7 @@ impl TargetAssignmentBuilder<'_> {
                 }
             };
             if is_new {
-                own = target;
+                member_target = target;
             }
         }
         let metadata = StreamsGroupTargetAssignmentMetadataValue {
@@ -65,7 +65,7 @@ impl TargetAssignmentBuilder<'_> {
         };
         let metadata = StreamsRecord::TargetMetadata(Some(metadata));
         records.push(self.group.record(metadata));
-        own
+        member_target
     }
 
     /// No tasks are assigned while a topic is missing.
@@ -73,11 +73,11 @@ impl TargetAssignmentBuilder<'_> {
         if self.configured.status.is_some() {
             return vec![TargetTasks::default(); members.len()];
         }
-        let none = BTreeMap::new();
+        let empty = BTreeMap::new();
         let specs = members.values().map(|member| TaskMember {
             process_id: &member.process_id,
             tasks: &member.assigned,
-            offsets: self.offsets.get(&member.id).unwrap_or(&none),
+            offsets: self.offsets.get(&member.id).unwrap_or(&empty),
         });
         let subtopologies = self.configured.subtopologies.iter();
         let subtopologies = subtopologies.map(|(id, subtopology)| SubtopologySpec {

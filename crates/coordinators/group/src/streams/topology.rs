@@ -9,8 +9,8 @@ use milena_protocol::streams_group_topology_value::{
     CopartitionGroup, Subtopology, TopicConfig, TopicInfo,
 };
 
-use crate::kind::{Refusal, refuse};
-use crate::record::{RecordedTopology, own_subtopology};
+use crate::kind::{Refusal, reject};
+use crate::record::{RecordedTopology, detach_subtopology};
 
 /// A topology with derived data.
 #[derive(Clone, Debug)]
@@ -47,8 +47,8 @@ impl Topology {
 
     /// Whether the two are equivalent, ignoring the order of subtopologies.
     pub(crate) fn is_same(&self, other: &RecordedTopology) -> bool {
-        let by_id = |of: &RecordedTopology| {
-            let mut all: Vec<Subtopology> = of.subtopologies.clone();
+        let by_id = |topology: &RecordedTopology| {
+            let mut all: Vec<Subtopology> = topology.subtopologies.clone();
             all.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
             all
         };
@@ -83,7 +83,7 @@ pub(crate) fn copartitioned<'a>(
 /// # Errors
 /// Returns `STREAMS_INVALID_TOPOLOGY` if it is inconsistent.
 pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopology, Refusal> {
-    let invalid = |reason: String| refuse(ErrorCode::StreamsInvalidTopology, reason);
+    let invalid = |reason: String| reject(ErrorCode::StreamsInvalidTopology, reason);
     if topology.epoch < 0 {
         return invalid(format!(
             "The topology's epoch {} is negative.",
@@ -94,7 +94,7 @@ pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopol
     let mut subtopologies = Vec::with_capacity(topology.subtopologies.len());
     for subtopology in &topology.subtopologies {
         let id = &subtopology.subtopology_id;
-        let subtopology = recorded(subtopology);
+        let subtopology = to_recorded(subtopology);
         if !ids.insert(id) {
             return invalid(format!("Subtopology {id} is there twice."));
         }
@@ -122,7 +122,7 @@ pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopol
                 topic.name, topic.partitions
             ));
         }
-        subtopologies.push(own_subtopology(subtopology));
+        subtopologies.push(detach_subtopology(subtopology));
     }
     Ok(RecordedTopology {
         epoch: topology.epoch,
@@ -131,7 +131,7 @@ pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopol
     })
 }
 
-fn recorded(subtopology: &request::Subtopology) -> Subtopology {
+fn to_recorded(subtopology: &request::Subtopology) -> Subtopology {
     let groups = subtopology.copartition_groups.iter();
     let groups = groups.map(|group| CopartitionGroup {
         source_topics: group.source_topics.clone(),
@@ -142,14 +142,14 @@ fn recorded(subtopology: &request::Subtopology) -> Subtopology {
         subtopology_id: subtopology.subtopology_id.clone(),
         source_topics: subtopology.source_topics.clone(),
         source_topic_regex: subtopology.source_topic_regex.clone(),
-        state_changelog_topics: topics(&subtopology.state_changelog_topics),
+        state_changelog_topics: to_topic_infos(&subtopology.state_changelog_topics),
         repartition_sink_topics: subtopology.repartition_sink_topics.clone(),
-        repartition_source_topics: topics(&subtopology.repartition_source_topics),
+        repartition_source_topics: to_topic_infos(&subtopology.repartition_source_topics),
         copartition_groups: groups.collect(),
     }
 }
 
-fn topics(topics: &[request::TopicInfo]) -> Vec<TopicInfo> {
+fn to_topic_infos(topics: &[request::TopicInfo]) -> Vec<TopicInfo> {
     let config = |config: &request::KeyValue| TopicConfig {
         key: config.key.clone(),
         value: config.value.clone(),

@@ -17,7 +17,7 @@ pub(crate) struct TopicIdResolver<'a> {
     topics: &'a dyn Topics,
     last: Option<Resolved>,
     /// The number of partitions of each topic that was named.
-    pub(crate) counts: BTreeMap<Uuid, i32>,
+    pub(crate) partition_counts: BTreeMap<Uuid, i32>,
 }
 
 impl<'a> TopicIdResolver<'a> {
@@ -25,12 +25,12 @@ impl<'a> TopicIdResolver<'a> {
         TopicIdResolver {
             topics,
             last: None,
-            counts: BTreeMap::new(),
+            partition_counts: BTreeMap::new(),
         }
     }
 
     /// In Kafka's iteration order of the names.
-    pub(crate) fn of(&mut self, names: Arc<BTreeSet<Str>>) -> Arc<[Uuid]> {
+    pub(crate) fn resolve(&mut self, names: Arc<BTreeSet<Str>>) -> Arc<[Uuid]> {
         if let Some((last, ids)) = &self.last
             && (Arc::ptr_eq(last, &names) || *last == names)
         {
@@ -42,7 +42,7 @@ impl<'a> TopicIdResolver<'a> {
         let mut ids = Vec::with_capacity(ordered.len());
         for name in ordered {
             if let (Some(id), Some(count)) = (self.topics.id(name), self.topics.partitions(name)) {
-                self.counts.insert(id, count);
+                self.partition_counts.insert(id, count);
                 ids.push(id);
             }
         }

@@ -2,7 +2,7 @@
 
 mod hash;
 mod ids;
-mod seen;
+mod cache;
 
 use milena_base::Uuid;
 use milena_protocol::Str;
@@ -10,7 +10,7 @@ use milena_protocol::Str;
 use crate::config::{ConsumerGroupSettings, StreamsGroupSettings};
 
 pub(crate) use ids::TopicIdResolver;
-pub(crate) use seen::MetadataCache;
+pub(crate) use cache::MetadataCache;
 
 /// A view of the topics in the current metadata image.
 pub trait Topics {
@@ -29,18 +29,18 @@ pub trait Topics {
     /// The metadata version, which is the offset of the image's last record.
     fn version(&self) -> i64;
     /// Whether the consumer protocol (KIP-848) is enabled.
-    fn consumer_protocol(&self) -> bool {
+    fn consumer_groups_enabled(&self) -> bool {
         true
     }
     /// Whether a ZooKeeper migration can still be rolled back, so that the old brokers must be able to read new
     /// records.
-    fn may_go_back(&self) -> bool {
+    fn may_roll_back(&self) -> bool {
         false
     }
     /// A consumer group's config overrides, if any.
     fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings>;
     /// Whether share groups (KIP-932) are enabled.
-    fn share_protocol(&self) -> bool {
+    fn share_groups_enabled(&self) -> bool {
         true
     }
     /// A share group's config overrides, if any.
@@ -48,7 +48,7 @@ pub trait Topics {
         None
     }
     /// Whether streams groups (KIP-1071) are enabled.
-    fn streams_protocol(&self) -> bool {
+    fn streams_groups_enabled(&self) -> bool {
         true
     }
     /// A streams group's config overrides, if any.

@@ -32,7 +32,7 @@ use milena_protocol::{
 };
 use milena_testkit::{Arbitrary, for_each_seed};
 
-use crate::records::written;
+use crate::records::kafka_record;
 use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 /// The longest string that a request can hold.
@@ -51,39 +51,39 @@ fn random_requests_get_a_response_in_their_version() {
         world.topics.create("t", 1, 1);
         world.elect(0);
         world.elect(1);
-        let mut nonsense = Fuzzer {
+        let mut fuzzer = Fuzzer {
             prng: &mut prng,
             members: Vec::new(),
         };
         for _ in 0..300 {
-            let (version, request) = nonsense.request();
-            let (_, mut seen) = world.request(version, "c", request);
-            while let Some(Output::Task(task)) = seen.pop_if(|seen| matches!(seen, Output::Task(_))) {
-                let fails = nonsense.prng.chance(1, 4);
+            let (version, request) = fuzzer.request();
+            let (_, mut outputs) = world.request(version, "c", request);
+            while let Some(Output::Task(task)) = outputs.pop_if(|output| matches!(output, Output::Task(_))) {
+                let fails = fuzzer.prng.chance(1, 4);
                 let result = if fails {
                     Err(ErrorCode::CoordinatorNotAvailable)
                 } else {
                     Ok(None)
                 };
-                let results = task.partitions.iter().map(|(of, _)| (*of, result));
-                seen.extend(world.deliver_results(StateTaskResults {
+                let results = task.partitions.iter().map(|(partition, _)| (*partition, result));
+                outputs.extend(world.deliver_results(StateTaskResults {
                     task_id: task.id,
                     results: results.collect(),
                 }));
             }
-            nonsense.learn(&seen);
-            responses += encode_responses(version, seen);
-            let passed = world.pass(nonsense.prng.below(2_000));
-            nonsense.learn(&passed);
+            fuzzer.observe(&outputs);
+            responses += encode_responses(version, outputs);
+            let later = world.advance(fuzzer.prng.below(2_000));
+            fuzzer.observe(&later);
         }
     });
     assert!(responses > 1000);
 }
 
 /// Checks that each immediate response can be encoded in the request's version.
-fn encode_responses(version: i16, seen: Vec<Output>) -> usize {
+fn encode_responses(version: i16, outputs: Vec<Output>) -> usize {
     let mut responses = 0;
-    let last = seen.into_iter().rev().find_map(|seen| match seen {
+    let last = outputs.into_iter().rev().find_map(|output| match output {
         Output::Reply(_, response) => Some(response),
         _ => None,
     });
@@ -123,9 +123,9 @@ struct Fuzzer<'a> {
 }
 
 impl Fuzzer<'_> {
-    fn learn(&mut self, seen: &[Output]) {
-        for seen in seen {
-            match seen {
+    fn observe(&mut self, outputs: &[Output]) {
+        for output in outputs {
+            match output {
                 Output::Reply(_, GroupResponse::JoinGroup(response)) => {
                     self.members.push(response.member_id.clone());
                 }
@@ -320,7 +320,7 @@ impl Fuzzer<'_> {
         } else {
             "w".into()
         };
-        let joins = self.prng.chance(1, 2);
+        let is_joining = self.prng.chance(1, 2);
         let request: GroupRequest = match self.prng.below(8) {
             0 => StreamsGroupDescribeRequest {
                 group_ids: vec![group_id, self.text()],
@@ -338,13 +338,13 @@ impl Fuzzer<'_> {
             _ => StreamsGroupHeartbeatRequest {
                 group_id,
                 member_id: self.member(),
-                member_epoch: if joins { 0 } else { self.number() },
+                member_epoch: if is_joining { 0 } else { self.number() },
                 instance_id: self.instance(),
                 rebalance_timeout_ms: self.number(),
-                topology: joins.then(|| self.topology()),
-                active_tasks: self.prng.chance(3, 4).then(|| self.tasks(joins)),
-                standby_tasks: self.prng.chance(3, 4).then(|| self.tasks(joins)),
-                warmup_tasks: self.prng.chance(3, 4).then(|| self.tasks(joins)),
+                topology: is_joining.then(|| self.topology()),
+                active_tasks: self.prng.chance(3, 4).then(|| self.tasks(is_joining)),
+                standby_tasks: self.prng.chance(3, 4).then(|| self.tasks(is_joining)),
+                warmup_tasks: self.prng.chance(3, 4).then(|| self.tasks(is_joining)),
                 process_id: self.instance(),
                 ..Default::default()
             }
@@ -357,12 +357,12 @@ impl Fuzzer<'_> {
         (version, request)
     }
 
-    fn tasks(&mut self, none: bool) -> Vec<streams::TaskIds> {
+    fn tasks(&mut self, empty: bool) -> Vec<streams::TaskIds> {
         let all = self.list(|n| streams::TaskIds {
             subtopology_id: n.subtopology(),
             partitions: n.list(Self::number),
         });
-        all.into_iter().filter(|_| !none).collect()
+        all.into_iter().filter(|_| !empty).collect()
     }
 
     fn subtopology(&mut self) -> Str {
@@ -419,7 +419,7 @@ impl Fuzzer<'_> {
     }
 
     fn consumer_heartbeat(&mut self) -> ConsumerGroupHeartbeatRequest {
-        let joins = self.prng.chance(1, 2);
+        let is_joining = self.prng.chance(1, 2);
         let names = |n: &mut Self| {
             if n.prng.chance(1, 2) {
                 "t".into()
@@ -430,14 +430,14 @@ impl Fuzzer<'_> {
         ConsumerGroupHeartbeatRequest {
             group_id: self.text(),
             member_id: self.member(),
-            member_epoch: if joins { 0 } else { self.number() },
+            member_epoch: if is_joining { 0 } else { self.number() },
             instance_id: self.instance(),
             rack_id: self.instance(),
             rebalance_timeout_ms: self.number(),
             subscribed_topic_names: self.prng.chance(1, 2).then(|| self.list(names)),
             subscribed_topic_regex: self.prng.chance(1, 3).then(|| self.text()),
             server_assignor: self.prng.chance(1, 4).then(|| "range".into()),
-            topic_partitions: if joins {
+            topic_partitions: if is_joining {
                 Some(Vec::new())
             } else {
                 self.prng.chance(1, 2).then(|| {
@@ -567,8 +567,8 @@ fn the_longest_client_id_can_be_a_member() {
             }],
             ..Default::default()
         };
-        let (_, seen) = world.request(3, &client, request);
-        let joined = seen.iter().find_map(|seen| match seen {
+        let (_, outputs) = world.request(3, &client, request);
+        let joined = outputs.iter().find_map(|output| match output {
             Output::Reply(_, GroupResponse::JoinGroup(response)) => Some(response.clone()),
             _ => None,
         });
@@ -580,10 +580,10 @@ fn the_longest_client_id_can_be_a_member() {
             member_id: joined.member_id,
             ..Default::default()
         };
-        let before = world.logs.end(0);
-        let (_, seen) = world.request(3, &client, request);
-        assert_eq!(world.logs.end(0), before + 1);
-        let Some(Output::Reply(_, GroupResponse::SyncGroup(response))) = seen.last() else {
+        let before = world.logs.log_end(0);
+        let (_, outputs) = world.request(3, &client, request);
+        assert_eq!(world.logs.log_end(0), before + 1);
+        let Some(Output::Reply(_, GroupResponse::SyncGroup(response))) = outputs.last() else {
             panic!("the sync is answered at once");
         };
         assert_eq!(response.error_code, 0);
@@ -602,50 +602,50 @@ fn corrupt_records_load_or_are_rejected() {
         "share",
         "streams",
     ];
-    let (mut loaded, mut refused) = (0, 0);
+    let (mut loaded, mut rejected) = (0, 0);
     for kind in kinds {
         let command = milena_testkit::Command::parse(&format!("written {kind}"));
-        let whole = written(&command.word::<String>(0), &command);
-        for broken in broken(&whole) {
+        let intact = kafka_record(&command.word::<String>(0), &command);
+        for corrupt in corruptions(&intact) {
             let mut world = World::new(GroupConfig::default(), 1, 1);
-            world.logs.write(0, -1, Payload::Data(broken));
+            world.logs.write(0, -1, Payload::Data(corrupt));
             world.elect(0);
             match world.coordinator.runtime().peek(0) {
                 Some(_) => loaded += 1,
-                None => refused += 1,
+                None => rejected += 1,
             }
-            world.pass(700_000);
+            world.advance(700_000);
         }
     }
     assert!(
-        loaded > 50 && refused > 50,
-        "{loaded} loaded, {refused} refused"
+        loaded > 50 && rejected > 50,
+        "{loaded} loaded, {rejected} refused"
     );
 }
 
-fn broken(whole: &KeyValue) -> Vec<KeyValue> {
-    let mut all = vec![whole.clone()];
-    for length in 0..whole.key.len() {
-        let key = whole.key.slice(..length);
+fn corruptions(intact: &KeyValue) -> Vec<KeyValue> {
+    let mut all = vec![intact.clone()];
+    for length in 0..intact.key.len() {
+        let key = intact.key.slice(..length);
         all.push(KeyValue {
             key,
-            value: whole.value.clone(),
+            value: intact.value.clone(),
         });
     }
-    if let Some(value) = &whole.value {
+    if let Some(value) = &intact.value {
         for length in 0..value.len() {
             let value = Some(value.slice(..length));
             all.push(KeyValue {
-                key: whole.key.clone(),
+                key: intact.key.clone(),
                 value,
             });
         }
         for bit in 0..value.len() * 8 {
-            let mut turned = value.to_vec();
-            turned[bit / 8] ^= 1 << (bit % 8);
-            let value = Some(turned.into());
+            let mut flipped = value.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let value = Some(flipped.into());
             all.push(KeyValue {
-                key: whole.key.clone(),
+                key: intact.key.clone(),
                 value,
             });
         }

@@ -15,19 +15,19 @@ use milena_protocol::{
 use milena_testkit::{Command, check_each};
 
 use crate::print::{Names, code};
-use crate::transcripts::player;
+use crate::transcripts::new_runner;
 use crate::world::GroupRequest;
 
 #[test]
 fn consumer() {
-    check_each("consumer", player);
+    check_each("consumer", new_runner);
 }
 
 /// Parses `beat member=a epoch=0 topics=t,u`. In `owns=t-0,t-1`, topics are given by the number of their id;
 /// `owns=none` is the empty set. A joining member gets all required fields.
-pub fn beat(c: &Command, group_id: Str, member_id: Str, instance: Option<Str>) -> GroupRequest {
+pub fn heartbeat_request(c: &Command, group_id: Str, member_id: Str, instance: Option<Str>) -> GroupRequest {
     let epoch: i32 = c.get("epoch");
-    let joins = epoch == 0 && !c.find("bare").unwrap_or(false);
+    let is_joining = epoch == 0 && !c.find("bare").unwrap_or(false);
     let text = |key: &str| c.find::<String>(key).map(|text| Str::from(unquoted(&text)));
     let topics: Option<String> = c.find("topics");
     let topics = topics.map(|topics| {
@@ -43,11 +43,11 @@ pub fn beat(c: &Command, group_id: Str, member_id: Str, instance: Option<Str>) -
         rack_id: text("rack"),
         rebalance_timeout_ms: c
             .find("rebalance")
-            .unwrap_or(if joins { 30_000 } else { -1 }),
+            .unwrap_or(if is_joining { 30_000 } else { -1 }),
         subscribed_topic_names: topics,
         subscribed_topic_regex: text("regex"),
         server_assignor: text("assignor"),
-        topic_partitions: owns.map(|owns| owned(&owns)).or(joins.then(Vec::new)),
+        topic_partitions: owns.map(|owns| parse_owned(&owns)).or(is_joining.then(Vec::new)),
     }
     .into()
 }
@@ -68,7 +68,7 @@ fn unquoted(text: &str) -> String {
     }
 }
 
-fn owned(text: &str) -> Vec<TopicPartitions> {
+fn parse_owned(text: &str) -> Vec<TopicPartitions> {
     let mut topics: Vec<TopicPartitions> = Vec::new();
     for partition in text.split(',').filter(|p| *p != "none") {
         let (topic, partition) = partition.split_once('-').expect("topic-partition");
@@ -103,10 +103,10 @@ pub fn assignment(text: &str) -> Bytes {
     let Some(partitions) = text.strip_prefix('=') else {
         return text.as_bytes().to_vec().into();
     };
-    let each = partitions
+    let items = partitions
         .split('+')
         .filter(|partition| !partition.is_empty());
-    let assigned = each.map(|partition| {
+    let assigned = items.map(|partition| {
         let (topic, partition) = partition.rsplit_once('-').expect("topic-partition");
         protocol_assignment::TopicPartition {
             topic: Str::copy(topic),
@@ -127,11 +127,11 @@ pub fn assignment_text(assignment: &Bytes) -> Option<String> {
         .then(|| decode_versioned::<ConsumerProtocolAssignment>(assignment).ok())
         .flatten()?;
     let topics = read.assigned_partitions.iter();
-    let each = topics.flat_map(|t| t.partitions.iter().map(|p| format!("{}-{p}", t.topic)));
-    Some(format!("={}", each.collect::<Vec<_>>().join("+")))
+    let items = topics.flat_map(|t| t.partitions.iter().map(|p| format!("{}-{p}", t.topic)));
+    Some(format!("={}", items.collect::<Vec<_>>().join("+")))
 }
 
-fn place(id: Uuid, partition: i32) -> String {
+fn format_partition(id: Uuid, partition: i32) -> String {
     let bits = u128::from_be_bytes(id.0);
     if bits <= 1_000 {
         format!("{bits}-{partition}")
@@ -140,12 +140,12 @@ fn place(id: Uuid, partition: i32) -> String {
     }
 }
 
-fn places<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> String {
-    let each = topics.flat_map(|(id, partitions)| partitions.iter().map(move |p| place(id, *p)));
-    format!("[{}]", each.collect::<Vec<_>>().join(" "))
+fn format_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> String {
+    let items = topics.flat_map(|(id, partitions)| partitions.iter().map(move |p| format_partition(id, *p)));
+    format!("[{}]", items.collect::<Vec<_>>().join(" "))
 }
 
-pub fn heartbeat(names: &mut Names, r: &ConsumerGroupHeartbeatResponse) -> String {
+pub fn format_heartbeat(names: &mut Names, r: &ConsumerGroupHeartbeatResponse) -> String {
     if r.error_code != 0 {
         let reason = r.error_message.as_deref().unwrap_or("null");
         return format!("ConsumerGroupHeartbeat {} {reason:?}", code(r.error_code));
@@ -162,16 +162,16 @@ pub fn heartbeat(names: &mut Names, r: &ConsumerGroupHeartbeatResponse) -> Strin
         let _ = write!(
             line,
             " assignment={}",
-            places(topics.map(|t| (t.topic_id, &t.partitions)))
+            format_partitions(topics.map(|t| (t.topic_id, &t.partitions)))
         );
     }
     line
 }
 
-pub fn described(names: &mut Names, r: &ConsumerGroupDescribeResponse) -> String {
+pub fn format_describe(names: &mut Names, r: &ConsumerGroupDescribeResponse) -> String {
     let mut line = "ConsumerGroupDescribe".to_string();
     let assigned = |a: &describe::Assignment| {
-        places(
+        format_partitions(
             a.topic_partitions
                 .iter()
                 .map(|t| (t.topic_id, &t.partitions)),
@@ -212,13 +212,13 @@ pub fn described(names: &mut Names, r: &ConsumerGroupDescribeResponse) -> String
 }
 
 /// `None`: not the record of a consumer group.
-pub fn record(
+pub fn format_record(
     names: &mut Names,
     key: &GroupCoordinatorKey,
     value: Option<&GroupCoordinatorValue>,
 ) -> Option<String> {
     use GroupCoordinatorKey as Key;
-    let of = match key {
+    let label = match key {
         Key::ConsumerGroupMetadata(k) => format!("epoch {}", k.group_id),
         Key::ConsumerGroupPartitionMetadata(k) => format!("partition_metadata {}", k.group_id),
         Key::ConsumerGroupMemberMetadata(k) => {
@@ -237,12 +237,12 @@ pub fn record(
         _ => return None,
     };
     Some(match value {
-        Some(value) => format!("{of} {}", value_of(value)),
-        None => format!("{of} tombstone"),
+        Some(value) => format!("{label} {}", format_value(value)),
+        None => format!("{label} tombstone"),
     })
 }
 
-fn value_of(value: &GroupCoordinatorValue) -> String {
+fn format_value(value: &GroupCoordinatorValue) -> String {
     use GroupCoordinatorValue as Value;
     match value {
         Value::ConsumerGroupMetadata(v) => format!("{} hash={:x}", v.epoch, v.metadata_hash),
@@ -274,21 +274,21 @@ fn value_of(value: &GroupCoordinatorValue) -> String {
         Value::ConsumerGroupTargetAssignmentMetadata(v) => {
             format!("{} at={}", v.assignment_epoch, v.assignment_timestamp)
         }
-        Value::ConsumerGroupTargetAssignmentMember(v) => places(
+        Value::ConsumerGroupTargetAssignmentMember(v) => format_partitions(
             v.topic_partitions
                 .iter()
                 .map(|t| (t.topic_id, &t.partitions)),
         ),
         Value::ConsumerGroupCurrentMemberAssignment(v) => {
             let owned = |topics: &[milena_protocol::consumer_group_current_member_assignment_value::TopicPartitions]| {
-                let each = topics.iter().flat_map(|t| {
+                let items = topics.iter().flat_map(|t| {
                     let epochs = t.assignment_epochs.clone().unwrap_or_default();
-                    let of = move |(i, p): (usize, &i32)| {
-                        format!("{}@{}", place(t.topic_id, *p), epochs.get(i).unwrap_or(&-1))
+                    let format_one = move |(i, p): (usize, &i32)| {
+                        format!("{}@{}", format_partition(t.topic_id, *p), epochs.get(i).unwrap_or(&-1))
                     };
-                    t.partitions.iter().enumerate().map(of).collect::<Vec<_>>()
+                    t.partitions.iter().enumerate().map(format_one).collect::<Vec<_>>()
                 });
-                format!("[{}]", each.collect::<Vec<_>>().join(" "))
+                format!("[{}]", items.collect::<Vec<_>>().join(" "))
             };
             format!(
                 "{} before={} state={} has={} revoked={}",

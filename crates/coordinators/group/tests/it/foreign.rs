@@ -39,8 +39,8 @@ fn a_log_written_by_apache_kafka_is_served() {
         for record in segment() {
             world.logs.write(0, record.producer_id, record.payload);
         }
-        let mut player = TranscriptRunner::of(world);
-        move |line| player.run_line(line)
+        let mut runner = TranscriptRunner::with_world(world);
+        move |line| runner.run_line(line)
     });
 }
 

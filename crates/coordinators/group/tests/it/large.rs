@@ -24,14 +24,14 @@ struct Member {
 struct LargeGroup {
     world: World,
     members: BTreeMap<String, Member>,
-    beats: usize,
+    heartbeats: usize,
     records: usize,
 }
 
 impl LargeGroup {
-    fn beat(&mut self, id: &str) {
+    fn heartbeat(&mut self, id: &str) {
         let member = &self.members[id];
-        let joins = member.epoch == 0;
+        let is_joining = member.epoch == 0;
         let owned = member
             .owned
             .iter()
@@ -44,15 +44,15 @@ impl LargeGroup {
             group_id: "g".into(),
             member_id: Str::copy(id),
             member_epoch: member.epoch,
-            rebalance_timeout_ms: if joins { 60_000 } else { -1 },
-            subscribed_topic_names: joins.then(|| names.collect()),
+            rebalance_timeout_ms: if is_joining { 60_000 } else { -1 },
+            subscribed_topic_names: is_joining.then(|| names.collect()),
             topic_partitions: Some(owned.collect()),
             ..Default::default()
         };
-        let (_, seen) = self.world.request(1, "c", request);
-        self.beats += 1;
-        for seen in seen {
-            match seen {
+        let (_, outputs) = self.world.request(1, "c", request);
+        self.heartbeats += 1;
+        for output in outputs {
+            match output {
                 Output::Appended(_) => self.records += 1,
                 Output::Reply(_, GroupResponse::ConsumerGroupHeartbeat(response)) => {
                     assert_eq!(response.error_code, 0, "{:?}", response.error_message);
@@ -69,19 +69,19 @@ impl LargeGroup {
     }
 
     /// Sends heartbeats until every member has its assignment. Returns the number of heartbeats and records.
-    fn settle(&mut self, partitions: usize) -> (usize, usize) {
-        let before = (self.beats, self.records);
+    fn converge(&mut self, partitions: usize) -> (usize, usize) {
+        let before = (self.heartbeats, self.records);
         for _ in 0..5 {
-            self.world.pass(1_000);
+            self.world.advance(1_000);
             for id in self.members.keys().cloned().collect::<Vec<_>>() {
-                self.beat(&id);
+                self.heartbeat(&id);
             }
             let owned = self
                 .members
                 .values()
                 .flat_map(|member| member.owned.values());
             if owned.map(Vec::len).sum::<usize>() == partitions {
-                return (self.beats - before.0, self.records - before.1);
+                return (self.heartbeats - before.0, self.records - before.1);
             }
         }
         panic!("the group does not settle");
@@ -94,7 +94,7 @@ fn a_large_group_moves_only_the_affected_members() {
     let mut large = LargeGroup {
         world: World::new(config, 1, 1),
         members: BTreeMap::new(),
-        beats: 0,
+        heartbeats: 0,
         records: 0,
     };
     for topic in 1..=TOPICS {
@@ -107,11 +107,11 @@ fn a_large_group_moves_only_the_affected_members() {
     for number in 0..MEMBERS {
         let id = format!("m{number:04}");
         large.members.insert(id.clone(), Member::default());
-        large.beat(&id);
+        large.heartbeat(&id);
     }
-    let all = TOPICS as usize * PARTITIONS as usize;
-    let (beats, records) = large.settle(all);
-    println!("{MEMBERS} members, {all} partitions: settled by {beats} beats, {records} records");
+    let total = TOPICS as usize * PARTITIONS as usize;
+    let (heartbeats, records) = large.converge(total);
+    println!("{MEMBERS} members, {total} partitions: settled by {heartbeats} beats, {records} records");
 
     let (lost, _) = large.members.pop_first().expect("one of them");
     let request = ConsumerGroupHeartbeatRequest {
@@ -122,15 +122,15 @@ fn a_large_group_moves_only_the_affected_members() {
     };
     large.world.request(1, "c", request);
     let owned = |large: &LargeGroup| -> Vec<usize> {
-        let of = |member: &Member| member.owned.values().map(Vec::len).sum();
-        large.members.values().map(of).collect()
+        let count = |member: &Member| member.owned.values().map(Vec::len).sum();
+        large.members.values().map(count).collect()
     };
     let before = owned(&large);
-    let (beats, records) = large.settle(all);
+    let (heartbeats, records) = large.converge(total);
     let moved = before.iter().zip(owned(&large)).filter(|(a, b)| **a != *b);
     let moved = moved.count();
     println!(
-        "one lost: settled by {beats} beats, {records} records, {moved} members have something new"
+        "one lost: settled by {heartbeats} beats, {records} records, {moved} members have something new"
     );
     assert_eq!(
         moved, PARTITIONS_PER_MEMBER,

@@ -52,8 +52,8 @@ struct MixedGroup {
     world: World,
     prng: Prng,
     clients: BTreeMap<u32, Client>,
-    made: u32,
-    waiting: BTreeMap<Token, u32>,
+    created: u32,
+    in_flight: BTreeMap<Token, u32>,
     changes: u64,
     last_kind: Option<&'static str>,
 }
@@ -67,7 +67,7 @@ fn members_of_both_protocols_share_a_group() {
             mixed.change();
             mixed.round();
         }
-        mixed.settle();
+        mixed.converge();
         changes += mixed.changes;
         requests += mixed.world.now_ms / ROUND_MS;
     });
@@ -90,8 +90,8 @@ impl MixedGroup {
             world,
             prng: Prng::new(seed),
             clients: BTreeMap::new(),
-            made: 0,
-            waiting: BTreeMap::new(),
+            created: 0,
+            in_flight: BTreeMap::new(),
             changes: 0,
             last_kind: None,
         }
@@ -101,28 +101,28 @@ impl MixedGroup {
         match self.prng.below(8) {
             0..=1 if self.clients.len() < 7 => self.add(),
             2 => self.leave(),
-            3 => _ = self.some().map(|at| self.kill(at)),
+            3 => _ = self.random_client().map(|at| self.kill(at)),
             _ => {}
         }
     }
 
-    fn some(&mut self) -> Option<u32> {
+    fn random_client(&mut self) -> Option<u32> {
         let ids: Vec<u32> = self.clients.keys().copied().collect();
         let at = self.prng.below(ids.len().max(1) as u64) as usize;
         ids.get(at).copied()
     }
 
     fn add(&mut self) {
-        self.made += 1;
+        self.created += 1;
         let classic = self.prng.chance(1, 2);
         self.clients.insert(
-            self.made,
+            self.created,
             Client {
                 classic,
                 id: if classic {
                     Str::EMPTY
                 } else {
-                    Str::from(format!("n{}", self.made))
+                    Str::from(format!("n{}", self.created))
                 },
                 generation: 0,
                 owned: BTreeSet::new(),
@@ -134,17 +134,17 @@ impl MixedGroup {
 
     fn kill(&mut self, at: u32) {
         self.clients.remove(&at);
-        self.waiting.retain(|_, client| *client != at);
+        self.in_flight.retain(|_, client| *client != at);
     }
 
     fn leave(&mut self) {
-        let Some(at) = self.some() else { return };
+        let Some(at) = self.random_client() else { return };
         let client = &self.clients[&at];
         if client.id.is_empty() {
             return;
         }
         let id = client.id.clone();
-        let seen = if client.classic {
+        let outputs = if client.classic {
             let request = LeaveGroupRequest {
                 group_id: "g".into(),
                 members: vec![MemberIdentity {
@@ -164,7 +164,7 @@ impl MixedGroup {
             self.world.request(1, "c", request).1
         };
         self.kill(at);
-        self.learn(seen);
+        self.observe(outputs);
     }
 
     /// Every member takes its next step, in random order, and time advances.
@@ -176,16 +176,16 @@ impl MixedGroup {
                 self.act(at);
             }
         }
-        let seen = self.world.pass(ROUND_MS);
-        self.learn(seen);
+        let outputs = self.world.advance(ROUND_MS);
+        self.observe(outputs);
     }
 
     fn act(&mut self, at: u32) {
         let client = self.clients.get_mut(&at).expect("it is there");
-        let (token, seen) = match (client.classic, client.next) {
+        let (token, outputs) = match (client.classic, client.next) {
             (_, NextStep::Wait) => return,
             (false, _) => {
-                let request = beat(client);
+                let request = heartbeat(client);
                 self.world.request(1, "c", request)
             }
             (true, NextStep::Join) => {
@@ -209,26 +209,26 @@ impl MixedGroup {
             }
         };
         self.clients.get_mut(&at).expect("it is there").next = NextStep::Wait;
-        self.waiting.insert(token, at);
-        self.learn(seen);
+        self.in_flight.insert(token, at);
+        self.observe(outputs);
     }
 
-    fn learn(&mut self, seen: Vec<Output>) {
-        for seen in seen {
-            let Output::Reply(token, response) = seen else {
+    fn observe(&mut self, outputs: Vec<Output>) {
+        for output in outputs {
+            let Output::Reply(token, response) = output else {
                 continue;
             };
-            let Some(at) = self.waiting.remove(&token) else {
+            let Some(at) = self.in_flight.remove(&token) else {
                 continue;
             };
             let client = self.clients.get_mut(&at).expect("the living wait");
             match response {
-                GroupResponse::JoinGroup(response) => joined(client, response),
-                GroupResponse::SyncGroup(response) => synced(client, &response),
+                GroupResponse::JoinGroup(response) => on_join(client, response),
+                GroupResponse::SyncGroup(response) => on_sync(client, &response),
                 GroupResponse::Heartbeat(response) => {
                     client.next = match response.error_code {
                         0 => NextStep::Heartbeat,
-                        code => refused(client, code),
+                        code => on_error(client, code),
                     };
                 }
                 GroupResponse::ConsumerGroupHeartbeat(response) => on_heartbeat(client, response),
@@ -242,11 +242,11 @@ impl MixedGroup {
         let (shard, _) = self.world.coordinator.runtime().peek(0).expect("it is led");
         let kind = shard.groups().next().map(|(_, group)| match group {
             Group::Consumer(group) => {
-                group.check();
+                group.check_invariants();
                 "consumer"
             }
             Group::Classic(group) => {
-                group.check();
+                group.check_invariants();
                 "classic"
             }
             Group::Share(_) => "share",
@@ -265,18 +265,18 @@ impl MixedGroup {
         }
     }
 
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         if self.clients.is_empty() {
             self.add();
         }
         for _ in 0..CONVERGE_ROUNDS_MAX {
             self.round();
             let owned: usize = self.clients.values().map(|client| client.owned.len()).sum();
-            let calm = self
+            let all_stable = self
                 .clients
                 .values()
                 .all(|client| client.next == NextStep::Heartbeat);
-            if owned == PARTITIONS as usize && calm {
+            if owned == PARTITIONS as usize && all_stable {
                 return;
             }
         }
@@ -306,7 +306,7 @@ fn join(client: &Client) -> JoinGroupRequest {
 /// No member owns anything while the leader assigns, so it reassigns all partitions.
 fn sync(client: &Client) -> SyncGroupRequest {
     let members = client.members.len().max(1);
-    let dealt = client.members.iter().enumerate().map(|(at, member)| {
+    let assignments = client.members.iter().enumerate().map(|(at, member)| {
         let partitions = (0..PARTITIONS).filter(|p| *p as usize % members == at);
         let assignment = ConsumerProtocolAssignment {
             assigned_partitions: vec![TopicPartition {
@@ -326,12 +326,12 @@ fn sync(client: &Client) -> SyncGroupRequest {
         member_id: client.id.clone(),
         protocol_type: Some("consumer".into()),
         protocol_name: Some("range".into()),
-        assignments: dealt.collect(),
+        assignments: assignments.collect(),
         ..Default::default()
     }
 }
 
-fn beat(client: &Client) -> ConsumerGroupHeartbeatRequest {
+fn heartbeat(client: &Client) -> ConsumerGroupHeartbeatRequest {
     let owned = TopicPartitions {
         topic_id: milena_base::Uuid::from_parts(0, 1),
         partitions: client.owned.iter().copied().collect(),
@@ -351,12 +351,12 @@ fn beat(client: &Client) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-fn joined(client: &mut Client, response: JoinGroupResponse) {
+fn on_join(client: &mut Client, response: JoinGroupResponse) {
     if response.error_code != 0 {
         if !response.member_id.is_empty() {
             client.id = response.member_id;
         }
-        client.next = refused(client, response.error_code);
+        client.next = on_error(client, response.error_code);
         return;
     }
     client.id = response.member_id;
@@ -365,9 +365,9 @@ fn joined(client: &mut Client, response: JoinGroupResponse) {
     client.next = NextStep::Sync;
 }
 
-fn synced(client: &mut Client, response: &SyncGroupResponse) {
+fn on_sync(client: &mut Client, response: &SyncGroupResponse) {
     if response.error_code != 0 {
-        client.next = refused(client, response.error_code);
+        client.next = on_error(client, response.error_code);
         return;
     }
     let read = decode_versioned::<ConsumerProtocolAssignment>(&response.assignment);
@@ -393,7 +393,7 @@ fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
 }
 
 /// Handles an error as a classic member does. The member drops its id if the coordinator does not know it.
-fn refused(client: &mut Client, code: i16) -> NextStep {
+fn on_error(client: &mut Client, code: i16) -> NextStep {
     client.owned.clear();
     if code == ErrorCode::UnknownMemberId.code() {
         client.id = Str::EMPTY;

@@ -86,7 +86,7 @@ struct Run {
     offset: OffsetModel,
     recorded_generation: i32,
     rebalances: u64,
-    refused: u64,
+    rejected: u64,
     is_leader: bool,
 }
 
@@ -146,11 +146,11 @@ impl Run {
             offset: OffsetModel::default(),
             recorded_generation: 0,
             rebalances: 0,
-            refused: 0,
+            rejected: 0,
             is_leader: true,
         };
-        let seen = run.world.elect(0);
-        run.take(seen);
+        let outputs = run.world.elect(0);
+        run.handle_outputs(outputs);
         run
     }
 
@@ -158,45 +158,45 @@ impl Run {
 
     fn chaos(&mut self) {
         match self.prng.below(100) {
-            0..=2 => self.world.logs.refuse = Some(*self.prng.pick(&APPEND_ERRORS)),
-            3..=9 => self.world.logs.refuse = None,
-            10..=12 => self.world.logs.hold = true,
+            0..=2 => self.world.logs.append_error = Some(*self.prng.pick(&APPEND_ERRORS)),
+            3..=9 => self.world.logs.append_error = None,
+            10..=12 => self.world.logs.hold_high_watermark = true,
             13..=17 => {
-                let seen = self.world.release();
-                self.take(seen);
+                let outputs = self.world.release();
+                self.handle_outputs(outputs);
             }
-            18..=19 => self.move_away(),
-            20..=24 => self.come_back(),
+            18..=19 => self.resign(),
+            20..=24 => self.reelect(),
             25..=27 => self.crash(),
             28..=30 => self.leave(),
             31..=40 => self.commit(),
             41..=50 => self.fetch(),
-            51..=52 => self.stray(),
-            _ => self.behave(1000),
+            51..=52 => self.send_from_unknown_member(),
+            _ => self.run_clients(1000),
         }
     }
 
-    fn move_away(&mut self) {
-        let seen = self.world.resign(0);
+    fn resign(&mut self) {
+        let outputs = self.world.resign(0);
         self.is_leader = false;
-        self.take(seen);
+        self.handle_outputs(outputs);
         assert!(self.owners.is_empty() && self.commits.is_empty() && self.fetches.is_empty());
         if self.prng.chance(1, 2) {
             // Uncommitted records are lost with the old leader.
             self.world.logs.truncate(0);
         }
-        self.world.logs.hold = false;
-        self.world.logs.refuse = None;
+        self.world.logs.hold_high_watermark = false;
+        self.world.logs.append_error = None;
     }
 
-    fn come_back(&mut self) {
+    fn reelect(&mut self) {
         if self.is_leader {
             return;
         }
         self.recorded_generation = 0;
         self.is_leader = true;
-        let seen = self.world.elect(0);
-        self.take(seen);
+        let outputs = self.world.elect(0);
+        self.handle_outputs(outputs);
     }
 
     /// A member crashes. A static member may return with its instance id.
@@ -211,15 +211,15 @@ impl Run {
         self.others.clear();
     }
 
-    fn behave(&mut self, millis_max: u64) {
+    fn run_clients(&mut self, millis_max: u64) {
         for at in 0..self.clients.len() {
             if self.clients[at].alive {
                 self.act(at);
             }
         }
         let millis = self.prng.below(millis_max) + 1;
-        let seen = self.world.pass(millis);
-        self.take(seen);
+        let outputs = self.world.advance(millis);
+        self.handle_outputs(outputs);
     }
 
     // The members.
@@ -257,10 +257,10 @@ impl Run {
             reason: None,
         };
         let version = client.version;
-        let (token, seen) = self.world.request(version, "c", request);
+        let (token, outputs) = self.world.request(version, "c", request);
         self.clients[at].phase = Phase::Joining(token);
         self.owners.insert(token, at);
-        self.take(seen);
+        self.handle_outputs(outputs);
     }
 
     fn sync(&mut self, at: usize, members: &[(Str, String)]) {
@@ -280,10 +280,10 @@ impl Run {
             assignments: assignments.collect(),
             ..Default::default()
         };
-        let (token, seen) = self.world.request(4, "c", request);
+        let (token, outputs) = self.world.request(4, "c", request);
         self.clients[at].phase = Phase::Syncing(token);
         self.owners.insert(token, at);
-        self.take(seen);
+        self.handle_outputs(outputs);
     }
 
     fn heartbeat(&mut self, at: usize) {
@@ -294,11 +294,11 @@ impl Run {
             member_id: client.member_id.clone(),
             group_instance_id: client.instance.clone(),
         };
-        let (token, seen) = self.world.request(4, "c", request);
+        let (token, outputs) = self.world.request(4, "c", request);
         self.clients[at].heartbeat = Some(token);
         self.clients[at].last_heartbeat_ms = self.world.now_ms;
         self.owners.insert(token, at);
-        self.take(seen);
+        self.handle_outputs(outputs);
     }
 
     fn leave(&mut self) {
@@ -320,22 +320,22 @@ impl Run {
         client.member_id = Str::EMPTY;
         client.heartbeat = None;
         self.owners.retain(|_, owner| *owner != at);
-        let (token, seen) = self.world.request(5, "c", request);
+        let (token, outputs) = self.world.request(5, "c", request);
         self.others.insert(token);
-        self.take(seen);
+        self.handle_outputs(outputs);
     }
 
     /// A request from an unknown member, which must be rejected.
-    fn stray(&mut self) {
+    fn send_from_unknown_member(&mut self) {
         let request = SyncGroupRequest {
             group_id: GROUP.into(),
             generation_id: self.prng.below(20) as i32 - 2,
             member_id: Str::from(self.prng.text(3)),
             ..Default::default()
         };
-        let (token, seen) = self.world.request(3, "stray", request);
+        let (token, outputs) = self.world.request(3, "stray", request);
         self.others.insert(token);
-        self.take(seen);
+        self.handle_outputs(outputs);
         assert!(
             !self.others.contains(&token),
             "strangers are answered at once"
@@ -366,18 +366,18 @@ impl Run {
             }],
             ..Default::default()
         };
-        let before = self.world.logs.end(0);
+        let before = self.world.logs.log_end(0);
         let current = self
             .classic()
             .map(|(_, generation, members)| (generation, members));
-        let (token, seen) = self.world.request(8, "c", request);
-        if self.world.logs.end(0) > before && generation >= 0 {
-            let (now, members) = current.expect("only a group takes a member's commit");
-            assert_eq!(generation, now, "a commit of another generation");
+        let (token, outputs) = self.world.request(8, "c", request);
+        if self.world.logs.log_end(0) > before && generation >= 0 {
+            let (current_generation, members) = current.expect("only a group takes a member's commit");
+            assert_eq!(generation, current_generation, "a commit of another generation");
             assert!(members.contains(&member_id), "a commit of a stranger");
         }
         self.commits.insert(token, value);
-        self.take(seen);
+        self.handle_outputs(outputs);
     }
 
     fn fetch(&mut self) {
@@ -395,18 +395,18 @@ impl Run {
             require_stable: stable,
             ..Default::default()
         };
-        let (token, seen) = self.world.request(9, "c", request);
+        let (token, outputs) = self.world.request(9, "c", request);
         self.fetches.insert(token, stable);
-        self.take(seen);
+        self.handle_outputs(outputs);
     }
 
     // Responses.
 
-    fn take(&mut self, seen: Vec<Output>) {
-        for seen in seen {
-            match seen {
-                Output::Appended(record) => self.recorded(&record),
-                Output::Refused(_) => self.refused += 1,
+    fn handle_outputs(&mut self, outputs: Vec<Output>) {
+        for output in outputs {
+            match output {
+                Output::Appended(record) => self.on_record(&record),
+                Output::Refused(_) => self.rejected += 1,
                 Output::AppendedInTransaction(..) | Output::Marker(..) | Output::Task(_) | Output::TransactionEnded(..) => {
                     unreachable!("the model uses no transactions")
                 }
@@ -416,7 +416,7 @@ impl Run {
         }
     }
 
-    fn recorded(&mut self, record: &KeyValue) {
+    fn on_record(&mut self, record: &KeyValue) {
         let Ok(GroupCoordinatorKey::GroupMetadata(_)) = GroupCoordinatorKey::decode(&record.key)
         else {
             return;
@@ -439,11 +439,11 @@ impl Run {
         match response {
             GroupResponse::OffsetCommit(response) => {
                 let value = self.commits.remove(&token).expect("answered once");
-                self.committed(value, response.topics[0].partitions[0].error_code);
+                self.on_commit(value, response.topics[0].partitions[0].error_code);
             }
             GroupResponse::OffsetFetch(response) => {
                 self.fetches.remove(&token).expect("answered once");
-                self.fetched(&response.groups[0]);
+                self.on_fetch(&response.groups[0]);
             }
             response => match self.owners.remove(&token) {
                 Some(at) => self.on_member_response(at, token, response),
@@ -453,7 +453,7 @@ impl Run {
         }
     }
 
-    fn committed(&mut self, value: i64, error: i16) {
+    fn on_commit(&mut self, value: i64, error: i16) {
         match code(error) {
             "NONE" => {
                 self.offset.acknowledged = self.offset.acknowledged.max(value);
@@ -473,7 +473,7 @@ impl Run {
         }
     }
 
-    fn fetched(
+    fn on_fetch(
         &mut self,
         group: &milena_protocol::offset_fetch_response::OffsetFetchResponseGroup,
     ) {
@@ -482,9 +482,9 @@ impl Run {
             return;
         }
         let value = group.topics[0].partitions[0].committed_offset.max(0);
-        let under_way = self.commits.values().any(|sent| *sent == value);
+        let in_flight = self.commits.values().any(|sent| *sent == value);
         assert!(
-            value == self.offset.acknowledged || self.offset.unknown.contains(&value) || under_way,
+            value == self.offset.acknowledged || self.offset.unknown.contains(&value) || in_flight,
             "read {value}, which is not {:?}",
             self.offset
         );
@@ -492,8 +492,8 @@ impl Run {
 
     fn on_member_response(&mut self, at: usize, token: Token, response: GroupResponse) {
         match response {
-            GroupResponse::JoinGroup(response) => self.joined(at, response),
-            GroupResponse::SyncGroup(response) => self.synced(at, &response),
+            GroupResponse::JoinGroup(response) => self.on_join(at, response),
+            GroupResponse::SyncGroup(response) => self.on_sync(at, &response),
             GroupResponse::Heartbeat(response) => {
                 if self.clients[at].heartbeat == Some(token) {
                     self.clients[at].heartbeat = None;
@@ -504,7 +504,7 @@ impl Run {
         }
     }
 
-    fn joined(&mut self, at: usize, response: JoinGroupResponse) {
+    fn on_join(&mut self, at: usize, response: JoinGroupResponse) {
         let client = &mut self.clients[at];
         client.phase = Phase::NotJoined;
         match code(response.error_code) {
@@ -520,7 +520,7 @@ impl Run {
         client.member_id = response.member_id.clone();
         client.generation = response.generation_id;
         client.last_heartbeat_ms = self.world.now_ms;
-        let leads = response.leader == response.member_id && !response.skip_assignment;
+        let is_assignor = response.leader == response.member_id && !response.skip_assignment;
         assert_eq!(
             !response.members.is_empty(),
             response.leader == response.member_id
@@ -528,7 +528,7 @@ impl Run {
         let members = response
             .members
             .into_iter()
-            .filter(|_| leads)
+            .filter(|_| is_assignor)
             .map(|member| {
                 let identity = member
                     .group_instance_id
@@ -537,18 +537,18 @@ impl Run {
                 (member.member_id.clone(), identity.to_string())
             });
         client.phase = Phase::Joined(members.collect());
-        self.rebalances += u64::from(leads);
+        self.rebalances += u64::from(is_assignor);
     }
 
-    fn synced(&mut self, at: usize, response: &SyncGroupResponse) {
+    fn on_sync(&mut self, at: usize, response: &SyncGroupResponse) {
         let client = &mut self.clients[at];
         if response.error_code != 0 {
             return self.on_member_error(at, response.error_code);
         }
-        let share = String::from_utf8(response.assignment.to_vec()).unwrap();
+        let assignment = String::from_utf8(response.assignment.to_vec()).unwrap();
         let expected = format!("{}/{}", client.generation, client.identity());
-        assert_eq!(share, expected, "wrong share");
-        client.assignment = Some((client.generation, share));
+        assert_eq!(assignment, expected, "wrong share");
+        client.assignment = Some((client.generation, assignment));
         client.phase = Phase::Stable;
     }
 
@@ -584,7 +584,7 @@ impl Run {
         let group = shard.groups().find(|(id, _)| **id == GROUP)?.1;
         match group {
             Group::Classic(group) => {
-                group.check();
+                group.check_invariants();
                 let members = group.member_ids().cloned().collect();
                 Some((group.state(), group.generation(), members))
             }
@@ -600,37 +600,37 @@ impl Run {
 
     /// Without faults, all live members must reach the same generation within a bounded time.
     fn heal(&mut self) {
-        self.come_back();
-        self.world.logs.refuse = None;
-        let seen = self.world.release();
-        self.take(seen);
+        self.reelect();
+        self.world.logs.append_error = None;
+        let outputs = self.world.release();
+        self.handle_outputs(outputs);
         self.clients
             .iter_mut()
             .for_each(|client| client.alive = true);
         let end = self.world.now_ms + 120_000;
         while self.world.now_ms < end {
-            self.behave(500);
+            self.run_clients(500);
             self.check();
         }
         let (state, generation, members) = self.classic().expect("there is a group");
-        let within = self.clients.iter().filter(|c| c.phase == Phase::Stable);
-        let within: Vec<&Client> = within.collect();
+        let stable = self.clients.iter().filter(|c| c.phase == Phase::Stable);
+        let stable: Vec<&Client> = stable.collect();
         assert_eq!(state, ClassicState::Stable);
-        let full = members.len() == 3 && within.len() == 3;
+        let full = members.len() == 3 && stable.len() == 3;
         assert!(
-            within.len() == self.clients.len() || full,
+            stable.len() == self.clients.len() || full,
             "{:?}",
             self.clients
         );
-        for client in within {
+        for client in stable {
             assert_eq!(client.generation, generation);
             assert!(members.contains(&client.member_id));
             assert!(client.assignment.is_some());
         }
         self.restart_static();
         self.fetch();
-        let seen = self.world.resign(0);
-        self.take(seen);
+        let outputs = self.world.resign(0);
+        self.handle_outputs(outputs);
         assert!(self.owners.is_empty(), "unanswered: {:?}", self.owners);
         assert!(self.commits.is_empty() && self.fetches.is_empty());
     }
@@ -644,7 +644,7 @@ impl Run {
         let Some(at) = found else {
             return;
         };
-        let share = self.clients[at].assignment.clone();
+        let assignment = self.clients[at].assignment.clone();
         self.clients[at].member_id = Str::EMPTY;
         self.clients[at].phase = Phase::NotJoined;
         self.clients[at].heartbeat = None;
@@ -652,7 +652,7 @@ impl Run {
         self.join(at);
         self.act(at);
         assert_eq!(self.clients[at].phase, Phase::Stable);
-        assert_eq!(self.clients[at].assignment, share);
+        assert_eq!(self.clients[at].assignment, assignment);
         assert_eq!(self.classic().expect("it is there").1, before);
     }
 }

@@ -44,12 +44,12 @@ impl Names {
         let value = value.map(|v| GroupCoordinatorValue::decode(key.type_id(), v).unwrap());
         match (key, value) {
             (GroupCoordinatorKey::OffsetCommit(key), value) => {
-                let of = format!("offset {} {}-{}", key.group, key.topic, key.partition);
+                let label = format!("offset {} {}-{}", key.group, key.topic, key.partition);
                 let Some((GroupCoordinatorValue::OffsetCommit(v), version)) = value else {
-                    return format!("{of} tombstone");
+                    return format!("{label} tombstone");
                 };
                 format!(
-                    "{of} v{version} offset={} epoch={} metadata={:?} at={} expires={} topic={}",
+                    "{label} v{version} offset={} epoch={} metadata={:?} at={} expires={} topic={}",
                     v.offset,
                     v.leader_epoch,
                     v.metadata,
@@ -82,18 +82,18 @@ impl Names {
                         m.session_timeout,
                         m.rebalance_timeout,
                         text(&m.subscription),
-                        assigned(&m.assignment)
+                        format_assignment(&m.assignment)
                     );
                 }
                 line
             }
             (key, value) => {
-                let known = value.as_ref().map(|(v, _)| v);
-                let known = consumer::record(self, &key, known)
-                    .or_else(|| shares::record(&key, known))
-                    .or_else(|| streams::record(&key, known));
+                let line = value.as_ref().map(|(v, _)| v);
+                let line = consumer::format_record(self, &key, line)
+                    .or_else(|| shares::format_record(&key, line))
+                    .or_else(|| streams::format_record(&key, line));
                 let value = value.map_or("tombstone", |_| "value");
-                known.unwrap_or_else(|| format!("{} {value}", key.name()))
+                line.unwrap_or_else(|| format!("{} {value}", key.name()))
             }
         }
     }
@@ -138,7 +138,7 @@ impl Names {
                 "SyncGroup type={} protocol={} assignment={}",
                 r.protocol_type.as_deref().unwrap_or("null"),
                 r.protocol_name.as_deref().unwrap_or("null"),
-                assigned(&r.assignment)
+                format_assignment(&r.assignment)
             ),
             GroupResponse::Heartbeat(r) => format!("Heartbeat {}", code(r.error_code)),
             GroupResponse::LeaveGroup(r) => {
@@ -171,11 +171,11 @@ impl Names {
                 });
                 with_errors(&format!("OffsetDelete {}", code(r.error_code)), errors)
             }
-            GroupResponse::OffsetFetch(r) => fetched(r),
-            GroupResponse::ListGroups(r) => listed(r),
-            GroupResponse::DescribeGroups(r) => self.described(r),
-            GroupResponse::ConsumerGroupHeartbeat(r) => consumer::heartbeat(self, r),
-            GroupResponse::ConsumerGroupDescribe(r) => consumer::described(self, r),
+            GroupResponse::OffsetFetch(r) => format_fetch(r),
+            GroupResponse::ListGroups(r) => format_list(r),
+            GroupResponse::DescribeGroups(r) => self.format_describe(r),
+            GroupResponse::ConsumerGroupHeartbeat(r) => consumer::format_heartbeat(self, r),
+            GroupResponse::ConsumerGroupDescribe(r) => consumer::format_describe(self, r),
             GroupResponse::DeleteGroups(r) => {
                 let mut line = "DeleteGroups".to_string();
                 for g in &r.results {
@@ -184,13 +184,13 @@ impl Names {
                 line
             }
             other => {
-                let text = streams::response(other);
-                text.unwrap_or_else(|| shares::response(other))
+                let text = streams::format_response(other);
+                text.unwrap_or_else(|| shares::format_response(other))
             }
         }
     }
 
-    fn described(&mut self, r: &milena_protocol::DescribeGroupsResponse) -> String {
+    fn format_describe(&mut self, r: &milena_protocol::DescribeGroupsResponse) -> String {
         let mut line = "DescribeGroups".to_string();
         for g in &r.groups {
             let _ = write!(
@@ -213,7 +213,7 @@ impl Names {
                     m.client_id,
                     m.client_host,
                     text(&m.member_metadata),
-                    assigned(&m.member_assignment)
+                    format_assignment(&m.member_assignment)
                 );
             }
         }
@@ -221,7 +221,7 @@ impl Names {
     }
 }
 
-fn listed(r: &milena_protocol::ListGroupsResponse) -> String {
+fn format_list(r: &milena_protocol::ListGroupsResponse) -> String {
     let mut line = format!("ListGroups {}", code(r.error_code));
     for g in &r.groups {
         let _ = write!(
@@ -233,7 +233,7 @@ fn listed(r: &milena_protocol::ListGroupsResponse) -> String {
     line
 }
 
-fn fetched(r: &milena_protocol::OffsetFetchResponse) -> String {
+fn format_fetch(r: &milena_protocol::OffsetFetchResponse) -> String {
     let mut line = format!("OffsetFetch {}", code(r.error_code));
     for t in &r.topics {
         for p in &t.partitions {
@@ -286,7 +286,7 @@ fn text(bytes: &Bytes) -> String {
 }
 
 /// A consumer's assignment as its partitions.
-fn assigned(assignment: &Bytes) -> String {
+fn format_assignment(assignment: &Bytes) -> String {
     consumer::assignment_text(assignment).unwrap_or_else(|| text(assignment))
 }
 

@@ -12,8 +12,8 @@ use milena_protocol::{
 };
 use milena_testkit::Command;
 
-/// A record that a transcript's `written` names.
-pub fn written(kind: &str, c: &Command) -> KeyValue {
+/// A record that a transcript's `kafka_record` names.
+pub fn kafka_record(kind: &str, c: &Command) -> KeyValue {
     let group_id = Str::from(c.find::<String>("group").unwrap_or("g".to_string()));
     let tombstone = c.find("tombstone").unwrap_or(false);
     let (key, value, version): (GroupCoordinatorKey, GroupCoordinatorValue, i16) = match kind {

@@ -27,12 +27,12 @@ use crate::world::{GroupRequest, GroupResponse, Output, World};
 #[test]
 fn share() {
     check_each("share", || {
-        let mut player = TranscriptRunner {
+        let mut runner = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
             names: Names::default(),
             task: None,
         };
-        move |line| player.run_line(line)
+        move |line| runner.run_line(line)
     });
 }
 
@@ -46,12 +46,12 @@ impl TranscriptRunner {
     fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let world = &mut self.world;
-        let seen = match c.name() {
+        let outputs = match c.name() {
             "elect" => {
                 world.resign(0);
                 world.elect(0)
             }
-            "tick" => world.pass(c.millis(&c.word::<String>(0))),
+            "tick" => world.advance(c.millis(&c.word::<String>(0))),
             "topic" => world.topic_changed(&c.word::<String>(0), c.word(1), c.word(2)),
             "topic_deleted" => world.topic_deleted(&c.word::<String>(0)),
             "store" => match self.task.take() {
@@ -60,26 +60,26 @@ impl TranscriptRunner {
             },
             _ => world.request(1, "c", request(&c)).1,
         };
-        let lines: Vec<String> = seen.into_iter().map(|seen| self.print(seen)).collect();
+        let lines: Vec<String> = outputs.into_iter().map(|output| self.print(output)).collect();
         lines.join("\n")
     }
 
-    fn print(&mut self, seen: Output) -> String {
-        match seen {
+    fn print(&mut self, output: Output) -> String {
+        match output {
             Output::Appended(record) => format!("write {}", self.names.record(&record)),
             Output::Reply(_, response) => self.names.response(&response),
             Output::Loading(_) => "load".into(),
             Output::Task(task) => {
                 let mut line = format!("ask the store for {}:", task.group);
-                for (of, operation) in &task.partitions {
-                    let of = format!("{}-{}", topic(of.topic_id), of.partition);
+                for (partition, operation) in &task.partitions {
+                    let partition = format!("{}-{}", topic_number(partition.topic_id), partition.partition);
                     let _ = match operation {
                         StateOperation::Initialize {
                             state_epoch,
                             start_offset,
-                        } => write!(line, " {of} from {start_offset} in {state_epoch}"),
-                        StateOperation::Delete => write!(line, " {of} deleted"),
-                        StateOperation::ReadProgress => write!(line, " {of}?"),
+                        } => write!(line, " {partition} from {start_offset} in {state_epoch}"),
+                        StateOperation::Delete => write!(line, " {partition} deleted"),
+                        StateOperation::ReadProgress => write!(line, " {partition}?"),
                     };
                 }
                 self.task = Some(task);
@@ -90,26 +90,26 @@ impl TranscriptRunner {
     }
 }
 
-fn topic(id: Uuid) -> u8 {
+fn topic_number(id: Uuid) -> u8 {
     id.0[15]
 }
 
 /// With `fail=1-0`, that partition times out.
 fn task_results(c: &Command, task: &StateTask) -> StateTaskResults {
     let failed: String = c.find("fail").unwrap_or_default();
-    let result = |(of, operation): &(TopicIdPartition, StateOperation)| {
-        let look = ShareProgress {
+    let result = |(partition, operation): &(TopicIdPartition, StateOperation)| {
+        let progress = ShareProgress {
             start_offset: 5,
             leader_epoch: 1,
             lag: 7,
         };
-        let failed = format!("{}-{}", topic(of.topic_id), of.partition) == failed;
+        let failed = format!("{}-{}", topic_number(partition.topic_id), partition.partition) == failed;
         let result = if failed {
             Err(ErrorCode::CoordinatorNotAvailable)
         } else {
-            Ok((*operation == StateOperation::ReadProgress).then_some(look))
+            Ok((*operation == StateOperation::ReadProgress).then_some(progress))
         };
-        (*of, result)
+        (*partition, result)
     };
     StateTaskResults {
         task_id: task.id,
@@ -126,11 +126,11 @@ fn request(c: &Command) -> GroupRequest {
     let names = |key| -> Vec<Str> { c.list::<String>(key).into_iter().map(Str::from).collect() };
     match c.name() {
         "beat" | "leave" => {
-            let leaves = c.name() == "leave";
+            let is_leaving = c.name() == "leave";
             ShareGroupHeartbeatRequest {
                 group_id,
                 member_id: c.word::<String>(0).into(),
-                member_epoch: if leaves { -1 } else { c.get("epoch") },
+                member_epoch: if is_leaving { -1 } else { c.get("epoch") },
                 subscribed_topic_names: Some(names("topics")).filter(|names| !names.is_empty()),
                 ..Default::default()
             }
@@ -186,10 +186,10 @@ fn request(c: &Command) -> GroupRequest {
 }
 
 /// A record of a share group as one line.
-pub fn record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) -> Option<String> {
+pub fn format_record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) -> Option<String> {
     use GroupCoordinatorKey as Key;
     use GroupCoordinatorValue as Value;
-    let of = match key {
+    let label = match key {
         Key::ShareGroupMetadata(k) => format!("epoch {}", k.group_id),
         Key::ShareGroupMemberMetadata(k) => format!("member {} {}", k.group_id, k.member_id),
         Key::ShareGroupTargetAssignmentMetadata(k) => format!("target_epoch {}", k.group_id),
@@ -202,9 +202,9 @@ pub fn record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) 
         Key::ShareGroupStatePartitionMetadata(k) => format!("topics {}", k.group_id),
         _ => return None,
     };
-    let listed = |topics: &[TopicPartitionsInfo]| {
-        let of = |t: &TopicPartitionsInfo| format!("{}{:?}", t.topic_name, t.partitions);
-        topics.iter().map(of).collect::<Vec<_>>().join("+")
+    let format_topics = |topics: &[TopicPartitionsInfo]| {
+        let label = |t: &TopicPartitionsInfo| format!("{}{:?}", t.topic_name, t.partitions);
+        topics.iter().map(label).collect::<Vec<_>>().join("+")
     };
     let value = match value {
         None => "tombstone".into(),
@@ -218,12 +218,12 @@ pub fn record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) 
         }
         Some(Value::ShareGroupTargetAssignmentMember(v)) => {
             let topics = v.topic_partitions.iter();
-            let topics = topics.map(|t| format!("{}{:?}", topic(t.topic_id), t.partitions));
+            let topics = topics.map(|t| format!("{}{:?}", topic_number(t.topic_id), t.partitions));
             topics.collect::<Vec<_>>().join("+")
         }
         Some(Value::ShareGroupCurrentMemberAssignment(v)) => {
             let topics = v.assigned_partitions.iter();
-            let topics = topics.map(|t| format!("{}{:?}", topic(t.topic_id), t.partitions));
+            let topics = topics.map(|t| format!("{}{:?}", topic_number(t.topic_id), t.partitions));
             let topics = topics.collect::<Vec<_>>().join("+");
             format!("{}<{} {topics}", v.member_epoch, v.previous_member_epoch)
         }
@@ -231,38 +231,38 @@ pub fn record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) 
             let deleting = v.deleting_topics.iter().map(|t| t.topic_name.to_string());
             format!(
                 "initializing={} initialized={} deleting={}",
-                listed(&v.initializing_topics),
-                listed(&v.initialized_topics),
+                format_topics(&v.initializing_topics),
+                format_topics(&v.initialized_topics),
                 deleting.collect::<Vec<_>>().join("+")
             )
         }
         Some(_) => return None,
     };
-    Some(format!("{of} {value}"))
+    Some(format!("{label} {value}"))
 }
 
-fn heartbeat(r: &milena_protocol::ShareGroupHeartbeatResponse) -> String {
+fn format_heartbeat(r: &milena_protocol::ShareGroupHeartbeatResponse) -> String {
     let assigned = r.assignment.as_ref().map(|assignment| {
         let topics = assignment.topic_partitions.iter();
-        let topics = topics.map(|t| format!("{}{:?}", topic(t.topic_id), t.partitions));
+        let topics = topics.map(|t| format!("{}{:?}", topic_number(t.topic_id), t.partitions));
         topics.collect::<Vec<_>>().join("+")
     });
     let assigned = assigned.map_or(String::new(), |all| format!(" assigned={all}"));
-    let soon = if (1..5_000).contains(&r.heartbeat_interval_ms) {
+    let marker = if (1..5_000).contains(&r.heartbeat_interval_ms) {
         " soon"
     } else {
         ""
     };
-    format!("epoch={}{assigned}{soon}", r.member_epoch)
+    format!("epoch={}{assigned}{marker}", r.member_epoch)
 }
 
 /// Formats a share group response as one line.
-pub fn response(response: &GroupResponse) -> String {
+pub fn format_response(response: &GroupResponse) -> String {
     match response {
         GroupResponse::ShareGroupHeartbeat(r) if r.error_code != 0 => {
             format!("{}: {:?}", code(r.error_code), r.error_message)
         }
-        GroupResponse::ShareGroupHeartbeat(r) => heartbeat(r),
+        GroupResponse::ShareGroupHeartbeat(r) => format_heartbeat(r),
         GroupResponse::ShareGroupDescribe(r) => {
             let g = &r.groups[0];
             let members: Vec<String> = g

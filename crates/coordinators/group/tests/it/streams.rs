@@ -14,7 +14,7 @@ use milena_protocol::offset_commit_request::{
 };
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::streams_group_describe_response as described;
-use milena_protocol::streams_group_heartbeat_request as beat;
+use milena_protocol::streams_group_heartbeat_request as heartbeat_request;
 use milena_protocol::streams_group_heartbeat_response as heartbeat_response;
 use milena_protocol::streams_group_topology_description_update_request as description;
 use milena_protocol::{
@@ -32,13 +32,13 @@ use crate::world::{GroupRequest, GroupResponse, Output, World};
 #[test]
 fn streams() {
     check_each("streams", || {
-        let mut player = TranscriptRunner {
+        let mut runner = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
             names: Names::default(),
             epochs: BTreeMap::new(),
         };
-        player.configure(&Command::parse("config"));
-        move |line| player.run_line(line)
+        runner.configure(&Command::parse("config"));
+        move |line| runner.run_line(line)
     });
 }
 
@@ -52,7 +52,7 @@ impl TranscriptRunner {
     fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let world = &mut self.world;
-        let seen = match c.name() {
+        let outputs = match c.name() {
             "elect" => {
                 world.resign(0);
                 world.elect(0)
@@ -61,7 +61,7 @@ impl TranscriptRunner {
                 self.configure(&c);
                 Vec::new()
             }
-            "tick" => world.pass(c.millis(&c.word::<String>(0))),
+            "tick" => world.advance(c.millis(&c.word::<String>(0))),
             "topic" => world.topic_changed(&c.word::<String>(0), c.word(1), c.word(2)),
             "topic_deleted" => world.topic_deleted(&c.word::<String>(0)),
             _ => {
@@ -69,7 +69,7 @@ impl TranscriptRunner {
                 world.request(version, "c", request).1
             }
         };
-        let lines: Vec<String> = seen.into_iter().map(|seen| self.print(seen)).collect();
+        let lines: Vec<String> = outputs.into_iter().map(|output| self.print(output)).collect();
         lines.join("\n")
     }
 
@@ -93,8 +93,8 @@ impl TranscriptRunner {
         *self.world.topics.4.lock().unwrap() = Some(settings);
     }
 
-    fn print(&mut self, seen: Output) -> String {
-        match seen {
+    fn print(&mut self, output: Output) -> String {
+        match output {
             Output::Appended(record) => format!("write {}", self.names.record(&record)),
             Output::Reply(_, response) => {
                 if let GroupResponse::StreamsGroupHeartbeat(r) = &response
@@ -121,7 +121,7 @@ fn request(c: &Command, epochs: &BTreeMap<Str, i32>) -> (i16, GroupRequest) {
             include_topology_description: c.find("whole").unwrap_or(false),
         }
         .into(),
-        "explain" => return (0, explanation(c, group_id)),
+        "explain" => return (0, description_update(c, group_id)),
         "commit" => return (9, commit(c, group_id)),
         "fetch" => {
             let group = OffsetFetchRequestGroup {
@@ -186,18 +186,18 @@ fn commit(c: &Command, group_id: Str) -> GroupRequest {
 }
 
 fn heartbeat(c: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRequest {
-    let leaves = c.name() == "leave";
+    let is_leaving = c.name() == "leave";
     let member_id: Str = c.word::<String>(0).into();
     let topology: Option<String> = c.find("topology");
     let epoch = c.find("epoch").unwrap_or(match epochs.get(&member_id) {
-        _ if leaves => -1,
+        _ if is_leaving => -1,
         Some(epoch) if topology.is_none() => *epoch,
         _ => 0,
     });
     let text = |key: &str| c.find::<String>(key).map(Str::from);
     let tags = |tags: String| {
         let tags = tags.split(',').map(|tag| tag.split_once(':').unwrap());
-        let tag = |(key, value)| beat::KeyValue {
+        let tag = |(key, value)| heartbeat_request::KeyValue {
             key: Str::copy(key),
             value: Str::copy(value),
         };
@@ -215,14 +215,14 @@ fn heartbeat(c: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRe
         instance_id: text("instance"),
         rack_id: text("rack"),
         rebalance_timeout_ms: if epoch == 0 { 60_000 } else { -1 },
-        topology: topology.map(|text| beat::Topology {
+        topology: topology.map(|text| heartbeat_request::Topology {
             epoch: c.find("topology_epoch").unwrap_or(0),
             subtopologies: text.split(';').map(subtopology).collect(),
         }),
         active_tasks: or_none(active),
         standby_tasks: or_none(standby),
         warmup_tasks: or_none(warmup),
-        user_endpoint: text("endpoint").map(|host| beat::Endpoint { host, port: 80 }),
+        user_endpoint: text("endpoint").map(|host| heartbeat_request::Endpoint { host, port: 80 }),
         client_tags: c.find("tags").map(tags),
         task_offsets: None,
         task_end_offsets: None,
@@ -232,12 +232,12 @@ fn heartbeat(c: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRe
 }
 
 /// Parses `0-1,1-0` as pairs of subtopology and partition.
-fn tasks(c: &Command, key: &str) -> Option<Vec<beat::TaskIds>> {
+fn tasks(c: &Command, key: &str) -> Option<Vec<heartbeat_request::TaskIds>> {
     let tasks: String = c.find(key)?;
     let tasks = tasks.split(',').filter(|task| *task != "none");
     let tasks = tasks.map(|task| {
         let (id, partition) = task.split_once('-').unwrap();
-        beat::TaskIds {
+        heartbeat_request::TaskIds {
             subtopology_id: Str::copy(id),
             partitions: vec![partition.parse().unwrap()],
         }
@@ -245,15 +245,15 @@ fn tasks(c: &Command, key: &str) -> Option<Vec<beat::TaskIds>> {
     Some(tasks.collect())
 }
 
-fn subtopology(text: &str) -> beat::Subtopology {
+fn subtopology(text: &str) -> heartbeat_request::Subtopology {
     let (id, topics) = text.split_once(':').unwrap();
-    let mut subtopology = beat::Subtopology {
+    let mut subtopology = heartbeat_request::Subtopology {
         subtopology_id: Str::copy(id),
         ..Default::default()
     };
     let info = |name: &str| {
         let (name, partitions) = name.split_once('/').unwrap_or((name, "0"));
-        beat::TopicInfo {
+        heartbeat_request::TopicInfo {
             name: Str::copy(name),
             partitions: partitions.parse().unwrap(),
             ..Default::default()
@@ -266,7 +266,7 @@ fn subtopology(text: &str) -> beat::Subtopology {
             ("!", name) => subtopology.state_changelog_topics.push(info(name)),
             ("&", _) => {
                 let all = |len: usize| (0..len as i16).collect();
-                subtopology.copartition_groups.push(beat::CopartitionGroup {
+                subtopology.copartition_groups.push(heartbeat_request::CopartitionGroup {
                     source_topics: all(subtopology.source_topics.len()),
                     source_topic_regex: Vec::new(),
                     repartition_source_topics: all(subtopology.repartition_source_topics.len()),
@@ -278,7 +278,7 @@ fn subtopology(text: &str) -> beat::Subtopology {
     subtopology
 }
 
-fn explanation(c: &Command, group_id: Str) -> GroupRequest {
+fn description_update(c: &Command, group_id: Str) -> GroupRequest {
     let node = description::TopologyDescriptionNode {
         name: "source".into(),
         node_type: c.find("type").unwrap_or(1),
@@ -302,11 +302,11 @@ fn explanation(c: &Command, group_id: Str) -> GroupRequest {
 }
 
 fn joined(lists: impl Iterator<Item = (Str, Vec<i32>)>) -> String {
-    let each = lists.flat_map(|(id, partitions)| {
-        let of = move |partition| format!("{id}-{partition}");
-        partitions.into_iter().map(of)
+    let items = lists.flat_map(|(id, partitions)| {
+        let label = move |partition| format!("{id}-{partition}");
+        partitions.into_iter().map(label)
     });
-    each.collect::<Vec<_>>().join(" ")
+    items.collect::<Vec<_>>().join(" ")
 }
 
 macro_rules! lists {
@@ -320,10 +320,10 @@ macro_rules! lists {
 }
 
 /// A record of a streams group as one line.
-pub fn record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) -> Option<String> {
+pub fn format_record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) -> Option<String> {
     use GroupCoordinatorKey as Key;
     use GroupCoordinatorValue as Value;
-    let of = match key {
+    let label = match key {
         Key::StreamsGroupMetadata(k) => format!("epoch {}", k.group_id),
         Key::StreamsGroupTopology(k) => format!("topology {}", k.group_id),
         Key::StreamsGroupMemberMetadata(k) => format!("member {} {}", k.group_id, k.member_id),
@@ -362,7 +362,7 @@ pub fn record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) 
         Some(Value::StreamsGroupCurrentMemberAssignment(v)) => current_line(v),
         Some(_) => return None,
     };
-    Some(format!("{of} {value}"))
+    Some(format!("{label} {value}"))
 }
 
 fn target_line(v: &target::StreamsGroupTargetAssignmentMemberValue) -> String {
@@ -372,14 +372,14 @@ fn target_line(v: &target::StreamsGroupTargetAssignmentMemberValue) -> String {
 
 fn current_line(v: &current::StreamsGroupCurrentMemberAssignmentValue) -> String {
     let epochs = |lists: &[current::TaskIds]| {
-        let each = lists.iter().flat_map(|list| {
+        let items = lists.iter().flat_map(|list| {
             let epochs = list.assignment_epochs.clone().unwrap_or_default();
             let partitions = list.partitions.iter().enumerate();
-            let of =
+            let label =
                 move |(at, p): (usize, &i32)| format!("{}-{p}@{}", list.subtopology_id, epochs[at]);
-            partitions.map(of).collect::<Vec<_>>()
+            partitions.map(label).collect::<Vec<_>>()
         });
-        each.collect::<Vec<_>>().join(" ")
+        items.collect::<Vec<_>>().join(" ")
     };
     format!(
         "{} before={} state={} active=[{}] standby=[{}] revoked=[{}|{}]",
@@ -394,7 +394,7 @@ fn current_line(v: &current::StreamsGroupCurrentMemberAssignmentValue) -> String
 }
 
 /// Formats a streams group response. Returns `None` for other responses.
-pub fn response(response: &GroupResponse) -> Option<String> {
+pub fn format_response(response: &GroupResponse) -> Option<String> {
     Some(match response {
         GroupResponse::StreamsGroupHeartbeat(r) if r.response.error_code != 0 => {
             let reason = r.response.error_message.as_deref().unwrap_or("null");
@@ -402,12 +402,12 @@ pub fn response(response: &GroupResponse) -> Option<String> {
         }
         GroupResponse::StreamsGroupHeartbeat(r) => {
             let mut line = heartbeat_line(&r.response);
-            for topic in &r.missing {
+            for topic in &r.missing_topics {
                 let _ = write!(line, " make={}/{}", topic.name, topic.num_partitions);
             }
             line
         }
-        GroupResponse::StreamsGroupDescribe(r) => described_lines(&r.groups[0]),
+        GroupResponse::StreamsGroupDescribe(r) => describe_lines(&r.groups[0]),
         GroupResponse::StreamsGroupTopologyDescriptionUpdate(r) => {
             let reason = r.error_message.as_deref().unwrap_or("");
             format!("{} {reason}", code(r.error_code)).trim_end().into()
@@ -452,7 +452,7 @@ fn heartbeat_line(r: &heartbeat_response::StreamsGroupHeartbeatResponse) -> Stri
     line
 }
 
-fn described_lines(g: &described::DescribedGroup) -> String {
+fn describe_lines(g: &described::DescribedGroup) -> String {
     if g.error_code != 0 {
         return format!("{} {:?}", code(g.error_code), g.error_message);
     }

@@ -34,30 +34,30 @@ use crate::world::{GroupRequest, Output, World};
 
 #[test]
 fn classic() {
-    check_each("classic", player);
+    check_each("classic", new_runner);
 }
 
 #[test]
 fn offsets() {
-    check_each("offsets", player);
+    check_each("offsets", new_runner);
 }
 
 #[test]
 fn runtime() {
-    check_each("runtime", player);
+    check_each("runtime", new_runner);
 }
 
-pub fn player() -> impl FnMut(&str) -> String {
-    let mut player = TranscriptRunner {
+pub fn new_runner() -> impl FnMut(&str) -> String {
+    let mut runner = TranscriptRunner {
         config: GroupConfig::default(),
         partitions: 1,
         world: None,
         names: Names::default(),
     };
-    move |line| player.run_line(line)
+    move |line| runner.run_line(line)
 }
 
-fn within(topic: OffsetCommitRequestTopic) -> TxnOffsetCommitRequestTopic {
+fn to_txn_topic(topic: OffsetCommitRequestTopic) -> TxnOffsetCommitRequestTopic {
     let partitions = topic.partitions.into_iter();
     TxnOffsetCommitRequestTopic {
         name: topic.name,
@@ -88,7 +88,7 @@ fn txn_commit(
         generation_id_or_member_epoch: generation.unwrap_or(-1),
         member_id,
         group_instance_id: instance,
-        topics: commits(c).into_iter().map(within).collect(),
+        topics: commits(c).into_iter().map(to_txn_topic).collect(),
     }
     .into()
 }
@@ -106,7 +106,7 @@ fn marker(c: &Command) -> Marker {
 }
 
 fn delete(c: &Command) -> GroupRequest {
-    let groups_names = words(c);
+    let groups_names = positional_args(c);
     DeleteGroupsRequest { groups_names }.into()
 }
 
@@ -119,7 +119,7 @@ pub struct TranscriptRunner {
 }
 
 impl TranscriptRunner {
-    pub fn of(world: World) -> TranscriptRunner {
+    pub fn with_world(world: World) -> TranscriptRunner {
         TranscriptRunner {
             config: GroupConfig::default(),
             partitions: 1,
@@ -136,7 +136,7 @@ impl TranscriptRunner {
 
     pub fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
-        let seen = match c.name() {
+        let outputs = match c.name() {
             "config" => {
                 self.configure(&c);
                 Vec::new()
@@ -155,15 +155,15 @@ impl TranscriptRunner {
             "resign" => self.world().resign(0),
             "tick" => {
                 let millis = c.millis(&c.word::<String>(0));
-                self.world().pass(millis)
+                self.world().advance(millis)
             }
             "hold" => {
-                self.world().logs.hold = true;
+                self.world().logs.hold_high_watermark = true;
                 Vec::new()
             }
             "release" => self.world().release(),
             "refuse" => {
-                self.refuse(&c);
+                self.set_append_error(&c);
                 Vec::new()
             }
             "high_watermark" => {
@@ -187,7 +187,7 @@ impl TranscriptRunner {
                 self.world().topic_deleted(&name)
             }
             "written" => {
-                self.written(&c);
+                self.write_kafka_record(&c);
                 Vec::new()
             }
             "classic_only" => {
@@ -201,14 +201,14 @@ impl TranscriptRunner {
                 self.world().request(version, &client, request).1
             }
         };
-        self.print(seen)
+        self.print(outputs)
     }
 
     /// Makes later appends fail with the named error. `NONE` clears it.
-    fn refuse(&mut self, c: &Command) {
+    fn set_append_error(&mut self, c: &Command) {
         let name: String = c.word(0);
         let error = ErrorCode::ALL.iter().find(|e| e.name() == name);
-        self.world().logs.refuse = error.copied().filter(|e| !e.is_none());
+        self.world().logs.append_error = error.copied().filter(|e| !e.is_none());
     }
 
     fn configure_group(&mut self, c: &Command) {
@@ -221,8 +221,8 @@ impl TranscriptRunner {
         self.world().topics.configure(&group, settings);
     }
 
-    fn print(&mut self, seen: Vec<Output>) -> String {
-        let lines = seen.into_iter().map(|seen| match seen {
+    fn print(&mut self, outputs: Vec<Output>) -> String {
+        let lines = outputs.into_iter().map(|output| match output {
             Output::Appended(record) => format!("write {}", self.names.record(&record)),
             Output::AppendedInTransaction(producer, record) => {
                 format!("write within {producer} {}", self.names.record(&record))
@@ -266,12 +266,12 @@ impl TranscriptRunner {
         if let Some(first) = c.find::<String>("assignors") {
             let named = first
                 .split(',')
-                .filter_map(milena_group::assignor::Assignor::named);
+                .filter_map(milena_group::assignor::Assignor::from_name);
             config.consumer.assignors = named.collect();
         }
         set("partitions", &mut self.partitions);
         if let Some(policy) = c.find::<String>("policy") {
-            let policy = MigrationPolicy::named(&policy);
+            let policy = MigrationPolicy::from_name(&policy);
             config.consumer.migration = policy.expect("a policy");
         }
         if let Some(max) = c.find("metadata_max") {
@@ -289,13 +289,13 @@ impl TranscriptRunner {
     }
 
     /// Appends records as if an Apache Kafka broker had written them.
-    fn written(&mut self, c: &Command) {
+    fn write_kafka_record(&mut self, c: &Command) {
         let producer = c.find("producer").unwrap_or(-1);
-        let what: String = c.word(0);
-        let payload = match what.as_str() {
+        let record_type: String = c.word(0);
+        let payload = match record_type.as_str() {
             "commit" => Payload::EndTransaction { committed: true },
             "abort" => Payload::EndTransaction { committed: false },
-            kind => Payload::Data(records::written(kind, c)),
+            kind => Payload::Data(records::kafka_record(kind, c)),
         };
         self.world().logs.write(0, producer, payload);
     }
@@ -360,7 +360,7 @@ impl TranscriptRunner {
             ),
             "txn_commit" => (5, txn_commit(c, generation, group, member_id, instance)),
             "fetch" => (9, fetch(c, group)),
-            "fetch_old" => (7, fetch_old(c, group)),
+            "fetch_old" => (7, legacy_fetch(c, group)),
             "delete_offsets" => (
                 0,
                 OffsetDeleteRequest {
@@ -380,13 +380,13 @@ impl TranscriptRunner {
             "describe" => (
                 6,
                 DescribeGroupsRequest {
-                    groups: words(c),
+                    groups: positional_args(c),
                     ..Default::default()
                 }
                 .into(),
             ),
-            "beat" => (1, consumer::beat(c, group, member_id, instance)),
-            "describe_consumer" => (1, consumer::describe(words(c))),
+            "beat" => (1, consumer::heartbeat_request(c, group, member_id, instance)),
+            "describe_consumer" => (1, consumer::describe(positional_args(c))),
             "delete" => (3, delete(c)),
             other => panic!("not recognized: {other:?}"),
         };
@@ -414,11 +414,11 @@ impl TranscriptRunner {
     }
 
     fn assignments(&self, c: &Command) -> Vec<SyncGroupRequestAssignment> {
-        let given: Vec<String> = c.list("assign");
-        let given = given
+        let entries: Vec<String> = c.list("assign");
+        let entries = entries
             .iter()
             .map(|a| a.split_once(':').expect("member:assignment"));
-        given
+        entries
             .map(|(member, assignment)| SyncGroupRequestAssignment {
                 member_id: self.names.id(member),
                 assignment: consumer::assignment(assignment),
@@ -455,10 +455,10 @@ fn protocols(c: &Command) -> Vec<JoinGroupRequestProtocol> {
             metadata: encode_versioned(&subscription, 1).unwrap(),
         }];
     }
-    let given: Option<String> = c.find("protocols");
-    let given = given.unwrap_or("range:x".to_string());
-    let given = given.split(',').filter(|p| *p != "none");
-    given
+    let entries: Option<String> = c.find("protocols");
+    let entries = entries.unwrap_or("range:x".to_string());
+    let entries = entries.split(',').filter(|p| *p != "none");
+    entries
         .map(|protocol| {
             let (name, metadata) = protocol.split_once(':').expect("name:metadata");
             JoinGroupRequestProtocol {
@@ -529,8 +529,8 @@ fn fetch(c: &Command, group: Str) -> GroupRequest {
             partition_indexes: vec![partition],
         });
     let topics: Vec<_> = topics.collect();
-    let also: Vec<Str> = strs(c, "groups");
-    let groups = if also.is_empty() { vec![group] } else { also };
+    let named: Vec<Str> = strs(c, "groups");
+    let groups = if named.is_empty() { vec![group] } else { named };
     OffsetFetchRequest {
         require_stable: c.find("stable").unwrap_or(false),
         groups: groups
@@ -546,7 +546,7 @@ fn fetch(c: &Command, group: Str) -> GroupRequest {
     .into()
 }
 
-fn fetch_old(c: &Command, group: Str) -> GroupRequest {
+fn legacy_fetch(c: &Command, group: Str) -> GroupRequest {
     let topics = partitions(c)
         .into_iter()
         .map(|(topic, partition, _)| OffsetFetchRequestTopic {
@@ -572,7 +572,7 @@ fn deletions(c: &Command) -> Vec<OffsetDeleteRequestTopic> {
     deletions.collect()
 }
 
-fn words(c: &Command) -> Vec<Str> {
+fn positional_args(c: &Command) -> Vec<Str> {
     c.words().iter().map(|word| Str::copy(word)).collect()
 }
 

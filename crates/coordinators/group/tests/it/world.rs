@@ -91,7 +91,7 @@ impl FakeTopics {
 impl Topics for FakeTopics {
     fn name(&self, id: Uuid) -> Option<Str> {
         let topics = self.0.lock().unwrap();
-        let found = topics.iter().find(|(_, (of, _))| *of == id);
+        let found = topics.iter().find(|(_, (topic_id, _))| *topic_id == id);
         found.map(|(name, _)| Str::copy(name))
     }
 
@@ -132,7 +132,7 @@ impl Topics for FakeTopics {
         self.2.load(Ordering::Relaxed)
     }
 
-    fn consumer_protocol(&self) -> bool {
+    fn consumer_groups_enabled(&self) -> bool {
         !self.3.load(Ordering::Relaxed)
     }
 
@@ -167,7 +167,7 @@ pub struct World {
     pub logs: FakeLogs,
     pub now_ms: u64,
     pub epoch: i32,
-    tokens: u64,
+    last_token: u64,
 }
 
 /// Wall-clock time at the beginning, in milliseconds.
@@ -187,7 +187,7 @@ impl World {
             logs: FakeLogs::default(),
             now_ms: 0,
             epoch: 0,
-            tokens: 0,
+            last_token: 0,
         }
     }
 
@@ -198,9 +198,9 @@ impl World {
     pub fn elect(&mut self, shard: i32) -> Vec<Output> {
         self.epoch += 1;
         let epoch = Epoch(self.epoch);
-        let mut seen = self.step(Event::Elected { shard, epoch });
-        seen.extend(self.finish_load(shard));
-        seen
+        let mut outputs = self.step(Event::Elected { shard, epoch });
+        outputs.extend(self.finish_load(shard));
+        outputs
     }
 
     /// Loads the shard's log.
@@ -220,8 +220,8 @@ impl World {
         client: &str,
         request: impl Into<GroupRequest>,
     ) -> (Token, Vec<Output>) {
-        self.tokens += 1;
-        let token = Token(self.tokens);
+        self.last_token += 1;
+        let token = Token(self.last_token);
         let context = RequestContext {
             api_version: version,
             client_id: Str::copy(client),
@@ -232,12 +232,12 @@ impl World {
         request
             .into()
             .dispatch(&mut self.coordinator, token, context, now);
-        (token, self.carry_out())
+        (token, self.run_effects())
     }
 
     pub fn step(&mut self, event: Event) -> Vec<Output> {
         self.coordinator.step(event, self.now());
-        self.carry_out()
+        self.run_effects()
     }
 
     fn steps(&mut self, events: Vec<Event>) -> Vec<Output> {
@@ -258,39 +258,39 @@ impl World {
         let names = [Str::copy(name)].into();
         let changed = TopicsChanged { names, created };
         self.coordinator.notify_all(&changed, self.now());
-        self.carry_out()
+        self.run_effects()
     }
 
     /// Delivers the share coordinator's results.
     pub fn deliver_results(&mut self, results: StateTaskResults) -> Vec<Output> {
         self.coordinator.notify(0, results, self.now());
-        self.carry_out()
+        self.run_effects()
     }
 
     pub fn topic_deleted(&mut self, name: &str) -> Vec<Output> {
         let id = self.topics.delete(name);
-        let mut seen = self.notify_topics_changed(name, false);
+        let mut outputs = self.notify_topics_changed(name, false);
         let name = Str::copy(name);
         let deleted = TopicsDeleted([DeletedTopic { name, id }].into());
         self.coordinator.notify_all(&deleted, self.now());
-        seen.extend(self.carry_out());
-        seen
+        outputs.extend(self.run_effects());
+        outputs
     }
 
     /// Advances the clock, stopping at each deadline.
-    pub fn pass(&mut self, millis: u64) -> Vec<Output> {
+    pub fn advance(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
-        let mut seen = Vec::new();
+        let mut outputs = Vec::new();
         loop {
             let deadline = self.coordinator.next_deadline().map(|at| at.as_millis());
             match deadline.filter(|at| *at <= end) {
                 Some(at) => self.now_ms = at.max(self.now_ms),
                 None => break,
             }
-            seen.extend(self.step(Event::Tick));
+            outputs.extend(self.step(Event::Tick));
         }
         self.now_ms = end;
-        seen
+        outputs
     }
 
     /// Advances the high watermark to the end of each log.
@@ -299,21 +299,21 @@ impl World {
         self.steps(events)
     }
 
-    fn carry_out(&mut self) -> Vec<Output> {
-        let mut seen = Vec::new();
+    fn run_effects(&mut self) -> Vec<Output> {
+        let mut outputs = Vec::new();
         let effects: Vec<_> = std::iter::from_fn(|| self.coordinator.poll()).collect();
         let data = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
         for effect in effects {
             match effect {
-                Effect::Respond { to, response } => seen.push(Output::Reply(to, response.into())),
+                Effect::Respond { to, response } => outputs.push(Output::Reply(to, response.into())),
                 Effect::LargeResponse { to, response } => {
-                    seen.push(Output::Reply(to, response.make().into()));
+                    outputs.push(Output::Reply(to, response.build().into()));
                 }
                 Effect::TransactionEnded { to, error } => {
-                    seen.push(Output::TransactionEnded(to, error));
+                    outputs.push(Output::TransactionEnded(to, error));
                 }
-                Effect::Load { shard, .. } => seen.push(Output::Loading(shard)),
-                Effect::Append { shard, batch, .. } => seen.extend(match batch {
+                Effect::Load { shard, .. } => outputs.push(Output::Loading(shard)),
+                Effect::Append { shard, batch, .. } => outputs.extend(match batch {
                     Batch::Records(records) => self.append(shard, -1, data(records)),
                     Batch::Transactional(producer, records) => {
                         self.append(shard, producer.id, data(records))
@@ -324,37 +324,37 @@ impl World {
                         self.append(shard, marker.producer.id, vec![end])
                     }
                 }),
-                Effect::Task(task) => seen.push(Output::Task(task)),
+                Effect::Task(task) => outputs.push(Output::Task(task)),
             }
         }
-        seen
+        outputs
     }
 
     fn append(&mut self, shard: i32, producer_id: i64, payloads: Vec<Payload>) -> Vec<Output> {
-        let seen_as = |payload: &Payload| match payload {
+        let to_output = |payload: &Payload| match payload {
             Payload::Data(record) if producer_id == -1 => Output::Appended(record.clone()),
             Payload::Data(record) => Output::AppendedInTransaction(producer_id, record.clone()),
             Payload::EndTransaction { committed } => Output::Marker(producer_id, *committed),
         };
-        let refused = |payload: &Payload| match payload {
+        let to_rejected = |payload: &Payload| match payload {
             Payload::Data(record) => Some(Output::Refused(record.clone())),
             Payload::EndTransaction { .. } => None,
         };
-        let mut seen: Vec<Output> = match self.logs.refuse {
-            None => payloads.iter().map(seen_as).collect(),
-            Some(_) => payloads.iter().filter_map(refused).collect(),
+        let mut outputs: Vec<Output> = match self.logs.append_error {
+            None => payloads.iter().map(to_output).collect(),
+            Some(_) => payloads.iter().filter_map(to_rejected).collect(),
         };
         let events = self.logs.append(shard, producer_id, payloads);
-        seen.extend(self.steps(events));
-        seen
+        outputs.extend(self.steps(events));
+        outputs
     }
 
     /// Writes a transaction marker to a partition.
     pub fn end_transaction(&mut self, shard: i32, marker: Marker) -> (Token, Vec<Output>) {
-        self.tokens += 1;
-        let token = Token(self.tokens);
+        self.last_token += 1;
+        let token = Token(self.last_token);
         let now = self.now();
         self.coordinator.end_transaction(token, shard, marker, now);
-        (token, self.carry_out())
+        (token, self.run_effects())
     }
 }

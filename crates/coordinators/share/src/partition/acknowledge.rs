@@ -34,18 +34,18 @@ impl Acknowledgement<'_> {
         let mut first = self.first;
         std::iter::from_fn(move || {
             let at = (first - self.first) as usize;
-            let is = *self.types.get(at).or(self.types.first())?;
+            let ack_type = *self.types.get(at).or(self.types.first())?;
             if first > self.last {
                 return None;
             }
             let last = match self.types.len() {
                 1 => self.last,
                 _ => {
-                    let alike = self.types[at..].iter().take_while(|t| **t == is).count();
-                    (first + alike as i64 - 1).min(self.last)
+                    let same_type = self.types[at..].iter().take_while(|t| **t == ack_type).count();
+                    (first + same_type as i64 - 1).min(self.last)
                 }
             };
-            let part = Run { first, last, is };
+            let part = Run { first, last, value: ack_type };
             first = last + 1;
             Some(part)
         })
@@ -61,30 +61,30 @@ impl Deliveries {
     pub fn acknowledge(
         &mut self,
         member: &Str,
-        all: &[Acknowledgement<'_>],
+        acks: &[Acknowledgement<'_>],
         rules: &DeliveryRules,
         now: Now,
     ) -> Result<Option<u64>, ErrorCode> {
         self.expire(rules, now);
         let mut parts = Vec::new();
         let mut next = i64::MIN;
-        for one in all {
-            if one.first < next {
+        for ack in acks {
+            if ack.first < next {
                 return Err(ErrorCode::InvalidRecordState);
             }
-            next = one.last + 1;
-            for part in one.parts().filter(|part| part.last >= self.start()) {
+            next = ack.last + 1;
+            for part in ack.parts().filter(|part| part.last >= self.start()) {
                 let first = part.first.max(self.start());
                 self.check(member, &Run { first, ..part }, rules)?;
                 parts.push(Run { first, ..part });
             }
         }
-        let mut is_written = false;
+        let mut needs_write = false;
         for part in parts {
-            is_written |= part.is != acknowledge_type::RENEW;
+            needs_write |= part.value != acknowledge_type::RENEW;
             self.apply_acknowledgement(member, &part, rules, now);
         }
-        if !is_written {
+        if !needs_write {
             return Ok(None);
         }
         self.retry_at = milena_base::Instant::ZERO;
@@ -95,11 +95,11 @@ impl Deliveries {
         if part.last >= self.end() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let is_held = |run: Run<Cell>| match run.is {
+        let is_held = |run: Run<Cell>| match run.value {
             Cell::Acquired { lock, .. } => self.locks.get(lock).member == *member,
             _ => false,
         };
-        let is_allowed = part.is != acknowledge_type::RENEW || rules.renews;
+        let is_allowed = part.value != acknowledge_type::RENEW || rules.allows_renew;
         if is_allowed && self.runs.within(part.first, part.last).all(is_held) {
             Ok(())
         } else {
@@ -116,10 +116,10 @@ impl Deliveries {
     ) {
         let runs: Vec<_> = self.runs.within(part.first, part.last).collect();
         for run in runs {
-            let Cell::Acquired { count, lock } = run.is else {
+            let Cell::Acquired { count, lock } = run.value else {
                 continue;
             };
-            let end = match part.is {
+            let end = match part.value {
                 acknowledge_type::ACCEPT => Outcome::Acknowledged,
                 acknowledge_type::REJECT if rules.has_dead_letters => Outcome::Rejected,
                 acknowledge_type::REJECT => Outcome::Dead,
@@ -130,13 +130,13 @@ impl Deliveries {
                 acknowledge_type::RENEW => {
                     let until = tick_end(now.mono + rules.lock_duration);
                     let lock = self.locks.take(member, until, run.first, run.last);
-                    self.put(run.first, run.last, Cell::Acquired { count, lock });
+                    self.set_range(run.first, run.last, Cell::Acquired { count, lock });
                     continue;
                 }
                 _ => Outcome::Archived,
             };
-            self.put(run.first, run.last, Cell::Ending { count, lock, end });
-            self.mark(run.first, run.last);
+            self.set_range(run.first, run.last, Cell::Ending { count, lock, end });
+            self.mark_unsaved(run.first, run.last);
         }
     }
 }

@@ -53,30 +53,30 @@ pub struct Acquisition {
     pub batches: Option<(usize, usize)>,
     pub records: i64,
     /// No more records may be acquired.
-    is_over: bool,
+    is_done: bool,
     /// Records beyond the window may be taken.
     may_extend: bool,
     skipped_bytes: u64,
 }
 
 impl Acquisition {
-    fn add(&mut self, got: Acquired, batch_begins: bool, batch_size: i64) {
-        self.records += got.last - got.first + 1;
+    fn add(&mut self, range: Acquired, starts_batch: bool, batch_size: i64) {
+        self.records += range.last - range.first + 1;
         if let Some(last) = self.acquired.last_mut() {
-            let continues = last.last + 1 == got.first && last.deliveries == got.deliveries;
-            let is_full = batch_begins && got.first - last.first >= batch_size;
+            let continues = last.last + 1 == range.first && last.deliveries == range.deliveries;
+            let is_full = starts_batch && range.first - last.first >= batch_size;
             if continues && !is_full {
-                last.last = got.last;
+                last.last = range.last;
                 return;
             }
         }
-        self.acquired.push(got);
+        self.acquired.push(range);
     }
 }
 
 impl Deliveries {
     /// The offset from which to read the log. Returns `None` if no record may be delivered now.
-    pub fn next(&mut self, rules: &DeliveryRules, now: Now) -> Option<i64> {
+    pub fn next_fetch_offset(&mut self, rules: &DeliveryRules, now: Now) -> Option<i64> {
         self.expire(rules, now);
         match self.first_ready() {
             Some(ready) => (self.capacity(ready, false, rules) > 0).then_some(ready),
@@ -87,7 +87,7 @@ impl Deliveries {
     fn first_ready(&mut self) -> Option<i64> {
         while let Some(from) = self.index.pop_ready() {
             let last = *offsets_of(block_of(from)).end();
-            let ready = self.runs.within(from, last).find(|run| run.is.is_ready());
+            let ready = self.runs.within(from, last).find(|run| run.value.is_ready());
             if let Some(run) = ready {
                 self.index.add(run.first, NEW);
                 return Some(run.first);
@@ -126,7 +126,7 @@ impl Deliveries {
             ..Acquisition::default()
         };
         let mut next = from.max(self.start());
-        for (place, batch) in batches.iter().enumerate() {
+        for (index, batch) in batches.iter().enumerate() {
             self.skip(next, batch.first - 1, now);
             let first = batch.first.max(next);
             next = next.max(batch.last + 1);
@@ -137,16 +137,16 @@ impl Deliveries {
             let before = acquisition.records;
             self.acquire_from_batch(&mut acquisition, request, (first, batch), rules, now);
             if acquisition.records > before {
-                let begins = acquisition.batches.map_or(place, |(first, _)| first);
-                acquisition.batches = Some((begins, place));
+                let first_index = acquisition.batches.map_or(index, |(first, _)| first);
+                acquisition.batches = Some((first_index, index));
                 acquisition.skipped_bytes = 0;
             } else if acquisition.records > 0 {
                 acquisition.skipped_bytes += u64::from(batch.bytes);
             }
             // A later gap would pull the rest of this batch into the window.
-            acquisition.is_over |=
+            acquisition.is_done |=
                 acquisition.records >= request.records_max || self.end() <= batch.last;
-            if acquisition.is_over || acquisition.skipped_bytes > SKIPPED_BYTES_MAX {
+            if acquisition.is_done || acquisition.skipped_bytes > SKIPPED_BYTES_MAX {
                 break;
             }
         }
@@ -163,7 +163,7 @@ impl Deliveries {
         self.extend_to(offset);
         if self.runs.get(offset) == Some(Cell::UNSEEN) {
             let due = due_after(wait, now);
-            self.put(offset, offset, Cell::Available { count: 0, due });
+            self.set_range(offset, offset, Cell::Available { count: 0, due });
         }
     }
 
@@ -175,9 +175,9 @@ impl Deliveries {
         }
         self.extend_to(last);
         let runs = self.runs.within(first, last);
-        let left = runs.filter(|run| matches!(run.is, Cell::Available { .. }));
-        for run in left.collect::<Vec<_>>() {
-            self.put(run.first, run.last, Cell::SKIPPED);
+        let available = runs.filter(|run| matches!(run.value, Cell::Available { .. }));
+        for run in available.collect::<Vec<_>>() {
+            self.set_range(run.first, run.last, Cell::SKIPPED);
             self.flush_at = self.flush_at.min(now.mono + FLUSH_AFTER);
         }
         self.advance();
@@ -187,7 +187,7 @@ impl Deliveries {
     /// Extends the window up to this offset.
     pub(super) fn extend_to(&mut self, last: i64) {
         if last >= self.end() {
-            self.put(self.end(), last, Cell::UNSEEN);
+            self.set_range(self.end(), last, Cell::UNSEEN);
         }
     }
 
@@ -211,17 +211,17 @@ impl Deliveries {
             }
             let isolated = count >= rules.isolated_from();
             if allowed <= 0 || (isolated && acquisition.records > 0) {
-                acquisition.is_over = true;
+                acquisition.is_done = true;
                 return;
             }
-            let (all, whole) = (last - first + 1, batch.last - batch.first + 1);
+            let (available, batch_len) = (last - first + 1, batch.last - batch.first + 1);
             let number = if !isolated {
-                all
+                available
             } else if count + 1 >= rules.deliveries_max {
                 1
             } else {
                 // Half of the batch, then a quarter, however much of it is left.
-                (whole >> (count - rules.isolated_from() + 1).min(62)).clamp(1, all)
+                (batch_len >> (count - rules.isolated_from() + 1).min(62)).clamp(1, available)
             };
             let last = first + number.min(allowed) - 1;
             let until = tick_end(now.mono + rules.lock_duration);
@@ -231,15 +231,15 @@ impl Deliveries {
                 count: deliveries,
                 lock,
             };
-            self.put(first, last, acquired);
-            let got = Acquired {
+            self.set_range(first, last, acquired);
+            let range = Acquired {
                 first,
                 last,
                 deliveries,
             };
-            acquisition.add(got, first == batch.first, request.batch_size);
+            acquisition.add(range, first == batch.first, request.batch_size);
             if isolated || allowed < number {
-                acquisition.is_over = true;
+                acquisition.is_done = true;
                 return;
             }
         }
@@ -254,29 +254,29 @@ impl Deliveries {
         rules: &DeliveryRules,
     ) -> Vec<(i64, i64, i16)> {
         let runs = self.runs.within(first, last);
-        let ready = runs.filter_map(|run| match run.is {
-            Cell::Available { count, .. } if run.is.is_ready() => {
+        let ready = runs.filter_map(|run| match run.value {
+            Cell::Available { count, .. } if run.value.is_ready() => {
                 Some((run.first, run.last, count))
             }
             _ => None,
         });
         let mut ready: Vec<_> = ready.collect();
         let free = self.free_capacity(rules);
-        let begins = self.end().max(first);
-        if begins <= last && free > 0 {
+        let range_start = self.end().max(first);
+        if range_start <= last && free > 0 {
             let max = if request.is_strict {
                 free.min(request.records_max)
             } else {
                 i64::MAX
             };
-            let range_end = last.min(begins.saturating_add(max - 1));
-            self.extend_to(begins - 1);
+            let range_end = last.min(range_start.saturating_add(max - 1));
+            self.extend_to(range_start - 1);
             match ready
                 .last_mut()
-                .filter(|(_, end, count)| (*end + 1, *count) == (begins, 0))
+                .filter(|(_, end, count)| (*end + 1, *count) == (range_start, 0))
             {
                 Some(before) => before.1 = range_end,
-                None => ready.push((begins, range_end, 0)),
+                None => ready.push((range_start, range_end, 0)),
             }
         }
         ready

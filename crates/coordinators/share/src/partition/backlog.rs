@@ -23,7 +23,7 @@ impl RecordCount {
     }
 
     /// Returns the later of two tallies of the same records. A tally only grows.
-    pub(crate) fn or_later(self, other: RecordCount) -> RecordCount {
+    pub(crate) fn latest(self, other: RecordCount) -> RecordCount {
         if other.records > self.records {
             other
         } else {
@@ -59,14 +59,14 @@ impl Deliveries {
             ..Backlog::default()
         };
         for run in self.runs.from(self.start()) {
-            let tally = match run.is {
+            let count = match run.value {
                 Cell::Available { due, .. } if due > tick => &mut backlog.delayed,
                 Cell::Available { .. } => &mut backlog.ready,
                 Cell::Acquired { .. } | Cell::Ending { .. } => &mut backlog.locked,
                 Cell::Ended { end, .. } if end.is_dead() => &mut backlog.dead,
                 Cell::Ended { .. } => continue,
             };
-            tally.add(run.first, run.last);
+            count.add(run.first, run.last);
         }
         if self.end() < readable_to {
             backlog.ready.add(self.end(), readable_to - 1);

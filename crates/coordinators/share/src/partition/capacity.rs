@@ -19,9 +19,9 @@ pub(super) fn snapshot_bytes(runs: &[Run<Cell>]) -> i64 {
     let (mut bytes, mut previous) = (0, None);
     for run in runs {
         let continues = previous.is_some_and(|previous: Cell| {
-            previous == run.is || (previous.is_settled() && run.is.is_settled())
+            previous == run.value || (previous.is_settled() && run.value.is_settled())
         });
-        bytes += match run.is {
+        bytes += match run.value {
             Cell::Acquired { .. } | Cell::Ending { .. } => {
                 run.len().saturating_mul(LOCKED_RECORD_BYTES)
             }
@@ -30,7 +30,7 @@ pub(super) fn snapshot_bytes(runs: &[Run<Cell>]) -> i64 {
             Cell::Available { due, .. } if due > DUE => LOCKED_RECORD_BYTES,
             Cell::Available { .. } | Cell::Ended { .. } => BATCH_BYTES as i64,
         };
-        previous = Some(run.is);
+        previous = Some(run.value);
     }
     bytes
 }

@@ -86,8 +86,8 @@ impl Locks {
     }
 
     pub fn of_member(&self, member: &str) -> Vec<u32> {
-        let held = self.locks.iter().filter(|(_, lock)| lock.member == *member);
-        held.map(|(id, _)| *id).collect()
+        let owned = self.locks.iter().filter(|(_, lock)| lock.member == *member);
+        owned.map(|(id, _)| *id).collect()
     }
 
     /// When the next lock expires.

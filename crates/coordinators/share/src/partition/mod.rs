@@ -70,7 +70,7 @@ pub struct Deliveries {
     confirmed_at: Option<Instant>,
     /// A fetch waits for the next successful write.
     awaits_confirmation: bool,
-    letters: Vec<DeadLetter>,
+    dead_letters: Vec<DeadLetter>,
     /// A record became available, or there is room for more.
     needs_wakeup: bool,
 }
@@ -101,7 +101,7 @@ impl Deliveries {
             retry_at: Instant::ZERO,
             confirmed_at: None,
             awaits_confirmation: false,
-            letters: Vec::new(),
+            dead_letters: Vec::new(),
             needs_wakeup: false,
         };
         for batch in batches.iter().filter(|batch| batch.last >= start) {
@@ -116,9 +116,9 @@ impl Deliveries {
         let cell = match Cell::from_stored(batch, rules.deliveries_max) {
             Cell::Available { count, .. } => {
                 // The group's current delay is the limit, in case it was shortened or the clocks disagree.
-                let left_ms = batch.due_ms.saturating_sub(now.wall.0).max(0);
-                let left = Duration::from_millis(left_ms as u64);
-                let due = due_after(left.min(rules.delays.after(count)), now);
+                let remaining_ms = batch.due_ms.saturating_sub(now.wall.0).max(0);
+                let remaining = Duration::from_millis(remaining_ms as u64);
+                let due = due_after(remaining.min(rules.delays.after(count)), now);
                 Cell::Available { count, due }
             }
             ended => ended,
@@ -126,12 +126,12 @@ impl Deliveries {
         if let Cell::Ended { end, .. } = cell
             && !end.is_final()
         {
-            self.letters
-                .push(DeadLetter::of(first, batch.last, batch.count, end));
+            self.dead_letters
+                .push(DeadLetter::new(first, batch.last, batch.count, end));
         }
         // Records without a stored state are treated as never delivered.
         self.extend_to(first - 1);
-        self.put(first, batch.last, cell);
+        self.set_range(first, batch.last, cell);
     }
 
     /// The first offset that may have to be delivered.
@@ -164,8 +164,8 @@ impl Deliveries {
     pub fn expire(&mut self, rules: &DeliveryRules, now: Now) {
         while let Some(id) = self.locks.expired(now.mono) {
             let lock = self.locks.get(id);
-            let held = self.acquired_under(&[id], lock.first, lock.last);
-            for (run, count) in held {
+            let acquired = self.acquired_under(&[id], lock.first, lock.last);
+            for (run, count) in acquired {
                 self.release(run, count, rules, now);
             }
         }
@@ -180,14 +180,14 @@ impl Deliveries {
         let runs = self.runs.from(*offsets.start());
         let mut expired = Vec::new();
         for run in runs.take_while(|run| run.first <= *offsets.end()) {
-            match run.is {
+            match run.value {
                 Cell::Available { due, .. } if due > now.max(DUE) => self.index.add(run.first, due),
                 Cell::Available { count, due } if due > DUE => expired.push((run, count)),
                 _ => {}
             }
         }
         for (run, count) in expired {
-            self.put(run.first, run.last, Cell::Available { count, due: DUE });
+            self.set_range(run.first, run.last, Cell::Available { count, due: DUE });
         }
     }
 
@@ -197,12 +197,12 @@ impl Deliveries {
         let first = locks.iter().map(|id| self.locks.get(*id).first).min();
         let last = locks.iter().map(|id| self.locks.get(*id).last).max();
         if let (Some(first), Some(last)) = (first, last) {
-            self.take_back(member, (first, last), rules, now);
+            self.release_range(member, (first, last), rules, now);
         }
     }
 
     /// Makes a member's records in this range available at once, because it has left or never received them.
-    pub fn take_back(
+    pub fn release_range(
         &mut self,
         member: &str,
         (first, last): (i64, i64),
@@ -211,19 +211,19 @@ impl Deliveries {
     ) {
         let locks = self.locks.of_member(member);
         // The records were not processed, so no delay applies.
-        let at_once = DeliveryRules {
+        let without_delay = DeliveryRules {
             delays: ReleaseDelays::OFF,
             ..rules.clone()
         };
         for (run, count) in self.acquired_under(&locks, first, last) {
-            self.release(run, count, &at_once, now);
+            self.release(run, count, &without_delay, now);
         }
     }
 
     /// Drops the state of the records below the log start offset.
-    pub fn log_starts_at(&mut self, log_start: i64, now: Now) {
+    pub fn advance_log_start(&mut self, log_start: i64, now: Now) {
         if log_start > self.start() {
-            self.forget_below(log_start);
+            self.remove_below(log_start);
             self.flush_at = now.mono;
             self.advance();
             self.needs_wakeup = true;
@@ -232,11 +232,11 @@ impl Deliveries {
 
     fn acquired_under(&self, locks: &[u32], first: i64, last: i64) -> Vec<(Run<Cell>, i16)> {
         let runs = self.runs.within(first, last);
-        let held = runs.filter_map(|run| match run.is {
+        let acquired = runs.filter_map(|run| match run.value {
             Cell::Acquired { count, lock } if locks.contains(&lock) => Some((run, count)),
             _ => None,
         });
-        held.collect()
+        acquired.collect()
     }
 
     /// Makes records available again, or abandons them if they have reached the delivery count limit.
@@ -250,29 +250,29 @@ impl Deliveries {
                 due: due_after(rules.delays.after(count), now),
             },
         };
-        self.put(run.first, run.last, cell);
-        self.mark(run.first, run.last);
+        self.set_range(run.first, run.last, cell);
+        self.mark_unsaved(run.first, run.last);
         self.advance();
     }
 
     /// Every change of a record's state goes through here.
-    fn put(&mut self, first: i64, last: i64, is: Cell) {
+    fn set_range(&mut self, first: i64, last: i64, cell: Cell) {
         // The neighbours are included: the size of a run depends on its predecessor, and a split run is indexed again.
         let before: Vec<Run<Cell>> = self.runs.within(first - 1, last + 1).collect();
-        let run = Run { first, last, is };
+        let run = Run { first, last, value: cell };
         let neighbour = |old: &Run<Cell>, at: i64| {
-            let is = old.is;
+            let cell = old.value;
             (old.first..=old.last).contains(&at).then_some(Run {
                 first: at,
                 last: at,
-                is,
+                value: cell,
             })
         };
         let left = before.first().and_then(|old| neighbour(old, first - 1));
         let right = before.last().and_then(|old| neighbour(old, last + 1));
         let after: Vec<Run<Cell>> = [left, Some(run), right].into_iter().flatten().collect();
         self.account(&before, &after);
-        self.needs_wakeup |= is.is_ready();
+        self.needs_wakeup |= cell.is_ready();
         self.runs.set(run);
     }
 
@@ -281,17 +281,17 @@ impl Deliveries {
         self.snapshot_bytes += snapshot_bytes(after) - snapshot_bytes(before);
         // Additions come first, because a lock is dropped as soon as it has no records.
         for run in after {
-            self.count(run.is, run.len());
-            if let Some(lock) = run.is.lock() {
+            self.count(run.value, run.len());
+            if let Some(lock) = run.value.lock() {
                 self.locks.hold(lock, run.len());
             }
-            if let Cell::Available { due, .. } = run.is {
+            if let Cell::Available { due, .. } = run.value {
                 self.index.add(run.first, due);
             }
         }
         for run in before {
-            self.count(run.is, -run.len());
-            if let Some(lock) = run.is.lock() {
+            self.count(run.value, -run.len());
+            if let Some(lock) = run.value.lock() {
                 self.locks.release(lock, run.len());
             }
         }
@@ -307,23 +307,23 @@ impl Deliveries {
 
     /// Moves the start offset past the finished records at the front of the window.
     fn advance(&mut self) {
-        let is_over = |run: &Run<Cell>| matches!(run.is, Cell::Ended { end, .. } if end.is_final());
-        if let Some(last) = self.runs.from(self.start()).take_while(is_over).last() {
-            self.forget_below(last.last + 1);
+        let is_finished = |run: &Run<Cell>| matches!(run.value, Cell::Ended { end, .. } if end.is_final());
+        if let Some(last) = self.runs.from(self.start()).take_while(is_finished).last() {
+            self.remove_below(last.last + 1);
             self.needs_wakeup = true;
         }
     }
 
-    fn forget_below(&mut self, start: i64) {
+    fn remove_below(&mut self, start: i64) {
         let before: Vec<Run<Cell>> = self.runs.within(self.start(), start).collect();
         let after: Vec<Run<Cell>> = self.runs.within(start, start).collect();
         self.account(&before, &after);
         for run in before.iter().filter(|run| run.first < start) {
-            if matches!(run.is, Cell::Ended { end, .. } if end.is_dead()) {
+            if matches!(run.value, Cell::Ended { end, .. } if end.is_dead()) {
                 self.dead.add(run.first, run.last.min(start - 1));
             }
         }
         self.runs.cut_below(start);
-        self.forget_changes_below(start);
+        self.drop_changes_below(start);
     }
 }

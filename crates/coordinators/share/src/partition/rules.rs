@@ -14,7 +14,7 @@ pub struct DeliveryRules {
     /// `share.partition.max.record.locks`.
     pub locks_max: i64,
     /// `share.renew.acknowledge.enable`.
-    pub renews: bool,
+    pub allows_renew: bool,
     /// `errors.deadletterqueue.topic.name` is set, and the cluster supports dead letters.
     pub has_dead_letters: bool,
     /// How long records are delayed. Apache Kafka has no such settings.
@@ -29,7 +29,7 @@ impl Default for DeliveryRules {
             lock_duration: Duration::from_secs(30),
             deliveries_max: 5,
             locks_max: 2000,
-            renews: true,
+            allows_renew: true,
             has_dead_letters: false,
             delays: ReleaseDelays::OFF,
             state_bytes_max: 1_000_000,

@@ -20,7 +20,7 @@ pub(super) fn offsets_of(block: i64) -> RangeInclusive<i64> {
 pub(super) struct Run<T> {
     pub first: i64,
     pub last: i64,
-    pub is: T,
+    pub value: T,
 }
 
 impl<T> Run<T> {
@@ -67,7 +67,7 @@ impl<T: Copy + PartialEq> Runs<T> {
 
     /// The value at an offset, if the window contains it.
     pub fn get(&self, offset: i64) -> Option<T> {
-        self.boundary(offset).map(|(_, is)| is)
+        self.boundary(offset).map(|(_, value)| value)
     }
 
     /// The first and last offset of the run that contains an offset.
@@ -81,23 +81,23 @@ impl<T: Copy + PartialEq> Runs<T> {
         }
         let mut blocks = self.blocks.range(..=block_of(offset)).rev();
         blocks.find_map(|(_, runs)| {
-            let begun = runs.partition_point(|(at, _)| *at <= offset);
-            Some(runs[begun.checked_sub(1)?])
+            let started = runs.partition_point(|(at, _)| *at <= offset);
+            Some(runs[started.checked_sub(1)?])
         })
     }
 
     /// The runs from an offset on. The first one is clipped to begin there.
     pub fn from(&self, first: i64) -> impl Iterator<Item = Run<T>> + '_ {
         let first = first.max(self.start);
-        let mut current = self.get(first).map(|is| (first, is));
+        let mut current = self.get(first).map(|value| (first, value));
         let blocks = self.blocks.range(block_of(first)..);
         let mut later =
             blocks.flat_map(move |(_, runs)| &runs[runs.partition_point(|(at, _)| *at <= first)..]);
         std::iter::from_fn(move || {
-            let (first, is) = current?;
+            let (first, value) = current?;
             current = later.next().copied();
             let last = current.map_or(self.end, |(next, _)| next) - 1;
-            Some(Run { first, last, is })
+            Some(Run { first, last, value })
         })
     }
 
@@ -113,15 +113,15 @@ impl<T: Copy + PartialEq> Runs<T> {
 
     /// Sets the value of a range that begins inside the window or at its end. The window grows if necessary.
     pub fn set(&mut self, run: Run<T>) {
-        let Run { first, last, is } = run;
+        let Run { first, last, value } = run;
         debug_assert!(first <= last && first <= self.end && first >= self.start);
         let next = last + 1;
         let (before, after) = (self.get(first - 1), self.get(next));
         self.remove_boundaries(first, next);
-        if before != Some(is) {
-            self.add_boundary(first, is);
+        if before != Some(value) {
+            self.add_boundary(first, value);
         }
-        if let Some(after) = after.filter(|after| *after != is) {
+        if let Some(after) = after.filter(|after| *after != value) {
             self.add_boundary(next, after);
         }
         self.end = self.end.max(next);
@@ -132,18 +132,18 @@ impl<T: Copy + PartialEq> Runs<T> {
         if start <= self.start {
             return;
         }
-        let Some(is) = self.get(start) else {
+        let Some(value) = self.get(start) else {
             *self = Runs::new(start);
             return;
         };
         self.remove_boundaries(self.start, start);
-        self.add_boundary(start, is);
+        self.add_boundary(start, value);
         self.start = start;
     }
 
-    fn add_boundary(&mut self, first: i64, is: T) {
+    fn add_boundary(&mut self, first: i64, value: T) {
         let runs = self.blocks.entry(block_of(first)).or_default();
-        runs.insert(runs.partition_point(|(at, _)| *at < first), (first, is));
+        runs.insert(runs.partition_point(|(at, _)| *at < first), (first, value));
         self.count += 1;
     }
 
@@ -221,31 +221,31 @@ mod tests {
     fn each_offset_has_the_value_that_was_set_last() {
         let mut prng = Prng::new(7);
         for _ in 0..500 {
-            let (mut runs, mut each) = (Runs::new(1010), Vec::new());
+            let (mut runs, mut model) = (Runs::new(1010), Vec::new());
             let mut start = 0;
             for _ in 0..20 {
                 let mut below = |bound: usize| prng.below(bound as u64) as usize;
-                let at = start + below(each.len() - start + 1);
-                let (length, is) = (1 + below(6), below(3));
-                each.resize(each.len().max(at + length), 0);
-                each[at..at + length].fill(is);
+                let at = start + below(model.len() - start + 1);
+                let (length, value) = (1 + below(6), below(3));
+                model.resize(model.len().max(at + length), 0);
+                model[at..at + length].fill(value);
                 let first = at as i64 + 1010;
                 let last = first + length as i64 - 1;
-                runs.set(Run { first, last, is });
+                runs.set(Run { first, last, value });
                 if below(8) == 0 {
-                    start += below(each.len() - start + 1);
+                    start += below(model.len() - start + 1);
                     runs.cut_below(start as i64 + 1010);
                 }
                 let found = runs
                     .from(0)
-                    .flat_map(|run| (run.first..=run.last).map(move |_| run.is));
-                assert_eq!(found.collect::<Vec<_>>(), each[start..]);
+                    .flat_map(|run| (run.first..=run.last).map(move |_| run.value));
+                assert_eq!(found.collect::<Vec<_>>(), model[start..]);
                 assert_eq!(runs.count(), runs.from(0).count());
-                let alike = runs.from(0).zip(runs.from(0).skip(1));
+                let pairs = runs.from(0).zip(runs.from(0).skip(1));
                 assert!(
-                    alike
+                    pairs
                         .into_iter()
-                        .all(|(a, b)| a.is != b.is && a.last + 1 == b.first)
+                        .all(|(a, b)| a.value != b.value && a.last + 1 == b.first)
                 );
             }
         }
@@ -255,7 +255,7 @@ mod tests {
     fn a_set_of_offsets_has_what_was_added_and_not_removed() {
         let mut prng = Prng::new(8);
         for _ in 0..500 {
-            let (mut set, mut each) = (Offsets::default(), [false; 40]);
+            let (mut set, mut model) = (Offsets::default(), [false; 40]);
             for _ in 0..12 {
                 let first = prng.below(30) as usize;
                 let last = first + prng.below(9) as usize;
@@ -265,12 +265,12 @@ mod tests {
                 } else {
                     set.remove(first as i64, last as i64);
                 }
-                each[first..=last].fill(adds);
+                model[first..=last].fill(adds);
             }
             let has = |at: i64| set.iter().any(|(first, last)| (first..=last).contains(&at));
-            assert!((0..40).all(|at| has(at as i64) == each[at]));
-            let stretches: Vec<_> = set.iter().collect();
-            assert!(stretches.windows(2).all(|pair| pair[0].1 + 1 < pair[1].0));
+            assert!((0..40).all(|at| has(at as i64) == model[at]));
+            let ranges: Vec<_> = set.iter().collect();
+            assert!(ranges.windows(2).all(|pair| pair[0].1 + 1 < pair[1].0));
         }
     }
 }

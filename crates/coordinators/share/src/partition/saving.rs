@@ -16,7 +16,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct InFlightWrite {
     number: u64,
-    begun: Instant,
+    started_at: Instant,
     /// The records that it stores, except those that have changed since.
     offsets: Offsets,
 }
@@ -45,7 +45,7 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    pub(super) fn of(first: i64, last: i64, deliveries: i16, end: Outcome) -> DeadLetter {
+    pub(super) fn new(first: i64, last: i64, deliveries: i16, end: Outcome) -> DeadLetter {
         DeadLetter {
             first,
             last,
@@ -62,7 +62,7 @@ impl Deliveries {
     }
 
     /// Marks a range for the next write.
-    pub(super) fn mark(&mut self, first: i64, last: i64) {
+    pub(super) fn mark_unsaved(&mut self, first: i64, last: i64) {
         self.unsaved.add(first, last);
         if let Some(writing) = &mut self.writing {
             writing.offsets.remove(first, last);
@@ -70,7 +70,7 @@ impl Deliveries {
     }
 
     /// Changes below the start offset need no batches, because writing the start offset covers them.
-    pub(super) fn forget_changes_below(&mut self, start: i64) {
+    pub(super) fn drop_changes_below(&mut self, start: i64) {
         let Some((first, _)) = self
             .unsaved
             .iter()
@@ -110,7 +110,7 @@ impl Deliveries {
         self.writing.is_none() && self.unsaved.is_empty() && self.flush_at == Instant::NEVER
     }
 
-    /// The write that is due now. There is no further write until [`Deliveries::written`] is called.
+    /// The write that is due now. There is no further write until [`Deliveries::on_write_complete`] is called.
     pub fn next_write(&mut self, now: Now) -> Option<StateWrite> {
         let is_due = !self.unsaved.is_empty() && self.retry_at <= now.mono;
         if self.writing.is_some() || !(is_due || self.flush_at <= now.mono) {
@@ -122,7 +122,7 @@ impl Deliveries {
         let offsets = std::mem::take(&mut self.unsaved);
         let runs = offsets.iter();
         let runs = runs.flat_map(|(first, last)| self.runs.within(first, last));
-        let batches = runs.filter_map(|run| run.is.stored(run.first, run.last, &self.clock));
+        let batches = runs.filter_map(|run| run.value.stored(run.first, run.last, &self.clock));
         let write = StateWrite {
             number: self.writes,
             start_offset: self.start(),
@@ -132,7 +132,7 @@ impl Deliveries {
         };
         self.writing = Some(InFlightWrite {
             number: self.writes,
-            begun: now.mono,
+            started_at: now.mono,
             offsets,
         });
         Some(write)
@@ -140,7 +140,7 @@ impl Deliveries {
 
     /// Reports the result of a write. On success its acknowledgements take effect, and on failure the members hold
     /// their records again.
-    pub fn written(&mut self, number: u64, is_stored: bool, rules: &DeliveryRules, now: Now) {
+    pub fn on_write_complete(&mut self, number: u64, is_stored: bool, rules: &DeliveryRules, now: Now) {
         let Some(writing) = self.writing.take_if(|writing| writing.number == number) else {
             return;
         };
@@ -151,13 +151,13 @@ impl Deliveries {
             .collect();
         for run in written {
             if is_stored {
-                self.stored(run);
+                self.on_stored(run);
             } else {
-                self.not_stored(run, rules, now);
+                self.on_store_failed(run, rules, now);
             }
         }
         if is_stored {
-            self.confirmed_at = Some(writing.begun);
+            self.confirmed_at = Some(writing.started_at);
             self.needs_wakeup |= std::mem::take(&mut self.awaits_confirmation);
         } else {
             self.retry_at = now.mono + RETRY_AFTER;
@@ -173,7 +173,7 @@ impl Deliveries {
     /// each transaction marker behind a delayed record would cost a state batch.
     pub(super) fn bridge_gaps(&mut self, first: i64, last: i64) {
         let nearby = self.runs.within(first - 1, last + 1);
-        let gaps: Vec<_> = nearby.filter(|run| run.is == Cell::SKIPPED).collect();
+        let gaps: Vec<_> = nearby.filter(|run| run.value == Cell::SKIPPED).collect();
         for gap in gaps {
             let Some((first, last)) = self.runs.extent(gap.first) else {
                 continue;
@@ -182,52 +182,52 @@ impl Deliveries {
             if is_settled(first - 1) && is_settled(last + 1) {
                 // The highest count replaces whatever is stored for a record that was compacted away.
                 let (count, end) = (i16::MAX, Outcome::Acknowledged);
-                self.put(first, last, Cell::Ended { count, end });
-                self.mark(first, last);
+                self.set_range(first, last, Cell::Ended { count, end });
+                self.mark_unsaved(first, last);
             }
         }
     }
 
-    fn stored(&mut self, run: Run<Cell>) {
-        let (count, end) = match run.is {
+    fn on_stored(&mut self, run: Run<Cell>) {
+        let (count, end) = match run.value {
             Cell::Ending { count, end, .. } | Cell::Ended { count, end } => (count, end),
             Cell::Available { .. } | Cell::Acquired { .. } => return,
         };
         if !end.is_final() {
-            let letter = DeadLetter::of(run.first, run.last, count, end);
-            self.letters.push(letter);
-            return self.put(run.first, run.last, Cell::Ended { count, end });
+            let letter = DeadLetter::new(run.first, run.last, count, end);
+            self.dead_letters.push(letter);
+            return self.set_range(run.first, run.last, Cell::Ended { count, end });
         }
-        self.put(run.first, run.last, Cell::settled(end));
+        self.set_range(run.first, run.last, Cell::settled(end));
         self.needs_wakeup = true;
     }
 
-    fn not_stored(&mut self, run: Run<Cell>, rules: &DeliveryRules, now: Now) {
-        match run.is {
+    fn on_store_failed(&mut self, run: Run<Cell>, rules: &DeliveryRules, now: Now) {
+        match run.value {
             Cell::Ending { count, lock, .. } if self.locks.get(lock).until > now.mono => {
-                self.put(run.first, run.last, Cell::Acquired { count, lock });
+                self.set_range(run.first, run.last, Cell::Acquired { count, lock });
             }
             Cell::Ending { count, .. } => self.release(run, count, rules, now),
-            _ => self.mark(run.first, run.last),
+            _ => self.mark_unsaved(run.first, run.last),
         }
     }
 
     /// The records that need dead letters. Each is returned once, after its state is stored.
     pub fn take_dead_letters(&mut self) -> Vec<DeadLetter> {
-        std::mem::take(&mut self.letters)
+        std::mem::take(&mut self.dead_letters)
     }
 
     /// Reports that the dead letters were written, or can never be written.
     pub fn dead_letter_written(&mut self, letter: &DeadLetter) {
         let runs = self.runs.within(letter.first, letter.last);
-        let archiving = runs.filter_map(|run| match run.is {
+        let archiving = runs.filter_map(|run| match run.value {
             Cell::Ended { count, end } if !end.is_final() => Some((run, count)),
             _ => None,
         });
         for (run, count) in archiving.collect::<Vec<_>>() {
             let end = Outcome::Dead;
-            self.put(run.first, run.last, Cell::Ended { count, end });
-            self.mark(run.first, run.last);
+            self.set_range(run.first, run.last, Cell::Ended { count, end });
+            self.mark_unsaved(run.first, run.last);
         }
         self.advance();
     }

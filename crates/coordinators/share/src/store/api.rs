@@ -22,13 +22,13 @@ pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<Sh
     type PartitionResult: Failable + Send + 'static;
 
     /// Builds a request for one share partition. The partition index in `data` is overwritten.
-    fn of_one(of: &SharePartition, data: Self::PartitionData) -> Self;
+    fn for_partition(key: &SharePartition, data: Self::PartitionData) -> Self;
 
-    /// Extracts the result of a request from [`StateRequest::of_one`]. Returns `None` if the response is empty.
-    fn only(response: Self::Response) -> Option<Result<Self::PartitionResult, ErrorCode>>;
+    /// Extracts the result of a request from [`StateRequest::for_partition`]. Returns `None` if the response is empty.
+    fn single_result(response: Self::Response) -> Option<Result<Self::PartitionResult, ErrorCode>>;
 
     /// The result if the broker stores no share state: success, with an empty state.
-    fn unstored(partition: i32) -> Self::PartitionResult;
+    fn empty_result(partition: i32) -> Self::PartitionResult;
 }
 
 /// Entries of partitions, grouped by topic id.
@@ -43,12 +43,12 @@ pub(super) trait StateHandler: StateRequest {
 
     fn partition(data: &Self::PartitionData) -> i32;
 
-    fn refusal(partition: i32, refused: PartitionError) -> Self::PartitionResult;
+    fn error_result(partition: i32, error: PartitionError) -> Self::PartitionResult;
 
     /// Returns the result, and the record that must be committed before the response is sent.
     fn decide(
         data: Self::PartitionData,
-        of: &SharePartition,
+        key: &SharePartition,
         shard: &ShareShard,
         now_ms: i64,
     ) -> Result<(Self::PartitionResult, Option<ShareRecord>), PartitionError>;
@@ -56,7 +56,7 @@ pub(super) trait StateHandler: StateRequest {
 
 /// One partition of a request.
 struct PartitionOperation<R: StateHandler> {
-    of: SharePartition,
+    key: SharePartition,
     data: R::PartitionData,
 }
 
@@ -70,17 +70,17 @@ impl<R: StateHandler> ShardOperation<ShareShard> for PartitionOperation<R> {
         ticket: Ticket<R::PartitionResult>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let decided = R::decide(self.data, &self.of, shard, context.now.wall.0);
-        let (result, record) = match decided {
-            Ok(decided) => decided,
-            Err(refused) => (R::refusal(self.of.partition, refused), None),
+        let outcome = R::decide(self.data, &self.key, shard, context.now.wall.0);
+        let (result, record) = match outcome {
+            Ok(outcome) => outcome,
+            Err(error) => (R::error_result(self.key.partition, error), None),
         };
         let records = record.into_iter().collect();
         Some(Write::new(records).respond(ticket, result))
     }
 
-    fn refused(self, error: ErrorCode) -> R::PartitionResult {
-        R::refusal(self.of.partition, (error, None))
+    fn reject(self, error: ErrorCode) -> R::PartitionResult {
+        R::error_result(self.key.partition, (error, None))
     }
 }
 
@@ -90,13 +90,13 @@ pub(super) fn dispatch<R: StateHandler, Destination>(request: R, dispatcher: &mu
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         return dispatcher.respond(to, R::response(Vec::new()));
     }
-    let counts: Vec<_> = topics.iter().map(|(id, all)| (*id, all.len())).collect();
+    let counts: Vec<_> = topics.iter().map(|(id, partitions)| (*id, partitions.len())).collect();
     let mut operations = Vec::new();
     for (topic_id, partitions) in topics {
         for data in partitions {
-            let of = SharePartition::new(&group, topic_id, R::partition(&data));
-            let shard = dispatcher.shard_of(&of.to_string());
-            operations.push((shard, PartitionOperation::<R> { of, data }));
+            let key = SharePartition::new(&group, topic_id, R::partition(&data));
+            let shard = dispatcher.shard_of(&key.to_string());
+            operations.push((shard, PartitionOperation::<R> { key, data }));
         }
     }
     if operations.is_empty() {
@@ -104,8 +104,8 @@ pub(super) fn dispatch<R: StateHandler, Destination>(request: R, dispatcher: &mu
     }
     let compose = move |result: Vec<R::PartitionResult>| {
         let mut result = result.into_iter();
-        let of_topic = |(id, count)| (id, result.by_ref().take(count).collect());
-        R::response(counts.into_iter().map(of_topic).collect())
+        let topic_results = |(id, count)| (id, result.by_ref().take(count).collect());
+        R::response(counts.into_iter().map(topic_results).collect())
     };
     dispatcher.dispatch_each(to, operations, compose, now);
 }
@@ -122,11 +122,11 @@ pub(super) fn check_numbers(partition: i32, epochs: &[i32]) -> Result<(), Partit
     }
 }
 
-pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<(), PartitionError> {
+pub(super) fn check_exists(key: &SharePartition, shard: &ShareShard) -> Result<(), PartitionError> {
     if shard
         .shared
         .cluster
-        .has_partition(of.topic_id, of.partition)
+        .has_partition(key.topic_id, key.partition)
     {
         Ok(())
     } else {
@@ -154,19 +154,19 @@ macro_rules! state_api {
             type PartitionData = $requests::PartitionData;
             type PartitionResult = $responses::PartitionResult;
 
-            fn of_one(of: &crate::SharePartition, data: Self::PartitionData) -> $request {
+            fn for_partition(key: &crate::SharePartition, data: Self::PartitionData) -> $request {
                 let mut data = data;
-                data.partition = of.partition;
+                data.partition = key.partition;
                 $request {
-                    group_id: of.group.clone(),
+                    group_id: key.group.clone(),
                     topics: vec![$requests::$request_topic {
-                        topic_id: of.topic_id,
+                        topic_id: key.topic_id,
                         partitions: vec![data],
                     }],
                 }
             }
 
-            fn unstored(partition: i32) -> Self::PartitionResult {
+            fn empty_result(partition: i32) -> Self::PartitionResult {
                 $responses::PartitionResult {
                     partition,
                     $($($unknown: -1,)+)?
@@ -174,7 +174,7 @@ macro_rules! state_api {
                 }
             }
 
-            fn only(response: $response) -> Option<Result<Self::PartitionResult, milena_base::ErrorCode>> {
+            fn single_result(response: $response) -> Option<Result<Self::PartitionResult, milena_base::ErrorCode>> {
                 let topic = response.results.into_iter().next()?;
                 let result = topic.partitions.into_iter().next()?;
                 Some(match milena_base::ErrorCode::from_code(result.error_code) {
@@ -216,7 +216,7 @@ macro_rules! state_api {
 
             // Only some of the result types have more fields.
             #[allow(clippy::needless_update)]
-            fn refusal(partition: i32, (error, message): crate::store::api::PartitionError) -> Self::PartitionResult {
+            fn error_result(partition: i32, (error, message): crate::store::api::PartitionError) -> Self::PartitionResult {
                 $responses::PartitionResult {
                     partition,
                     error_code: error.code(),
@@ -227,12 +227,12 @@ macro_rules! state_api {
 
             fn decide(
                 data: Self::PartitionData,
-                of: &crate::SharePartition,
+                key: &crate::SharePartition,
                 shard: &crate::store::ShareShard,
                 now_ms: i64,
             ) -> Result<(Self::PartitionResult, Option<crate::store::ShareRecord>), crate::store::api::PartitionError>
             {
-                $decide(data, of, shard, now_ms)
+                $decide(data, key, shard, now_ms)
             }
         }
     };

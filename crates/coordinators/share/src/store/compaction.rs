@@ -32,11 +32,11 @@ impl Snapshot {
             },
             ..*batch
         });
-        self.batches = Batches::of(batches, -1).iter().copied().collect();
-        self.batches.dedup_by(|next, kept| {
-            let merges = are_finished_neighbours(kept, next) && kept.state == next.state;
+        self.batches = Batches::new(batches, -1).iter().copied().collect();
+        self.batches.dedup_by(|next, previous| {
+            let merges = are_finished_neighbours(previous, next) && previous.state == next.state;
             if merges {
-                (kept.last, kept.count) = (next.last, kept.count.max(next.count));
+                (previous.last, previous.count) = (next.last, previous.count.max(next.count));
             }
             merges
         });
@@ -49,18 +49,18 @@ impl Snapshot {
     /// Archived records that lose their own batch are counted in `dead` instead.
     fn merge_all_finished(&mut self) {
         let dead = &mut self.dead;
-        self.batches.dedup_by(|next, kept| {
-            if !are_finished_neighbours(kept, next) {
+        self.batches.dedup_by(|next, previous| {
+            if !are_finished_neighbours(previous, next) {
                 return false;
             }
-            for batch in [&*kept, &*next] {
+            for batch in [&*previous, &*next] {
                 if batch.state == DeliveryState::Archived as i8 {
                     dead.add(batch.first, batch.last);
                 }
             }
             // The highest count wins a merge, so a late write cannot reopen these records.
-            (kept.last, kept.count) = (next.last, i16::MAX);
-            kept.state = DeliveryState::Acknowledged as i8;
+            (previous.last, previous.count) = (next.last, i16::MAX);
+            previous.state = DeliveryState::Acknowledged as i8;
             true
         });
     }

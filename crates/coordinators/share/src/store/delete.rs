@@ -16,17 +16,17 @@ state_api! {
 
 fn delete(
     _: PartitionData,
-    of: &SharePartition,
+    key: &SharePartition,
     shard: &ShareShard,
     _: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
-    check_numbers(of.partition, &[])?;
-    check_exists(of, shard)?;
+    check_numbers(key.partition, &[])?;
+    check_exists(key, shard)?;
     let result = PartitionResult {
-        partition: of.partition,
+        partition: key.partition,
         ..Default::default()
     };
-    let has_state = shard.states().contains_key(of);
-    let tombstone = has_state.then(|| ShareRecord::Deleted(of.clone()));
+    let has_state = shard.states().contains_key(key);
+    let tombstone = has_state.then(|| ShareRecord::Deleted(key.clone()));
     Ok((result, tombstone))
 }

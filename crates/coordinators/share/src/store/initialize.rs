@@ -20,16 +20,16 @@ state_api! {
 
 fn initialize(
     data: PartitionData,
-    of: &SharePartition,
+    key: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
-    check_numbers(of.partition, &[data.state_epoch])?;
-    let before = shard.states().get(of);
+    check_numbers(key.partition, &[data.state_epoch])?;
+    let before = shard.states().get(key);
     if before.is_some_and(|state| state.state_epoch() > data.state_epoch) {
         return Err((ErrorCode::FencedStateEpoch, None));
     }
-    check_exists(of, shard)?;
+    check_exists(key, shard)?;
     let snapshot = Snapshot {
         snapshot_epoch: before.map_or(0, ShareState::next_snapshot_epoch),
         state_epoch: data.state_epoch,
@@ -42,8 +42,8 @@ fn initialize(
         dead: RecordCount::default(),
     };
     let result = PartitionResult {
-        partition: of.partition,
+        partition: key.partition,
         ..Default::default()
     };
-    Ok((result, Some(ShareRecord::Snapshot(of.clone(), snapshot))))
+    Ok((result, Some(ShareRecord::Snapshot(key.clone(), snapshot))))
 }

@@ -18,20 +18,20 @@ state_api! {
 
 fn read(
     data: PartitionData,
-    of: &SharePartition,
+    key: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
-    check_numbers(of.partition, &[data.leader_epoch])?;
+    check_numbers(key.partition, &[data.leader_epoch])?;
     let reason = "The share partition cannot be read because its group has not initialized it.";
-    let state = shard.states().get(of);
+    let state = shard.states().get(key);
     let state = state.ok_or((ErrorCode::InvalidRequest, Some(reason)))?;
     if state.leader_epoch_max > data.leader_epoch {
         return Err((ErrorCode::FencedLeaderEpoch, None));
     }
-    check_exists(of, shard)?;
+    check_exists(key, shard)?;
     let result = PartitionResult {
-        partition: of.partition,
+        partition: key.partition,
         state_epoch: state.state_epoch(),
         start_offset: state.start_offset(),
         state_batches: state.batches().iter().map(Into::into).collect(),
@@ -42,12 +42,12 @@ fn read(
     if state.leader_epoch_max == data.leader_epoch {
         return Ok((result, None));
     }
-    let update = state.updated_by(LeaderWrite {
+    let update = state.to_update(LeaderWrite {
         leader_epoch: data.leader_epoch,
         start_offset: state.start_offset(),
         delivery_complete_count: state.delivery_complete_count(),
         batches: Vec::new(),
         dead: state.dead(),
     });
-    Ok((result, Some(shard.write(of, update, now_ms))))
+    Ok((result, Some(shard.write(key, update, now_ms))))
 }

@@ -19,14 +19,14 @@ state_api! {
 
 fn summary(
     _: PartitionData,
-    of: &SharePartition,
+    key: &SharePartition,
     shard: &ShareShard,
     _: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
-    check_numbers(of.partition, &[])?;
-    check_exists(of, shard)?;
-    let mut result = ReadShareGroupStateSummaryRequest::unstored(of.partition);
-    if let Some(state) = shard.states().get(of) {
+    check_numbers(key.partition, &[])?;
+    check_exists(key, shard)?;
+    let mut result = ReadShareGroupStateSummaryRequest::empty_result(key.partition);
+    if let Some(state) = shard.states().get(key) {
         result.state_epoch = state.state_epoch();
         result.leader_epoch = state.leader_epoch();
         result.start_offset = state.start_offset();

@@ -57,15 +57,15 @@ pub struct Update {
 impl ShareRecord {
     pub(super) fn encode(&self) -> Result<KeyValue, EncodeError> {
         let (key, value) = match self {
-            ShareRecord::Snapshot(of, snapshot) => {
-                (snapshot_key(of), Some(snapshot_value(snapshot)))
+            ShareRecord::Snapshot(partition, snapshot) => {
+                (snapshot_key(partition), Some(snapshot_value(snapshot)))
             }
-            ShareRecord::Deleted(of) => (snapshot_key(of), None),
-            ShareRecord::Update(of, update) => {
+            ShareRecord::Deleted(partition) => (snapshot_key(partition), None),
+            ShareRecord::Update(partition, update) => {
                 let key = ShareUpdateKey {
-                    group_id: of.group.clone(),
-                    topic_id: of.topic_id,
-                    partition: of.partition,
+                    group_id: partition.group.clone(),
+                    topic_id: partition.topic_id,
+                    partition: partition.partition,
                 };
                 (key.into(), Some(update_value(update)))
             }
@@ -86,28 +86,28 @@ impl ShareRecord {
         let value = record.value.as_ref();
         let value = value.map(|value| ShareCoordinatorValue::decode(key.type_id(), value));
         let value = value.transpose().map_err(describe)?.map(|(value, _)| value);
-        let of = match key {
+        let partition = match key {
             ShareCoordinatorKey::ShareSnapshot(k) => (k.group_id, k.topic_id, k.partition),
             ShareCoordinatorKey::ShareUpdate(k) => (k.group_id, k.topic_id, k.partition),
         };
-        let of = SharePartition::new(&of.0, of.1, of.2);
+        let partition = SharePartition::new(&partition.0, partition.1, partition.2);
         Ok(Some(match value {
             Some(ShareCoordinatorValue::ShareSnapshot(value)) => {
-                ShareRecord::Snapshot(of, snapshot(&value))
+                ShareRecord::Snapshot(partition, snapshot(&value))
             }
             Some(ShareCoordinatorValue::ShareUpdate(value)) => {
-                ShareRecord::Update(of, update(&value))
+                ShareRecord::Update(partition, update(&value))
             }
-            None => ShareRecord::Deleted(of),
+            None => ShareRecord::Deleted(partition),
         }))
     }
 }
 
-fn snapshot_key(of: &SharePartition) -> ShareCoordinatorKey {
+fn snapshot_key(key: &SharePartition) -> ShareCoordinatorKey {
     let key = ShareSnapshotKey {
-        group_id: of.group.clone(),
-        topic_id: of.topic_id,
-        partition: of.partition,
+        group_id: key.group.clone(),
+        topic_id: key.topic_id,
+        partition: key.partition,
     };
     key.into()
 }

@@ -93,28 +93,28 @@ impl ShareShard {
 
     /// The record for a leader's update: the update itself, or a snapshot after enough updates. If the snapshot would
     /// be too large, the update is written instead, because only further updates can shrink the state.
-    pub(super) fn write(&self, of: &SharePartition, update: Update, now_ms: i64) -> ShareRecord {
+    pub(super) fn write(&self, key: &SharePartition, update: Update, now_ms: i64) -> ShareRecord {
         let interval = self.shared.config.updates_per_snapshot;
         let is_due =
             |state: &&ShareState| state.updates >= interval && state.updates % interval.max(1) == 0;
-        let snapshot = self.states.get(of).filter(is_due).and_then(|state| {
+        let snapshot = self.states.get(key).filter(is_due).and_then(|state| {
             let mut state = state.clone();
             state.update(&update);
-            self.snapshot_of(of, &state, now_ms)
+            self.snapshot_of(key, &state, now_ms)
         });
         match snapshot {
             Some(mut snapshot) => {
                 snapshot.created_ms = now_ms;
-                ShareRecord::Snapshot(of.clone(), snapshot)
+                ShareRecord::Snapshot(key.clone(), snapshot)
             }
-            None => ShareRecord::Update(of.clone(), update),
+            None => ShareRecord::Update(key.clone(), update),
         }
     }
 
     /// Returns `None` if the state does not fit into a record.
     fn snapshot_of(
         &self,
-        of: &SharePartition,
+        key: &SharePartition,
         state: &ShareState,
         now_ms: i64,
     ) -> Option<Snapshot> {
@@ -124,13 +124,13 @@ impl ShareShard {
             return Some(snapshot);
         }
         let bytes_max = self.shared.cluster.message_bytes_max();
-        if snapshot.bytes(&of.group) > bytes_max {
+        if snapshot.bytes(&key.group) > bytes_max {
             reached("a share snapshot is too large before it is compacted");
         }
-        let compacted = snapshot.compacted(&of.group, bytes_max, now_ms);
+        let compacted = snapshot.compacted(&key.group, bytes_max, now_ms);
         if compacted.is_none() {
             warn!(
-                share_partition = %of,
+                share_partition = %key,
                 "The snapshot is postponed because it exceeds max.message.bytes={bytes_max} of __share_group_state. \
                  No state is lost, but old records of that topic cannot be deleted until it fits."
             );
@@ -141,13 +141,13 @@ impl ShareShard {
     /// Rewrites old snapshots, which would otherwise prevent the deletion of the records after them. Once all
     /// snapshots are such rewrites, another round gains nothing.
     fn snapshot_cold(&self, now_ms: i64) -> Option<Write> {
-        let is_cold = |state: &ShareState| state.now.created_ms != state.now.written_ms;
+        let is_cold = |state: &ShareState| state.current.created_ms != state.current.written_ms;
         if self.states.values().all(is_cold) {
             return None;
         }
         let age = self.shared.config.cold_snapshot_interval.as_millis() as i64;
         let is_old = |(_, state): &(&SharePartition, &ShareState)| {
-            now_ms.saturating_sub(state.now.written_ms) >= age
+            now_ms.saturating_sub(state.current.written_ms) >= age
         };
         let mut old: Vec<_> = self.states.iter().filter(is_old).collect();
         // If the topic refuses the runtime's batches as too large, write only what fits into one, oldest first.
@@ -157,29 +157,29 @@ impl ShareShard {
         } else {
             remaining = usize::MAX;
         }
-        let snapshots = old.into_iter().filter_map(|(of, state)| {
-            let snapshot = self.snapshot_of(of, state, now_ms)?;
-            remaining = remaining.checked_sub(snapshot.bytes(&of.group))?;
-            Some((of.clone(), snapshot))
+        let snapshots = old.into_iter().filter_map(|(key, state)| {
+            let snapshot = self.snapshot_of(key, state, now_ms)?;
+            remaining = remaining.checked_sub(snapshot.bytes(&key.group))?;
+            Some((key.clone(), snapshot))
         });
         let snapshots: BTreeMap<_, _> = snapshots.collect();
         let records = snapshots
             .into_iter()
-            .map(|(of, snapshot)| ShareRecord::Snapshot(of, snapshot));
+            .map(|(key, snapshot)| ShareRecord::Snapshot(key, snapshot));
         let records: Vec<ShareRecord> = records.collect();
-        (!records.is_empty()).then(|| Write::new(records).divisible())
+        (!records.is_empty()).then(|| Write::new(records).non_atomic())
     }
 
     /// The offset of the oldest snapshot that is still current. No earlier record is needed.
-    fn needed_from(&self) -> Offset {
+    fn oldest_needed_offset(&self) -> Offset {
         let snapshots = self.states.values().map(|state| state.snapshot_at);
         snapshots.min().unwrap_or(self.deleted_at)
     }
 
     fn tombstones(&self, is_deleted: impl Fn(&SharePartition) -> bool) -> Option<Write> {
-        let deleted = self.states.keys().filter(|of| is_deleted(of));
+        let deleted = self.states.keys().filter(|key| is_deleted(key));
         let records: Vec<_> = deleted.cloned().map(ShareRecord::Deleted).collect();
-        (!records.is_empty()).then(|| Write::new(records).divisible())
+        (!records.is_empty()).then(|| Write::new(records).non_atomic())
     }
 
     fn schedule(&self, timer: Timer, context: &mut ShardContext<'_>) {
@@ -217,19 +217,19 @@ impl Shard for ShareShard {
         }
     }
 
-    fn timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn on_timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         self.schedule(timer.clone(), context);
         match timer {
             Timer::SnapshotCold => self.snapshot_cold(context.now.wall.0),
             Timer::Prune => {
-                let before = self.needed_from();
+                let before = self.oldest_needed_offset();
                 // The empty write waits until those snapshots are committed.
-                (before > self.pruned).then(|| Write::new(Vec::new()).after(before))
+                (before > self.pruned).then(|| Write::new(Vec::new()).follow_up(before))
             }
         }
     }
 
-    fn after(
+    fn on_write_complete(
         &mut self,
         before: Offset,
         result: Result<(), ErrorCode>,
@@ -237,7 +237,7 @@ impl Shard for ShareShard {
     ) -> Option<Write> {
         if result.is_ok() {
             self.pruned = before;
-            context.task(Prune {
+            context.submit_task(Prune {
                 shard: self.index,
                 before,
             });
@@ -247,21 +247,21 @@ impl Shard for ShareShard {
 
     fn replay(&mut self, offset: Offset, _producer_id: i64, record: ShareRecord) {
         match record {
-            ShareRecord::Snapshot(of, snapshot) => {
-                let before = self.states.get(&of);
-                let state = ShareState::of_snapshot(before, offset, snapshot);
-                self.states.insert(of, state);
+            ShareRecord::Snapshot(key, snapshot) => {
+                let before = self.states.get(&key);
+                let state = ShareState::from_snapshot(before, offset, snapshot);
+                self.states.insert(key, state);
             }
-            ShareRecord::Update(of, update) => match self.states.get_mut(&of) {
+            ShareRecord::Update(key, update) => match self.states.get_mut(&key) {
                 Some(state) => state.update(&update),
                 None => {
                     _ = self
                         .states
-                        .insert(of, ShareState::of_update(offset, &update))
+                        .insert(key, ShareState::from_update(offset, &update))
                 }
             },
-            ShareRecord::Deleted(of) => {
-                self.states.remove(&of);
+            ShareRecord::Deleted(key) => {
+                self.states.remove(&key);
                 self.deleted_at = offset;
             }
         }
@@ -270,14 +270,14 @@ impl Shard for ShareShard {
     fn end_transaction(&mut self, _producer_id: i64, _committed: bool) {}
 
     /// Topics may have been deleted while this partition had no leader.
-    fn loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn on_loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         self.schedule(Timer::Prune, context);
         self.schedule(Timer::SnapshotCold, context);
         let cluster = &self.shared.cluster;
-        self.tombstones(|of| !cluster.has_partition(of.topic_id, of.partition))
+        self.tombstones(|key| !cluster.has_partition(key.topic_id, key.partition))
     }
 
-    fn unloaded(&mut self, _: &mut ShardContext<'_>) {}
+    fn on_unloaded(&mut self, _: &mut ShardContext<'_>) {}
 
     fn snapshot(&self) -> States {
         self.states.clone()
@@ -305,10 +305,10 @@ impl ShardOperation<ShareShard> for TopicsRemoved {
         _: Ticket<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        shard.tombstones(|of| self.0.contains(&of.topic_id))
+        shard.tombstones(|key| self.0.contains(&key.topic_id))
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Output {
+    fn reject(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

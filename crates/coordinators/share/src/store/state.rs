@@ -12,7 +12,7 @@ use crate::batches::{Batches, StateBatch};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareState {
     /// Its last snapshot, with all updates since.
-    pub(super) now: Snapshot,
+    pub(super) current: Snapshot,
     pub(super) batches: Arc<Batches>,
     /// The highest leader epoch seen so far. A reset does not lower it.
     pub(super) leader_epoch_max: i32,
@@ -33,18 +33,18 @@ pub(super) struct LeaderWrite {
 }
 
 impl ShareState {
-    pub(super) fn of_snapshot(
+    pub(super) fn from_snapshot(
         before: Option<&ShareState>,
         at: Offset,
-        now: Snapshot,
+        current: Snapshot,
     ) -> ShareState {
         let before = before.map_or(0, |state| state.leader_epoch_max);
         ShareState {
-            leader_epoch_max: before.max(now.leader_epoch),
-            batches: Arc::new(Batches::of(now.batches.iter().copied(), -1)),
-            now: Snapshot {
+            leader_epoch_max: before.max(current.leader_epoch),
+            batches: Arc::new(Batches::new(current.batches.iter().copied(), -1)),
+            current: Snapshot {
                 batches: Vec::new(),
-                ..now
+                ..current
             },
             updates: 0,
             snapshot_at: at,
@@ -52,58 +52,58 @@ impl ShareState {
     }
 
     /// The state for an update whose snapshot was deleted.
-    pub(super) fn of_update(at: Offset, update: &Update) -> ShareState {
-        let now = Snapshot {
+    pub(super) fn from_update(at: Offset, update: &Update) -> ShareState {
+        let current = Snapshot {
             snapshot_epoch: update.snapshot_epoch,
             start_offset: -1,
             delivery_complete_count: -1,
             ..Snapshot::default()
         };
-        let mut state = ShareState::of_snapshot(None, at, now);
+        let mut state = ShareState::from_snapshot(None, at, current);
         state.update(update);
         state
     }
 
     pub(super) fn update(&mut self, update: &Update) {
-        let now = &mut self.now;
+        let current = &mut self.current;
         if update.start_offset != -1 {
-            now.start_offset = update.start_offset;
+            current.start_offset = update.start_offset;
         }
         if update.leader_epoch != -1 {
-            now.leader_epoch = update.leader_epoch;
+            current.leader_epoch = update.leader_epoch;
         }
-        now.delivery_complete_count = update.delivery_complete_count;
-        now.dead = now.dead.or_later(update.dead);
+        current.delivery_complete_count = update.delivery_complete_count;
+        current.dead = current.dead.latest(update.dead);
         self.leader_epoch_max = self.leader_epoch_max.max(update.leader_epoch);
         self.updates = self.updates.saturating_add(1);
         let batches = update.batches.iter().copied();
-        Arc::make_mut(&mut self.batches).merge(batches, now.start_offset);
+        Arc::make_mut(&mut self.batches).merge(batches, current.start_offset);
     }
 
     /// Converts a leader's write to an update. The start offset never decreases, and neither does the count for one
     /// start offset.
-    pub(super) fn updated_by(&self, written: LeaderWrite) -> Update {
-        let now = &self.now;
-        let start_offset = written.start_offset.max(now.start_offset);
-        let count = written.delivery_complete_count;
-        let delivery_complete_count = match written.start_offset.cmp(&now.start_offset) {
+    pub(super) fn to_update(&self, write: LeaderWrite) -> Update {
+        let current = &self.current;
+        let start_offset = write.start_offset.max(current.start_offset);
+        let count = write.delivery_complete_count;
+        let delivery_complete_count = match write.start_offset.cmp(&current.start_offset) {
             std::cmp::Ordering::Greater => count,
-            std::cmp::Ordering::Equal => count.max(now.delivery_complete_count),
-            std::cmp::Ordering::Less => now.delivery_complete_count,
+            std::cmp::Ordering::Equal => count.max(current.delivery_complete_count),
+            std::cmp::Ordering::Less => current.delivery_complete_count,
         };
-        let batches = Batches::of(written.batches, start_offset);
+        let batches = Batches::new(write.batches, start_offset);
         Update {
-            snapshot_epoch: now.snapshot_epoch,
-            leader_epoch: written.leader_epoch,
+            snapshot_epoch: current.snapshot_epoch,
+            leader_epoch: write.leader_epoch,
             start_offset,
             delivery_complete_count,
             batches: batches.iter().copied().collect(),
-            dead: now.dead.or_later(written.dead),
+            dead: current.dead.latest(write.dead),
         }
     }
 
     pub(super) fn next_snapshot_epoch(&self) -> i32 {
-        self.now.snapshot_epoch.wrapping_add(1)
+        self.current.snapshot_epoch.wrapping_add(1)
     }
 
     /// The complete state, before compaction.
@@ -111,31 +111,31 @@ impl ShareState {
         Snapshot {
             snapshot_epoch: self.next_snapshot_epoch(),
             batches: self.batches.iter().copied().collect(),
-            ..self.now.clone()
+            ..self.current.clone()
         }
     }
 
     /// Records below it are finished. It is −1 until a leader sets it.
     pub fn start_offset(&self) -> i64 {
-        self.now.start_offset
+        self.current.start_offset
     }
 
     pub fn state_epoch(&self) -> i32 {
-        self.now.state_epoch
+        self.current.state_epoch
     }
 
     pub fn leader_epoch(&self) -> i32 {
-        self.now.leader_epoch
+        self.current.leader_epoch
     }
 
     /// The number of finished records from the start offset on, or −1 if it is unknown.
     pub fn delivery_complete_count(&self) -> i32 {
-        self.now.delivery_complete_count
+        self.current.delivery_complete_count
     }
 
     /// See [`Snapshot::dead`].
     pub fn dead(&self) -> RecordCount {
-        self.now.dead
+        self.current.dead
     }
 
     pub fn batches(&self) -> &Batches {

@@ -19,26 +19,26 @@ state_api! {
 
 fn write(
     data: PartitionData,
-    of: &SharePartition,
+    key: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
-    check_numbers(of.partition, &[data.leader_epoch, data.state_epoch])?;
+    check_numbers(key.partition, &[data.leader_epoch, data.state_epoch])?;
     let invalid = |reason| (ErrorCode::InvalidRequest, Some(reason));
     let batches: Vec<StateBatch> = data.state_batches.iter().map(Into::into).collect();
     if !batches.iter().all(StateBatch::is_valid) {
         return Err(invalid("A state batch has an invalid offset range."));
     }
     let reason = "The share partition cannot be written because its group has not initialized it.";
-    let state = shard.states().get(of).ok_or(invalid(reason))?;
+    let state = shard.states().get(key).ok_or(invalid(reason))?;
     if state.leader_epoch_max > data.leader_epoch {
         return Err((ErrorCode::FencedLeaderEpoch, None));
     }
     if state.state_epoch() > data.state_epoch {
         return Err((ErrorCode::FencedStateEpoch, None));
     }
-    check_exists(of, shard)?;
-    let update = state.updated_by(LeaderWrite {
+    check_exists(key, shard)?;
+    let update = state.to_update(LeaderWrite {
         leader_epoch: state.leader_epoch(),
         start_offset: data.start_offset,
         delivery_complete_count: data.delivery_complete_count,
@@ -46,8 +46,8 @@ fn write(
         dead: RecordCount::from_wire(data.dead_records, data.first_dead),
     });
     let result = PartitionResult {
-        partition: of.partition,
+        partition: key.partition,
         ..Default::default()
     };
-    Ok((result, Some(shard.write(of, update, now_ms))))
+    Ok((result, Some(shard.write(key, update, now_ms))))
 }

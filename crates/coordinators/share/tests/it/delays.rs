@@ -15,7 +15,7 @@ use milena_share::{
     Acknowledgement, AcquireRequest, Batches, Deliveries, DeliveryRules, LogBatch, ShareConfig,
     SharePartition, StateBatch, StateRequest, RecordCount, state_bytes_max,
 };
-use milena_testkit::kept_memory;
+use milena_testkit::retained_memory;
 
 use crate::world::{MESSAGE_BYTES_MAX, Output, StateResponse, T, World};
 
@@ -35,7 +35,7 @@ fn rules() -> DeliveryRules {
 /// A share coordinator with one share partition. It checks the size of every record.
 struct Store {
     world: World,
-    of: SharePartition,
+    key: SharePartition,
     snapshots: usize,
 }
 
@@ -46,12 +46,12 @@ impl Store {
             ..ShareConfig::default()
         });
         world.elect();
-        let of = SharePartition::new(&Str::from("g"), T, 0);
+        let key = SharePartition::new(&Str::from("g"), T, 0);
         let data = initialize::PartitionData::default();
-        world.request(InitializeShareGroupStateRequest::of_one(&of, data).into());
+        world.request(InitializeShareGroupStateRequest::for_partition(&key, data).into());
         Store {
             world,
-            of,
+            key,
             snapshots: 0,
         }
     }
@@ -64,9 +64,9 @@ impl Store {
             first_dead: dead.first.unwrap_or(-1),
             ..WriteState::default()
         };
-        let request = WriteShareGroupStateRequest::of_one(&self.of, data);
-        for seen in self.world.request(request.into()) {
-            match seen {
+        let request = WriteShareGroupStateRequest::for_partition(&self.key, data);
+        for output in self.world.request(request.into()) {
+            match output {
                 Output::Appended(record) => {
                     let bytes = record.key.len() + record.value.map_or(0, |value| value.len());
                     assert!(
@@ -95,14 +95,14 @@ impl Store {
     /// Moves the coordinator and the leader.
     fn load(&mut self, now: Now) -> Deliveries {
         self.world.elect();
-        let request = ReadShareGroupStateRequest::of_one(&self.of, read::PartitionData::default());
+        let request = ReadShareGroupStateRequest::for_partition(&self.key, read::PartitionData::default());
         let Some(Output::Reply(StateResponse::Read(response))) =
             self.world.request(request.into()).pop()
         else {
             panic!("no response");
         };
-        let state = ReadShareGroupStateRequest::only(response).unwrap().unwrap();
-        let batches = Batches::of(
+        let state = ReadShareGroupStateRequest::single_result(response).unwrap().unwrap();
+        let batches = Batches::new(
             state.state_batches.iter().map(Into::into),
             state.start_offset,
         );
@@ -148,7 +148,7 @@ impl Queue {
         for _ in 0..10 * end {
             let Some(from) = self
                 .leader
-                .next(&rules, self.now)
+                .next_fetch_offset(&rules, self.now)
                 .filter(|from| *from < end)
             else {
                 return;
@@ -160,17 +160,17 @@ impl Queue {
                 batch_size: 20,
                 is_strict: false,
             };
-            for got in self
+            for range in self
                 .leader
                 .acquire(&request, from, &log, &rules, self.now)
                 .acquired
             {
-                (got.first..=got.last).for_each(|offset| self.process(offset, got.deliveries));
+                (range.first..=range.last).for_each(|offset| self.process(offset, range.deliveries));
             }
             while let Some(write) = self.leader.next_write(self.now) {
                 self.store
                     .write(write.start_offset, &write.batches, write.dead);
-                self.leader.written(write.number, true, &rules, self.now);
+                self.leader.on_write_complete(write.number, true, &rules, self.now);
             }
         }
         panic!("the queue does not come to rest");
@@ -289,11 +289,11 @@ fn a_million_delayed_jobs_fit_into_64_mib_and_block_no_other_job() {
     let mut leader = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
     // Each has its own due time, and the last one is due first.
     let wait = |offset: i64| Duration::from_secs((JOBS - offset) as u64);
-    let bytes = kept_memory(|| (0..JOBS).for_each(|at| leader.delay(at, wait(at), &rules, now)));
+    let bytes = retained_memory(|| (0..JOBS).for_each(|at| leader.delay(at, wait(at), &rules, now)));
     assert!(bytes < 32 << 20, "{bytes} bytes");
-    assert_eq!(leader.next(&rules, now), Some(JOBS));
+    assert_eq!(leader.next_fetch_offset(&rules, now), Some(JOBS));
     assert_eq!(
-        leader.next(&rules, Now::from_millis(2000, 0)),
+        leader.next_fetch_offset(&rules, Now::from_millis(2000, 0)),
         Some(JOBS - 2)
     );
 }

@@ -11,7 +11,7 @@ use milena_share::{
     Acknowledgement, AcquireRequest, Acquired, Acquisition, Batches, Deliveries, DeliveryRules,
     LogBatch, StateWrite, RecordCount, acknowledge_type,
 };
-use milena_testkit::kept_memory;
+use milena_testkit::retained_memory;
 
 const MEMBERS: [&str; 2] = ["a", "b"];
 const LOCK: Duration = Duration::from_secs(30);
@@ -27,7 +27,7 @@ enum Step {
     Acknowledge {
         member: usize,
         first: bool,
-        what: i8,
+        ack_type: i8,
     },
     Wait {
         seconds: u64,
@@ -35,11 +35,11 @@ enum Step {
     /// The store answers, or does not; it may have the write all the same.
     Stored {
         succeeded: bool,
-        kept: bool,
+        persisted: bool,
     },
     /// Another broker leads from now on. The write that was under way may be kept.
     Elect {
-        kept: bool,
+        persisted: bool,
     },
     Leave {
         member: usize,
@@ -53,7 +53,7 @@ enum Step {
 #[derive(Clone, Debug, Default)]
 struct RecordHistory {
     /// The member that has it, and until when.
-    held: Option<(usize, u64)>,
+    holder: Option<(usize, u64)>,
     /// The delivery count that was told last, and whether the leader is still the same.
     last_count: i16,
     same_leader: bool,
@@ -75,7 +75,7 @@ struct World {
     writing: Option<StateWrite>,
     /// Records whose accept is final once this write is answered.
     waiting: Vec<(u64, i64)>,
-    stories: BTreeMap<i64, RecordHistory>,
+    histories: BTreeMap<i64, RecordHistory>,
     dead_letters: BTreeSet<i64>,
     seconds: u64,
 }
@@ -86,7 +86,7 @@ impl World {
         let visible = log.iter().filter(|batch| !batch.is_hidden);
         let offsets = visible.flat_map(|batch| batch.first..=batch.last);
         World {
-            stories: offsets.map(|offset| (offset, RecordHistory::default())).collect(),
+            histories: offsets.map(|offset| (offset, RecordHistory::default())).collect(),
             log_start: log[0].first,
             start: log[0].first,
             deliveries: Deliveries::load(
@@ -110,27 +110,27 @@ impl World {
         Now::from_millis(self.seconds * 1000, 0)
     }
 
-    fn take(&mut self, step: Step) {
+    fn apply(&mut self, step: Step) {
         match step {
             Step::Fetch { member, records } => _ = self.fetch(member, records),
             Step::Acknowledge {
                 member,
                 first,
-                what,
-            } => self.acknowledge(member, first, what),
+                ack_type,
+            } => self.acknowledge(member, first, ack_type),
             Step::Wait { seconds } => {
                 self.seconds += seconds;
                 self.deliveries.expire(&self.rules, self.now());
             }
-            Step::Stored { succeeded, kept } => self.stored(succeeded, kept),
-            Step::Elect { kept } => self.elect(kept),
+            Step::Stored { succeeded, persisted } => self.stored(succeeded, persisted),
+            Step::Elect { persisted } => self.elect(persisted),
             Step::Leave { member } => {
                 let now = self.now();
                 self.deliveries
                     .release_all_of(MEMBERS[member], &self.rules, now);
-                let its = self.stories.values_mut();
-                let its = its.filter(|story| story.held.is_some_and(|(of, _)| of == member));
-                its.for_each(|story| story.held = None);
+                let owned = self.histories.values_mut();
+                let owned = owned.filter(|history| history.holder.is_some_and(|(owner, _)| owner == member));
+                owned.for_each(|history| history.holder = None);
             }
             Step::WriteDeadLetters => {
                 for letter in self.deliveries.take_dead_letters() {
@@ -141,7 +141,7 @@ impl World {
             }
             Step::Trim => {
                 self.log_start += 1;
-                self.deliveries.log_starts_at(self.log_start, self.now());
+                self.deliveries.advance_log_start(self.log_start, self.now());
             }
         }
         if self.writing.is_none() {
@@ -151,7 +151,7 @@ impl World {
 
     fn fetch(&mut self, member: usize, records: i64) -> i64 {
         let now = self.now();
-        let Some(from) = self.deliveries.next(&self.rules, now) else {
+        let Some(from) = self.deliveries.next_fetch_offset(&self.rules, now) else {
             return 0;
         };
         let read = self
@@ -166,55 +166,55 @@ impl World {
             batch_size: 100,
             is_strict: records % 2 == 1,
         };
-        let taken = self
+        let acquisition = self
             .deliveries
             .acquire(&request, from, &read, &self.rules, now);
-        assert!(!request.is_strict || taken.records <= records);
-        for got in &taken.acquired {
-            for offset in got.first..=got.last {
-                self.delivered(member, offset, got.deliveries);
+        assert!(!request.is_strict || acquisition.records <= records);
+        for range in &acquisition.acquired {
+            for offset in range.first..=range.last {
+                self.delivered(member, offset, range.deliveries);
             }
         }
-        taken.records
+        acquisition.records
     }
 
     fn delivered(&mut self, member: usize, offset: i64, count: i16) {
         let seconds = self.seconds;
-        let story = self.stories.get_mut(&offset).expect("a visible record");
-        assert!(!story.is_final, "{offset} was accepted");
+        let history = self.histories.get_mut(&offset).expect("a visible record");
+        assert!(!history.is_final, "{offset} was accepted");
         assert!(
-            story.held.is_none_or(|(_, until)| until <= seconds),
+            history.holder.is_none_or(|(_, until)| until <= seconds),
             "{offset} is with two members"
         );
-        if story.same_leader {
-            assert_eq!(count, story.last_count + 1, "{offset}");
+        if history.same_leader {
+            assert_eq!(count, history.last_count + 1, "{offset}");
         } else {
-            assert!((1..=story.last_count + 1).contains(&count), "{offset}: {count}");
+            assert!((1..=history.last_count + 1).contains(&count), "{offset}: {count}");
         }
         assert!(count <= self.rules.deliveries_max);
-        *story = RecordHistory {
-            held: Some((member, seconds + LOCK.as_secs())),
+        *history = RecordHistory {
+            holder: Some((member, seconds + LOCK.as_secs())),
             last_count: count,
             same_leader: true,
-            ..story.clone()
+            ..history.clone()
         };
     }
 
-    fn acknowledge(&mut self, member: usize, first: bool, what: i8) {
-        let mut its = self.stories.iter().filter(|(offset, story)| {
-            **offset >= self.log_start && story.held.is_some_and(|(of, _)| of == member)
+    fn acknowledge(&mut self, member: usize, first: bool, ack_type: i8) {
+        let mut owned = self.histories.iter().filter(|(offset, history)| {
+            **offset >= self.log_start && history.holder.is_some_and(|(owner, _)| owner == member)
         });
-        let one = if first { its.next() } else { its.next_back() };
-        let Some((&offset, story)) = one else {
+        let chosen = if first { owned.next() } else { owned.next_back() };
+        let Some((&offset, history)) = chosen else {
             return;
         };
-        let holds = story.held.is_some_and(|(_, until)| until > self.seconds);
+        let holds = history.holder.is_some_and(|(_, until)| until > self.seconds);
         // The record is never delivered again, regardless of later acknowledgements.
         let is_past = offset < self.deliveries.start();
         let ack = Acknowledgement {
             first: offset,
             last: offset,
-            types: &[what],
+            types: &[ack_type],
         };
         let name = Str::from(MEMBERS[member]);
         let now = self.now();
@@ -222,53 +222,53 @@ impl World {
             .deliveries
             .acknowledge(&name, &[ack], &self.rules, now);
         assert_eq!(result.is_ok(), holds || is_past, "{offset}: {result:?}");
-        let story = self.stories.get_mut(&offset).expect("there");
+        let history = self.histories.get_mut(&offset).expect("there");
         let Some(write) = result.ok().filter(|_| holds) else {
-            story.held = None;
+            history.holder = None;
             return;
         };
-        if what == acknowledge_type::RENEW {
-            story.held = Some((member, self.seconds + LOCK.as_secs()));
+        if ack_type == acknowledge_type::RENEW {
+            history.holder = Some((member, self.seconds + LOCK.as_secs()));
             return;
         }
-        story.held = None;
-        story.is_ended |= what != acknowledge_type::RELEASE;
-        if what == acknowledge_type::ACCEPT {
+        history.holder = None;
+        history.is_ended |= ack_type != acknowledge_type::RELEASE;
+        if ack_type == acknowledge_type::ACCEPT {
             let write = write.expect("an accept is written down");
             self.waiting.push((write, offset));
         }
     }
 
-    fn stored(&mut self, succeeded: bool, kept: bool) {
+    fn stored(&mut self, succeeded: bool, persisted: bool) {
         let Some(write) = self.writing.take() else {
             return;
         };
-        if succeeded || kept {
-            self.keep(&write);
+        if succeeded || persisted {
+            self.persist(&write);
         }
         let now = self.now();
         self.deliveries
-            .written(write.number, succeeded, &self.rules, now);
+            .on_write_complete(write.number, succeeded, &self.rules, now);
         let completed = self
             .waiting
             .extract_if(.., |(number, _)| *number == write.number);
         for (_, offset) in completed.collect::<Vec<_>>() {
-            let story = self.stories.get_mut(&offset).expect("there");
-            story.is_final |= succeeded;
+            let history = self.histories.get_mut(&offset).expect("there");
+            history.is_final |= succeeded;
             // Its accept failed: it may come again, unless the store has it all the same.
-            story.is_ended &= succeeded || kept;
+            history.is_ended &= succeeded || persisted;
         }
     }
 
-    fn keep(&mut self, write: &StateWrite) {
+    fn persist(&mut self, write: &StateWrite) {
         self.start = self.start.max(write.start_offset);
         self.batches
             .merge(write.batches.iter().copied(), self.start);
     }
 
-    fn elect(&mut self, kept: bool) {
-        if let Some(write) = self.writing.take().filter(|_| kept) {
-            self.keep(&write);
+    fn elect(&mut self, persisted: bool) {
+        if let Some(write) = self.writing.take().filter(|_| persisted) {
+            self.persist(&write);
         }
         self.waiting.clear();
         let now = self.now();
@@ -279,35 +279,35 @@ impl World {
             &self.rules,
             now,
         );
-        self.deliveries.log_starts_at(self.log_start, now);
-        for story in self.stories.values_mut() {
-            (story.same_leader, story.held) = (false, None);
+        self.deliveries.advance_log_start(self.log_start, now);
+        for history in self.histories.values_mut() {
+            (history.same_leader, history.holder) = (false, None);
         }
     }
 
     /// Everything goes well from here on: each record has to come to its end.
-    fn come_to_rest(&mut self) {
+    fn drain(&mut self) {
         for _ in 0..1000 {
-            self.take(Step::Stored {
+            self.apply(Step::Stored {
                 succeeded: true,
-                kept: true,
+                persisted: true,
             });
-            self.take(Step::WriteDeadLetters);
-            let got = self.fetch(0, 2);
-            for _ in 0..got {
-                let (member, first, what) = (0, true, acknowledge_type::ACCEPT);
-                self.take(Step::Acknowledge {
+            self.apply(Step::WriteDeadLetters);
+            let fetched = self.fetch(0, 2);
+            for _ in 0..fetched {
+                let (member, first, ack_type) = (0, true, acknowledge_type::ACCEPT);
+                self.apply(Step::Acknowledge {
                     member,
                     first,
-                    what,
+                    ack_type,
                 });
             }
-            if got == 0 && self.writing.is_none() {
-                self.take(Step::Wait { seconds: 31 });
+            if fetched == 0 && self.writing.is_none() {
+                self.apply(Step::Wait { seconds: 31 });
                 if self.writing.is_none() && self.fetch(0, 2) == 0 {
                     return self.check_end();
                 }
-                self.take(Step::Leave { member: 0 });
+                self.apply(Step::Leave { member: 0 });
             }
         }
         panic!("it does not come to rest");
@@ -316,15 +316,15 @@ impl World {
     fn check_end(&self) {
         let log_end = self.log.last().expect("a batch").last + 1;
         assert_eq!(self.deliveries.start(), log_end);
-        for (offset, story) in self.stories.range(self.log_start..) {
-            let is_exhausted = story.last_count == self.rules.deliveries_max;
-            let is_over = story.is_final || story.is_ended || is_exhausted;
-            assert!(is_over, "{offset} was left out: {story:?}");
+        for (offset, history) in self.histories.range(self.log_start..) {
+            let is_exhausted = history.last_count == self.rules.deliveries_max;
+            let is_finished = history.is_final || history.is_ended || is_exhausted;
+            assert!(is_finished, "{offset} was left out: {history:?}");
             let is_dead = self.dead_letters.contains(offset);
-            assert!(!(story.is_final && is_dead), "{offset} was accepted");
+            assert!(!(history.is_final && is_dead), "{offset} was accepted");
             if self.rules.has_dead_letters && !is_dead {
                 assert!(
-                    !is_exhausted || story.is_ended,
+                    !is_exhausted || history.is_ended,
                     "{offset} is no dead letter"
                 );
             }
@@ -344,11 +344,11 @@ fn batch(first: i64, last: i64, is_hidden: bool) -> LogBatch {
 /// Each of these may follow any other.
 const STEPS: [Step; 9] = {
     use acknowledge_type::{ACCEPT, RELEASE};
-    const fn acknowledge(member: usize, what: i8) -> Step {
+    const fn acknowledge(member: usize, ack_type: i8) -> Step {
         Step::Acknowledge {
             member,
             first: true,
-            what,
+            ack_type,
         }
     }
     [
@@ -366,27 +366,27 @@ const STEPS: [Step; 9] = {
         Step::Wait { seconds: 31 },
         Step::Stored {
             succeeded: true,
-            kept: true,
+            persisted: true,
         },
         Step::Stored {
             succeeded: false,
-            kept: false,
+            persisted: false,
         },
-        Step::Elect { kept: true },
+        Step::Elect { persisted: true },
     ]
 };
 
-fn every_way_from(world: &World, steps_left: usize) -> u64 {
+fn explore_from(world: &World, steps_left: usize) -> u64 {
     if steps_left == 0 {
-        world.clone().come_to_rest();
+        world.clone().drain();
         return 1;
     }
-    let each = STEPS.iter().map(|step| {
+    let counts = STEPS.iter().map(|step| {
         let mut next = world.clone();
-        next.take(*step);
-        every_way_from(&next, steps_left - 1)
+        next.apply(*step);
+        explore_from(&next, steps_left - 1)
     });
-    each.sum()
+    counts.sum()
 }
 
 #[test]
@@ -398,15 +398,15 @@ fn every_interleaving_keeps_the_invariants_of_each_record() {
         ..DeliveryRules::default()
     };
     let mut world = World::new(log, rules);
-    world.take(STEPS[0]);
-    let ways = every_way_from(&world, 4);
-    assert_eq!(ways, 9_u64.pow(4));
+    world.apply(STEPS[0]);
+    let paths = explore_from(&world, 4);
+    assert_eq!(paths, 9_u64.pow(4));
 }
 
 fn any_step(prng: &mut Prng) -> Step {
     let member = prng.below(2) as usize;
     let succeeded = prng.chance(3, 4);
-    let kept = prng.chance(1, 2);
+    let persisted = prng.chance(1, 2);
     match prng.below(13) {
         0..4 => Step::Fetch {
             member,
@@ -415,14 +415,14 @@ fn any_step(prng: &mut Prng) -> Step {
         4..8 => Step::Acknowledge {
             member,
             first: prng.chance(1, 2),
-            what: prng.below(5) as i8,
+            ack_type: prng.below(5) as i8,
         },
         8 => Step::Wait {
             seconds: prng.below(40),
         },
-        9 => Step::Stored { succeeded, kept },
-        10 if succeeded => Step::Stored { succeeded, kept },
-        10 => Step::Elect { kept },
+        9 => Step::Stored { succeeded, persisted },
+        10 if succeeded => Step::Stored { succeeded, persisted },
+        10 => Step::Elect { persisted },
         11 => Step::WriteDeadLetters,
         _ if succeeded => Step::Leave { member },
         _ => Step::Trim,
@@ -450,24 +450,24 @@ fn long_histories_keep_the_invariants_of_each_record() {
         };
         let mut world = World::new(log, rules);
         for _ in 0..120 {
-            world.take(any_step(&mut prng));
+            world.apply(any_step(&mut prng));
         }
-        world.come_to_rest();
+        world.drain();
     }
 }
 
 /// Takes what there is, up to `records_max`, of a log with batches of 100 records.
-fn take(
+fn acquire(
     deliveries: &mut Deliveries,
     rules: &DeliveryRules,
     records_max: i64,
     now: Now,
 ) -> Acquisition {
-    let Some(from) = deliveries.next(rules, now) else {
+    let Some(from) = deliveries.next_fetch_offset(rules, now) else {
         return Acquisition::default();
     };
-    let begins = from / 100 * 100;
-    let batches = (0..30).map(|n| batch(begins + n * 100, begins + n * 100 + 99, false));
+    let start = from / 100 * 100;
+    let batches = (0..30).map(|n| batch(start + n * 100, start + n * 100 + 99, false));
     let member = Str::from("a");
     let request = AcquireRequest {
         member: &member,
@@ -481,15 +481,15 @@ fn take(
 fn acknowledge_all(
     deliveries: &mut Deliveries,
     acquisition: &Acquisition,
-    what: i8,
+    ack_type: i8,
     rules: &DeliveryRules,
     now: Now,
 ) {
     let member = Str::from("a");
-    let acks = acquisition.acquired.iter().map(|got| Acknowledgement {
-        first: got.first,
-        last: got.last,
-        types: std::slice::from_ref(&what),
+    let acks = acquisition.acquired.iter().map(|range| Acknowledgement {
+        first: range.first,
+        last: range.last,
+        types: std::slice::from_ref(&ack_type),
     });
     let acks: Vec<_> = acks.collect();
     let result = deliveries.acknowledge(&member, &acks, rules, now);
@@ -512,13 +512,13 @@ fn delayed_records_do_not_hold_up_others() {
     let mut write = |deliveries: &mut Deliveries, now| {
         while let Some(write) = deliveries.next_write(now) {
             store.merge(write.batches, write.start_offset);
-            deliveries.written(write.number, true, &rules, now);
+            deliveries.on_write_complete(write.number, true, &rules, now);
         }
         store.clone()
     };
     let at = |seconds: u64| Now::from_millis(seconds * 1000, seconds as i64 * 1000);
     for n in 0..1000 {
-        let acquisition = take(&mut deliveries, &rules, 100, at(n / 10));
+        let acquisition = acquire(&mut deliveries, &rules, 100, at(n / 10));
         assert_eq!(acquisition.acquired[0].first, n as i64 * 100);
         acknowledge_all(
             &mut deliveries,
@@ -529,7 +529,7 @@ fn delayed_records_do_not_hold_up_others() {
         );
         write(&mut deliveries, at(n / 10));
     }
-    let fresh = take(&mut deliveries, &rules, 100, at(200));
+    let fresh = acquire(&mut deliveries, &rules, 100, at(200));
     assert_eq!((fresh.acquired[0].first, fresh.records), (100_000, 100));
     acknowledge_all(
         &mut deliveries,
@@ -544,9 +544,9 @@ fn delayed_records_do_not_hold_up_others() {
         "one batch per due time: {stored:?}"
     );
 
-    let again = take(&mut deliveries, &rules, 100, at(3600));
+    let redelivered = acquire(&mut deliveries, &rules, 100, at(3600));
     assert_eq!(
-        again.acquired[0],
+        redelivered.acquired[0],
         Acquired {
             first: 0,
             last: 99,
@@ -556,8 +556,8 @@ fn delayed_records_do_not_hold_up_others() {
     // A new leader waits only for the rest of the delay.
     let now = Now::from_millis(5000, 3_000_000);
     let mut loaded = Deliveries::load(0, &stored, RecordCount::default(), &rules, now);
-    assert_eq!(loaded.next(&rules, at(604)), Some(100_100));
-    assert_eq!(loaded.next(&rules, at(605)), Some(0));
+    assert_eq!(loaded.next_fetch_offset(&rules, at(604)), Some(100_100));
+    assert_eq!(loaded.next_fetch_offset(&rules, at(605)), Some(0));
 }
 
 #[test]
@@ -572,7 +572,7 @@ fn a_million_locked_records_are_small() {
             Now::default(),
         );
         for _ in 0..4 {
-            take(&mut deliveries, &rules, 500, Now::default());
+            acquire(&mut deliveries, &rules, 500, Now::default());
         }
         let member = Str::from("a");
         for offset in (0..2000).step_by(2) {
@@ -585,17 +585,17 @@ fn a_million_locked_records_are_small() {
             result.expect("it has it");
         }
         let write = deliveries.next_write(Now::default()).expect("accepted");
-        deliveries.written(write.number, true, &rules, Now::default());
+        deliveries.on_write_complete(write.number, true, &rules, Now::default());
         let later = Now::from_millis(31_000, 0);
         deliveries.expire(&rules, later);
         let write = deliveries.next_write(later).expect("released");
         assert_eq!(write.batches.len(), 1000);
-        deliveries.written(write.number, true, &rules, later);
+        deliveries.on_write_complete(write.number, true, &rules, later);
         deliveries
     };
-    let mut kept = Vec::new();
-    let bytes = kept_memory(|| kept = (0..50).map(|_| locked()).collect());
-    assert!(kept.iter().all(|deliveries| deliveries.end() == 2000));
+    let mut partitions = Vec::new();
+    let bytes = retained_memory(|| partitions = (0..50).map(|_| locked()).collect());
+    assert!(partitions.iter().all(|deliveries| deliveries.end() == 2000));
     let for_500 = bytes * 10;
     assert!(for_500 < 20 << 20, "{for_500} bytes");
 }
@@ -608,7 +608,7 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
     assert!(!deliveries.confirm(lease, at(0)));
     let write = deliveries.next_write(at(0)).expect("the store is asked");
     assert!(!deliveries.confirm(lease, at(1)));
-    deliveries.written(write.number, true, &rules, at(1));
+    deliveries.on_write_complete(write.number, true, &rules, at(1));
     assert!(deliveries.take_wakeup(), "the fetch looks again");
     assert!(deliveries.confirm(lease, at(3)));
     assert_eq!(deliveries.next_write(at(100)), None, "no member fetches");
@@ -616,11 +616,11 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
     // The process is paused before it reads the answer.
     assert!(!deliveries.confirm(lease, at(100)));
     let write = deliveries.next_write(at(100)).expect("the store is asked");
-    deliveries.written(write.number, true, &rules, at(200));
+    deliveries.on_write_complete(write.number, true, &rules, at(200));
     assert!(!deliveries.confirm(lease, at(200)));
 
     let write = deliveries.next_write(at(200)).expect("the store is asked");
-    deliveries.written(write.number, false, &rules, at(200));
+    deliveries.on_write_complete(write.number, false, &rules, at(200));
     assert!(!deliveries.confirm(lease, at(200)));
     assert_eq!(deliveries.next_write(at(200)), None, "a pause comes first");
     assert!(deliveries.next_write(at(201)).is_some());
@@ -632,7 +632,7 @@ fn a_repeatedly_failing_batch_is_delivered_in_halves_and_then_record_by_record()
     let mut deliveries = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
     let half = [&[50][..], &[1; 50]].concat();
     for expected in [&[100; 3][..], &half, &half].concat() {
-        let acquisition = take(&mut deliveries, &rules, 100, now);
+        let acquisition = acquire(&mut deliveries, &rules, 100, now);
         assert_eq!(acquisition.records, expected);
         acknowledge_all(
             &mut deliveries,

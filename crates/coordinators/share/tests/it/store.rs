@@ -29,13 +29,13 @@ fn transcripts() {
         });
         move |line: &str| {
             let c = Command::parse(line);
-            let seen = match c.name() {
+            let outputs = match c.name() {
                 "elect" => world.elect(),
-                "tick" => world.pass(c.millis(&c.word::<String>(0))),
+                "tick" => world.advance(c.millis(&c.word::<String>(0))),
                 "delete_topic" => world.delete_topic(c.word(0)),
                 _ => world.request(request(&c)),
             };
-            let lines: Vec<String> = seen.into_iter().map(print).collect();
+            let lines: Vec<String> = outputs.into_iter().map(print).collect();
             lines.join("\n")
         }
     });
@@ -104,8 +104,8 @@ fn request(c: &Command) -> StateRequest {
     }
 }
 
-fn print(seen: Output) -> String {
-    match seen {
+fn print(output: Output) -> String {
+    match output {
         Output::Appended(record) => format!("write {}", record_text(&record)),
         Output::Prune(prune) => format!("delete records before {}", prune.before),
         Output::Reply(response) => response_text(&response),
@@ -133,17 +133,17 @@ fn dead(records: i64, first: i64) -> String {
 
 fn record_text(record: &KeyValue) -> String {
     let key = ShareCoordinatorKey::decode(&record.key).expect("a key");
-    let of = match &key {
+    let partition = match &key {
         ShareCoordinatorKey::ShareSnapshot(k) => (k.topic_id, k.partition),
         ShareCoordinatorKey::ShareUpdate(k) => (k.topic_id, k.partition),
     };
-    let of = format!("{}-{}", if of.0 == T { "t" } else { "u" }, of.1);
+    let partition = format!("{}-{}", if partition.0 == T { "t" } else { "u" }, partition.1);
     let Some(value) = &record.value else {
-        return format!("{of} tombstone");
+        return format!("{partition} tombstone");
     };
     match ShareCoordinatorValue::decode(key.type_id(), value).expect("a value") {
         (ShareCoordinatorValue::ShareSnapshot(v), 0) => format!(
-            "{of} snapshot={} state={} leader={} start={} done={} created={} written={}{}",
+            "{partition} snapshot={} state={} leader={} start={} done={} created={} written={}{}",
             v.snapshot_epoch,
             v.state_epoch,
             v.leader_epoch,
@@ -154,7 +154,7 @@ fn record_text(record: &KeyValue) -> String {
             batches(&v.state_batches)
         ),
         (ShareCoordinatorValue::ShareUpdate(v), 0) => format!(
-            "{of} update of snapshot={} leader={} start={} done={}{}",
+            "{partition} update of snapshot={} leader={} start={} done={}{}",
             v.snapshot_epoch,
             v.leader_epoch,
             v.start_offset,

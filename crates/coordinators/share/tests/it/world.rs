@@ -89,11 +89,11 @@ impl World {
             shard,
             epoch: resigned,
         });
-        let mut seen = self.step(Event::Elected { shard, epoch });
+        let mut outputs = self.step(Event::Elected { shard, epoch });
         for event in self.logs.load(shard, epoch) {
-            seen.extend(self.step(event));
+            outputs.extend(self.step(event));
         }
-        seen
+        outputs
     }
 
     /// The topic `u` is deleted; the coordinator hears of it where `notify`.
@@ -103,7 +103,7 @@ impl World {
             let removed = TopicsRemoved(Arc::new([U].into()));
             self.coordinator.notify_all(&removed, self.now());
         }
-        self.carry_out()
+        self.run_effects()
     }
 
     pub fn request(&mut self, request: StateRequest) -> Vec<Output> {
@@ -115,42 +115,42 @@ impl World {
         };
         let now = self.now();
         request.dispatch(&mut self.coordinator, (), context, now);
-        self.carry_out()
+        self.run_effects()
     }
 
     /// Lets time pass, from deadline to deadline.
-    pub fn pass(&mut self, millis: u64) -> Vec<Output> {
+    pub fn advance(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
-        let mut seen = Vec::new();
+        let mut outputs = Vec::new();
         while let Some(at) = self.coordinator.next_deadline().map(|at| at.as_millis())
             && at <= end
         {
             self.now_ms = at.max(self.now_ms);
-            seen.extend(self.step(Event::Tick));
+            outputs.extend(self.step(Event::Tick));
         }
         self.now_ms = end;
-        seen
+        outputs
     }
 
     fn step(&mut self, event: Event) -> Vec<Output> {
         let now = self.now();
         self.coordinator.step(event, now);
-        self.carry_out()
+        self.run_effects()
     }
 
-    fn carry_out(&mut self) -> Vec<Output> {
-        let mut seen = Vec::new();
+    fn run_effects(&mut self) -> Vec<Output> {
+        let mut outputs = Vec::new();
         while let Some(effect) = self.coordinator.poll() {
             match effect {
-                Effect::Task(prune) => seen.push(Output::Prune(prune)),
-                Effect::Respond { response: result, .. } => seen.push(Output::Reply(result.into())),
+                Effect::Task(prune) => outputs.push(Output::Prune(prune)),
+                Effect::Respond { response: result, .. } => outputs.push(Output::Reply(result.into())),
                 Effect::Load { .. } => {}
                 Effect::Append {
                     shard,
                     batch: Batch::Records(records),
                     ..
                 } => {
-                    seen.extend(records.iter().cloned().map(Output::Appended));
+                    outputs.extend(records.iter().cloned().map(Output::Appended));
                     let payloads = records.into_iter().map(Payload::Data).collect();
                     for event in self.logs.append(shard, -1, payloads) {
                         let now = self.now();
@@ -160,6 +160,6 @@ impl World {
                 other => unreachable!("{other:?}"),
             }
         }
-        seen
+        outputs
     }
 }

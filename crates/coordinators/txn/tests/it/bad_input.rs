@@ -32,7 +32,7 @@ struct Run {
     prng: Prng,
     /// The producers that the coordinator issued, by id. Invalid ones are derived from them.
     producers: BTreeMap<Str, Vec<Producer>>,
-    waiting: BTreeMap<Token, i16>,
+    in_flight: BTreeMap<Token, i16>,
     /// The last epoch in the log, by producer id.
     epochs: BTreeMap<i64, i16>,
     /// The outcome of each KIP-890 transaction, by transactional id, producer id and marker epoch.
@@ -55,7 +55,7 @@ impl Run {
             world,
             prng: Prng::new(seed),
             producers: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             epochs: BTreeMap::new(),
             outcomes: BTreeMap::new(),
             responses: 0,
@@ -73,7 +73,7 @@ impl Run {
     }
 
     fn producer(&mut self, id: &Str) -> Producer {
-        let known = self.producers.get(id).and_then(|all| all.last()).copied();
+        let known = self.producers.get(id).and_then(|issued| issued.last()).copied();
         let mut producer = known.unwrap_or(Producer { id: -1, epoch: -1 });
         match self.prng.below(10) {
             0 => producer.epoch = producer.epoch.wrapping_sub(1),
@@ -104,13 +104,13 @@ impl Run {
         } = self.producer(&id);
         match self.prng.below(12) {
             0 | 1 => {
-                let brings = self.prng.chance(1, 3);
+                let has_producer = self.prng.chance(1, 3);
                 let timeouts = [1_000, 30_000, 60_000, 0, i32::MIN, i32::MAX];
                 let request = InitProducerIdRequest {
                     transactional_id: Some(id),
                     transaction_timeout_ms: *self.prng.pick(&timeouts),
-                    producer_id: if brings { producer_id } else { -1 },
-                    producer_epoch: if brings { producer_epoch } else { -1 },
+                    producer_id: if has_producer { producer_id } else { -1 },
+                    producer_epoch: if has_producer { producer_epoch } else { -1 },
                     ..Default::default()
                 };
                 (3 + self.prng.below(3) as i16, request.into())
@@ -132,8 +132,8 @@ impl Run {
                     producer_epoch,
                     committed: self.prng.chance(2, 3),
                 };
-                let old = self.prng.below(5) as i16;
-                let version = if self.prng.chance(2, 3) { 5 } else { old };
+                let old_version = self.prng.below(5) as i16;
+                let version = if self.prng.chance(2, 3) { 5 } else { old_version };
                 (version, request.into())
             }
             10 => {
@@ -167,7 +167,7 @@ impl Run {
             };
             return (self.prng.below(4) as i16, request.into());
         }
-        let one = AddPartitionsToTxnTransaction {
+        let first = AddPartitionsToTxnTransaction {
             transactional_id: id,
             producer_id,
             producer_epoch,
@@ -177,9 +177,9 @@ impl Run {
         let other = AddPartitionsToTxnTransaction {
             transactional_id: self.id(),
             topics: self.topics(),
-            ..one.clone()
+            ..first.clone()
         };
-        let mut transactions = vec![one, other];
+        let mut transactions = vec![first, other];
         transactions.truncate(self.prng.below(3) as usize);
         let request = AddPartitionsToTxnRequest {
             transactions,
@@ -189,28 +189,28 @@ impl Run {
     }
 
     fn step(&mut self) {
-        let seen = match self.prng.below(40) {
+        let outputs = match self.prng.below(40) {
             0 => {
-                self.world.logs.hold = true;
+                self.world.logs.hold_high_watermark = true;
                 Vec::new()
             }
             1 | 2 => self.world.release(),
             3 => {
-                let refusals = [
+                let errors = [
                     ErrorCode::NotEnoughReplicas,
                     ErrorCode::NotLeaderOrFollower,
                     ErrorCode::KafkaStorageError,
                 ];
-                self.world.logs.refuse = Some(*self.prng.pick(&refusals));
+                self.world.logs.append_error = Some(*self.prng.pick(&errors));
                 Vec::new()
             }
             4 | 5 => {
-                self.world.logs.refuse = None;
+                self.world.logs.append_error = None;
                 Vec::new()
             }
             6 => self.move_shard(),
             7..=10 => self.world.write_markers(),
-            11..=13 => self.world.pass(self.prng.below(20_000)),
+            11..=13 => self.world.advance(self.prng.below(20_000)),
             _ => {
                 let (version, request) = self.request();
                 let id = match &request {
@@ -218,27 +218,27 @@ impl Run {
                     TxnRequest::EndTxn(r) => Some(r.transactional_id.clone()),
                     _ => None,
                 };
-                let (token, seen) = self.world.request(version, request);
-                self.waiting.insert(token, version);
-                self.learn(id, &seen);
-                seen
+                let (token, outputs) = self.world.request(version, request);
+                self.in_flight.insert(token, version);
+                self.record_producers(id, &outputs);
+                outputs
             }
         };
-        self.check(seen);
+        self.check(outputs);
     }
 
     fn move_shard(&mut self) -> Vec<Output> {
         // Uncommitted records may or may not survive a move; here they do.
         let shard = self.prng.below(2) as i32;
-        self.world.due.retain(|markers| markers.shard != shard);
-        let mut seen = self.world.resign(shard);
-        seen.extend(self.world.elect(shard));
-        seen
+        self.world.pending_markers.retain(|markers| markers.shard != shard);
+        let mut outputs = self.world.resign(shard);
+        outputs.extend(self.world.elect(shard));
+        outputs
     }
 
-    fn learn(&mut self, id: Option<Str>, seen: &[Output]) {
-        for seen in seen {
-            let Output::Reply(_, response) = seen else {
+    fn record_producers(&mut self, id: Option<Str>, outputs: &[Output]) {
+        for output in outputs {
+            let Output::Reply(_, response) = output else {
                 continue;
             };
             let producer = match &**response {
@@ -248,22 +248,22 @@ impl Run {
                 TxnResponse::EndTxn(r) if r.error_code == 0 => (r.producer_id, r.producer_epoch),
                 _ => continue,
             };
-            let all = self
+            let issued = self
                 .producers
                 .entry(id.clone().unwrap_or_default())
                 .or_default();
-            all.push(Producer {
+            issued.push(Producer {
                 id: producer.0,
                 epoch: producer.1,
             });
         }
     }
 
-    fn check(&mut self, seen: Vec<Output>) {
-        for seen in seen {
-            match seen {
+    fn check(&mut self, outputs: Vec<Output>) {
+        for output in outputs {
+            match output {
                 Output::Reply(token, response) => {
-                    let version = self.waiting.remove(&token);
+                    let version = self.in_flight.remove(&token);
                     encode(&response, version.expect("one answer to each request"));
                     self.responses += 1;
                 }
@@ -313,18 +313,18 @@ impl Run {
     }
 
     fn heal(&mut self) {
-        self.world.logs.refuse = None;
+        self.world.logs.append_error = None;
         for _ in 0..6 {
-            let seen = self.world.release();
-            self.check(seen);
-            let seen = self.world.pass(70_000);
-            self.check(seen);
-            let seen = self.world.write_markers();
-            self.check(seen);
+            let outputs = self.world.release();
+            self.check(outputs);
+            let outputs = self.world.advance(70_000);
+            self.check(outputs);
+            let outputs = self.world.write_markers();
+            self.check(outputs);
         }
-        assert!(self.waiting.is_empty(), "not answered: {:?}", self.waiting);
-        assert!(self.world.due.is_empty());
-        let (token, seen) = self.world.request(
+        assert!(self.in_flight.is_empty(), "not answered: {:?}", self.in_flight);
+        assert!(self.world.pending_markers.is_empty());
+        let (token, outputs) = self.world.request(
             2,
             ListTransactionsRequest {
                 duration_filter: -1,
@@ -332,9 +332,9 @@ impl Run {
             }
             .into(),
         );
-        self.waiting.insert(token, 2);
-        for seen in &seen {
-            if let Output::Reply(_, response) = seen
+        self.in_flight.insert(token, 2);
+        for output in &outputs {
+            if let Output::Reply(_, response) = output
                 && let TxnResponse::ListTransactions(r) = &**response
             {
                 let states: BTreeSet<&str> = r
@@ -343,12 +343,12 @@ impl Run {
                     .map(|t| t.transaction_state.as_str())
                     .collect();
                 for state in states {
-                    let state = State::of_name(state).expect("a state");
+                    let state = State::from_name(state).expect("a state");
                     assert!(state.may_expire(), "{state} at the end");
                 }
             }
         }
-        self.check(seen);
+        self.check(outputs);
     }
 }
 
@@ -391,7 +391,7 @@ fn random_scenarios_preserve_the_invariants() {
 
 #[test]
 fn arbitrary_log_content_does_not_cause_a_panic() {
-    let mut read = 0;
+    let mut log_count = 0;
     for_each_seed(100, |seed| {
         let mut prng = Prng::new(seed);
         let mut world = World::new(TxnConfig::default(), 1);
@@ -406,9 +406,9 @@ fn arbitrary_log_content_does_not_cause_a_panic() {
         world.request(5, init.into());
         world.resign(0);
         let log = world.logs.records.entry(0).or_default();
-        let good = log[0].clone();
+        let valid = log[0].clone();
         for offset in 1..5 {
-            let Payload::Data(mut record) = good.payload.clone() else {
+            let Payload::Data(mut record) = valid.payload.clone() else {
                 unreachable!("a record");
             };
             let mut value = record.value.take().expect("a value").to_vec();
@@ -417,16 +417,16 @@ fn arbitrary_log_content_does_not_cause_a_panic() {
             value.truncate(value.len() - prng.below(3) as usize);
             record.value = Some(value.into());
             log.push(LoadedRecord {
-                offset: good.offset + offset,
+                offset: valid.offset + offset,
                 producer_id: -1,
                 payload: Payload::Data(record),
             });
         }
         world.elect(0);
-        world.pass(100_000);
+        world.advance(100_000);
         world.write_markers();
         world.step(Event::Tick);
-        read += 1;
+        log_count += 1;
     });
-    println!("transactions: {read} logs with broken records");
+    println!("transactions: {log_count} logs with broken records");
 }

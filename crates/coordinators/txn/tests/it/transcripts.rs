@@ -21,11 +21,11 @@ use crate::world::{Output, TxnRequest, TxnResponse, World};
 #[test]
 fn transcripts() {
     check_each(".", || {
-        let mut player = TranscriptRunner {
+        let mut runner = TranscriptRunner {
             config: TxnConfig::default(),
             world: None,
         };
-        move |line: &str| player.run_line(line)
+        move |line: &str| runner.run_line(line)
     });
 }
 
@@ -43,7 +43,7 @@ impl TranscriptRunner {
 
     fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
-        let seen = match c.name() {
+        let outputs = match c.name() {
             "config" => {
                 self.configure(&c);
                 Vec::new()
@@ -52,24 +52,24 @@ impl TranscriptRunner {
             "resign" => self.world().resign(0),
             "tick" => {
                 let millis = c.millis(&c.word::<String>(0));
-                self.world().pass(millis)
+                self.world().advance(millis)
             }
             "hold" => {
-                self.world().logs.hold = true;
+                self.world().logs.hold_high_watermark = true;
                 Vec::new()
             }
             "release" => self.world().release(),
             "refuse" => {
                 let name: String = c.word(0);
                 let error = ErrorCode::ALL.iter().find(|e| e.name() == name);
-                self.world().logs.refuse = error.copied().filter(|e| !e.is_none());
+                self.world().logs.append_error = error.copied().filter(|e| !e.is_none());
                 Vec::new()
             }
             "written" => self.world().write_markers(),
             "ids" => {
                 match c.word::<String>(0).as_str() {
-                    "none" => self.world().cluster.use_up(),
-                    _ => self.world().cluster.grant(10),
+                    "none" => self.world().cluster.exhaust_ids(),
+                    _ => self.world().cluster.grant_ids(10),
                 }
                 Vec::new()
             }
@@ -81,22 +81,22 @@ impl TranscriptRunner {
                     .store(level, std::sync::atomic::Ordering::Relaxed);
                 Vec::new()
             }
-            "spin" => self.spin("x", c.word(0)),
-            "spin_id" => self.spin(&c.word::<String>(0), c.word(1)),
+            "spin" => self.init_until_epoch("x", c.word(0)),
+            "spin_id" => self.init_until_epoch(&c.word::<String>(0), c.word(1)),
             _ => {
                 let (version, request) = request(&c);
                 self.world().request(version, request).1
             }
         };
-        let lines: Vec<String> = seen.into_iter().map(print).collect();
+        let lines: Vec<String> = outputs.into_iter().map(print).collect();
         lines.join("\n")
     }
 
     /// Initializes producers until one has this epoch.
-    fn spin(&mut self, id: &str, epoch: i16) -> Vec<Output> {
+    fn init_until_epoch(&mut self, id: &str, epoch: i16) -> Vec<Output> {
         loop {
-            let mut seen = self.init_producer(id);
-            if let Some(Output::Reply(_, response)) = seen.pop()
+            let mut outputs = self.init_producer(id);
+            if let Some(Output::Reply(_, response)) = outputs.pop()
                 && let TxnResponse::InitProducerId(r) = &*response
                 && r.producer_epoch == epoch
             {
@@ -232,8 +232,8 @@ fn topics(c: &Command) -> Vec<AddPartitionsToTxnTopic> {
     topics
 }
 
-fn print(seen: Output) -> String {
-    match seen {
+fn print(output: Output) -> String {
+    match output {
         Output::Appended(record) => format!("write {}", record_text(&record)),
         Output::Refused(record) => format!("refused {}", record_text(&record)),
         Output::Loading(shard) => format!("load {shard}"),

@@ -40,11 +40,11 @@ pub struct FakeCluster {
 }
 
 impl FakeCluster {
-    pub fn grant(&self, count: i64) {
+    pub fn grant_ids(&self, count: i64) {
         self.ids_end.fetch_add(count, Ordering::Relaxed);
     }
 
-    pub fn use_up(&self) {
+    pub fn exhaust_ids(&self) {
         let next = self.next_id.load(Ordering::Relaxed);
         self.ids_end.store(next, Ordering::Relaxed);
     }
@@ -90,10 +90,10 @@ pub struct World {
     pub coordinator: TxnCoordinator<Token>,
     pub cluster: Arc<FakeCluster>,
     pub logs: FakeLogs,
-    pub due: Vec<Markers>,
+    pub pending_markers: Vec<Markers>,
     pub epoch: i32,
     now_ms: u64,
-    tokens: u64,
+    last_token: u64,
 }
 
 impl World {
@@ -114,10 +114,10 @@ impl World {
             coordinator: TxnCoordinator::new(shared, partitions, prng),
             cluster,
             logs: FakeLogs::default(),
-            due: Vec::new(),
+            pending_markers: Vec::new(),
             epoch: 4,
             now_ms: 1_000_000,
-            tokens: 0,
+            last_token: 0,
         }
     }
 
@@ -128,10 +128,10 @@ impl World {
     pub fn elect(&mut self, shard: i32) -> Vec<Output> {
         self.epoch += 1;
         let epoch = Epoch(self.epoch);
-        let mut seen = self.step(Event::Elected { shard, epoch });
+        let mut outputs = self.step(Event::Elected { shard, epoch });
         let events = self.logs.load(shard, epoch);
-        seen.extend(self.steps(events));
-        seen
+        outputs.extend(self.steps(events));
+        outputs
     }
 
     pub fn resign(&mut self, shard: i32) -> Vec<Output> {
@@ -139,8 +139,8 @@ impl World {
     }
 
     pub fn request(&mut self, version: i16, request: TxnRequest) -> (Token, Vec<Output>) {
-        self.tokens += 1;
-        let token = Token(self.tokens);
+        self.last_token += 1;
+        let token = Token(self.last_token);
         let context = RequestContext {
             api_version: version,
             client_id: Str::EMPTY,
@@ -149,25 +149,25 @@ impl World {
         };
         let now = self.now();
         request.dispatch(&mut self.coordinator, token, context, now);
-        (token, self.carry_out())
+        (token, self.run_effects())
     }
 
     /// Writes all pending markers.
     pub fn write_markers(&mut self) -> Vec<Output> {
-        let mut seen = Vec::new();
-        for markers in std::mem::take(&mut self.due) {
+        let mut outputs = Vec::new();
+        for markers in std::mem::take(&mut self.pending_markers) {
             let written = MarkersWritten::from(&markers);
             let now = self.now();
             self.coordinator.notify(markers.shard, written, now);
-            seen.extend(self.carry_out());
+            outputs.extend(self.run_effects());
         }
-        seen
+        outputs
     }
 
     pub fn step(&mut self, event: Event) -> Vec<Output> {
         let now = self.now();
         self.coordinator.step(event, now);
-        self.carry_out()
+        self.run_effects()
     }
 
     fn steps(&mut self, events: Vec<Event>) -> Vec<Output> {
@@ -178,19 +178,19 @@ impl World {
     }
 
     /// Advances the clock, stopping at each deadline.
-    pub fn pass(&mut self, millis: u64) -> Vec<Output> {
+    pub fn advance(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
-        let mut seen = Vec::new();
+        let mut outputs = Vec::new();
         loop {
             let deadline = self.coordinator.next_deadline().map(|at| at.as_millis());
             match deadline.filter(|at| *at <= end) {
                 Some(at) => self.now_ms = at.max(self.now_ms),
                 None => break,
             }
-            seen.extend(self.step(Event::Tick));
+            outputs.extend(self.step(Event::Tick));
         }
         self.now_ms = end;
-        seen
+        outputs
     }
 
     /// Advances the high watermark to the end of each log.
@@ -199,42 +199,42 @@ impl World {
         self.steps(events)
     }
 
-    fn carry_out(&mut self) -> Vec<Output> {
-        let mut seen = Vec::new();
+    fn run_effects(&mut self) -> Vec<Output> {
+        let mut outputs = Vec::new();
         let effects: Vec<_> = std::iter::from_fn(|| self.coordinator.poll()).collect();
         for effect in effects {
             match effect {
                 Effect::Task(markers) => {
-                    self.due.push(markers.clone());
-                    seen.push(Output::Markers(markers));
+                    self.pending_markers.push(markers.clone());
+                    outputs.push(Output::Markers(markers));
                 }
                 Effect::Respond { to, response } => {
-                    seen.push(Output::Reply(to, Box::new(response.into())));
+                    outputs.push(Output::Reply(to, Box::new(response.into())));
                 }
                 Effect::LargeResponse { .. } => unreachable!("it asks for none"),
-                Effect::Load { shard, .. } => seen.push(Output::Loading(shard)),
+                Effect::Load { shard, .. } => outputs.push(Output::Loading(shard)),
                 Effect::Append {
                     shard,
                     batch: Batch::Records(records),
                     ..
-                } => seen.extend(self.append(shard, records)),
+                } => outputs.extend(self.append(shard, records)),
                 Effect::Append { .. } | Effect::TransactionEnded { .. } => {
                     unreachable!("the coordinator's own records are in no transaction")
                 }
             }
         }
-        seen
+        outputs
     }
 
     fn append(&mut self, shard: i32, records: Vec<KeyValue>) -> Vec<Output> {
-        let seen_as = match self.logs.refuse {
+        let to_output = match self.logs.append_error {
             None => Output::Appended,
             Some(_) => Output::Refused,
         };
-        let mut seen: Vec<Output> = records.iter().cloned().map(seen_as).collect();
+        let mut outputs: Vec<Output> = records.iter().cloned().map(to_output).collect();
         let payloads = records.into_iter().map(Payload::Data).collect();
         let events = self.logs.append(shard, -1, payloads);
-        seen.extend(self.steps(events));
-        seen
+        outputs.extend(self.steps(events));
+        outputs
     }
 }

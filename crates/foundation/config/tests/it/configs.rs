@@ -40,8 +40,8 @@ fn name(word: &str) -> String {
 }
 
 impl Machine {
-    fn new(more: &str) -> Machine {
-        let words = NODE.split_whitespace().chain(more.split_whitespace());
+    fn new(extra: &str) -> Machine {
+        let words = NODE.split_whitespace().chain(extra.split_whitespace());
         let properties: Properties = words.map(|word| word.split_once('=').unwrap()).collect();
         let config = NodeConfig::from_properties(&properties).unwrap().0;
         Machine {
@@ -65,7 +65,7 @@ impl Machine {
             "create" => self.create(rest),
             "alter" | "replace" => match self.alter(verb, rest) {
                 Ok(output) => output,
-                Err(refused) => refused.to_string(),
+                Err(error) => error.to_string(),
             },
             "describe" => self.describe(rest),
             _ => panic!("{line}"),
@@ -84,19 +84,19 @@ impl Machine {
     fn create(&mut self, rest: &str) -> String {
         let mut words = rest.split_whitespace();
         let topic = words.next().unwrap().to_owned();
-        let given: Vec<_> = words.map(pair).collect();
-        match alter::check_new_topic(&self.context(), &topic, &given) {
+        let configured: Vec<_> = words.map(pair).collect();
+        match alter::check_new_topic(&self.context(), &topic, &configured) {
             Ok(configs) => {
-                let own = self.layers.effective_topic(&configs);
+                let entries = self.layers.effective_topic(&configs);
                 self.resources
                     .insert((ResourceType::Topic, topic), configs.clone());
-                let shown = |entry: &&ConfigEntry| {
+                let is_shown = |entry: &&ConfigEntry| {
                     configs.contains_key(&entry.name)
                         || entry.source != milena_config::ConfigSource::Default
                 };
-                own.iter().filter(shown).map(line).collect()
+                entries.iter().filter(is_shown).map(line).collect()
             }
-            Err(refused) => refused.to_string(),
+            Err(error) => error.to_string(),
         }
     }
 
@@ -154,22 +154,22 @@ impl Machine {
         let mut words = rest.split_whitespace();
         let (kind, name) = (kind(words.next().unwrap()), name(words.next().unwrap()));
         let requested: Vec<&str> = words.collect();
-        let own = self.configs(kind, &name);
+        let overrides = self.configs(kind, &name);
         let entries = match kind {
-            ResourceType::Topic => self.layers.describe_topic(&own),
-            ResourceType::Group => self.layers.describe_group(&own).unwrap(),
-            ResourceType::ClientMetrics => self.layers.describe_client_metrics(&own).unwrap(),
+            ResourceType::Topic => self.layers.describe_topic(&overrides),
+            ResourceType::Group => self.layers.describe_group(&overrides).unwrap(),
+            ResourceType::ClientMetrics => self.layers.describe_client_metrics(&overrides).unwrap(),
             _ if name.is_empty() => self.layers.describe_broker_defaults(),
             _ => self.layers.describe_broker(),
         };
-        let shown = |entry: &&ConfigEntry| {
+        let is_shown = |entry: &&ConfigEntry| {
             if requested.is_empty() {
                 entry.source != milena_config::ConfigSource::Default
             } else {
                 requested.contains(&entry.name.as_str())
             }
         };
-        entries.iter().filter(shown).map(line).collect()
+        entries.iter().filter(is_shown).map(line).collect()
     }
 }
 

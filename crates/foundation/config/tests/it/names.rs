@@ -31,37 +31,37 @@ const READS: [(&str, &[Type]); 11] = [
 #[test]
 fn every_name_in_the_code_is_a_key_of_its_type() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let (mut read, mut wrong) = (0, Vec::new());
+    let (mut read, mut invalid) = (0, Vec::new());
     for reader in READERS {
         each_source(&crates.join(reader).join("src"), &mut |text| {
-            for (how, types) in READS {
-                for key in names(text, how) {
+            for (accessor, types) in READS {
+                for key in names(text, accessor) {
                     read += 1;
                     if !is_key(key, types) {
-                        wrong.push(format!("{reader}: {how}({key})"));
+                        invalid.push(format!("{reader}: {accessor}({key})"));
                     }
                 }
             }
         });
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(invalid.is_empty(), "{invalid:#?}");
     assert!(read > 150, "only {read} are found");
 }
 
-fn each_source(dir: &Path, look: &mut impl FnMut(&str)) {
+fn each_source(dir: &Path, visit: &mut impl FnMut(&str)) {
     for entry in dir.read_dir().unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            each_source(&path, look)
+            each_source(&path, visit)
         } else {
-            look(&std::fs::read_to_string(&path).unwrap())
+            visit(&std::fs::read_to_string(&path).unwrap())
         }
     }
 }
 
 /// The names that are read so, where they stand in the call.
-fn names<'a>(text: &'a str, how: &str) -> impl Iterator<Item = &'a str> {
-    let calls = text.split(&format!(".{how}(")).skip(1).collect::<Vec<_>>();
+fn names<'a>(text: &'a str, accessor: &str) -> impl Iterator<Item = &'a str> {
+    let calls = text.split(&format!(".{accessor}(")).skip(1).collect::<Vec<_>>();
     let name = |call: &'a str| Some(call.trim_start().strip_prefix('"')?.split_once('"')?.0);
     calls.into_iter().filter_map(name)
 }

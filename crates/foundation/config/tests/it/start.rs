@@ -43,9 +43,9 @@ fn transcripts_of_node_configurations_hold() {
     check("start.txt", outcome);
 }
 
-fn node(more: &str) -> NodeConfig {
+fn node(extra: &str) -> NodeConfig {
     let text = format!(
-        "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.voters=2@c:9093\n{more}"
+        "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.voters=2@c:9093\n{extra}"
     );
     let properties = Properties::parse(text.as_bytes()).unwrap();
     NodeConfig::from_properties(&properties).unwrap().0
@@ -62,7 +62,7 @@ fn the_values_of_a_listener_are_trimmed() {
 
 #[test]
 fn a_listener_without_a_trust_store_uses_that_of_java() {
-    let system = SystemProperties::of_options("-Djavax.net.ssl.trustStore=/java");
+    let system = SystemProperties::from_options("-Djavax.net.ssl.trustStore=/java");
     let config =
         node("listener.name.a.ssl.truststore.location=/own").with_system_properties(system);
     let location = |listener| config.at_listener(listener, "ssl.truststore.location");

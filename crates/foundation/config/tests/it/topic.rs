@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use milena_config::{CompressionType, NodeConfig, Properties, TopicSettings};
 
-fn node(more: &[(&str, &str)]) -> NodeConfig {
+fn node(extra: &[(&str, &str)]) -> NodeConfig {
     let mut properties = Properties::from_iter([
         ("process.roles", "broker,controller"),
         ("node.id", "1"),
@@ -13,13 +13,13 @@ fn node(more: &[(&str, &str)]) -> NodeConfig {
         ),
         ("controller.quorum.voters", "1@localhost:9093"),
     ]);
-    for (key, value) in more {
+    for (key, value) in extra {
         properties.set(*key, *value);
     }
     NodeConfig::from_properties(&properties).unwrap().0
 }
 
-fn own(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+fn overrides(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs
         .iter()
         .map(|(key, value)| (key.to_string(), value.to_string()))
@@ -73,7 +73,7 @@ fn values_of_a_topic_replace_those_of_the_broker() {
     let config = node(&[("log.retention.ms", "1000")]);
     let settings = TopicSettings::resolve(
         &config,
-        &own(&[
+        &overrides(&[
             ("retention.ms", "-1"),
             ("cleanup.policy", "compact"),
             ("segment.ms", "9000"),
@@ -90,13 +90,13 @@ fn values_of_a_topic_replace_those_of_the_broker() {
 #[test]
 fn invalid_topic_values_are_errors_or_ignored() {
     let config = node(&[]);
-    let bad = own(&[("retention.ms", "soon"), ("segment.bytes", "2097152")]);
+    let bad = overrides(&[("retention.ms", "soon"), ("segment.bytes", "2097152")]);
     assert_eq!(
         TopicSettings::resolve(&config, &bad).unwrap_err().0,
         "Invalid value soon for configuration retention.ms: Not a number of type LONG"
     );
-    let (settings, refused) = TopicSettings::resolve_lenient(&config, &bad);
-    assert_eq!(refused.len(), 1);
+    let (settings, errors) = TopicSettings::resolve_lenient(&config, &bad);
+    assert_eq!(errors.len(), 1);
     assert_eq!(
         (settings.retention_ms, settings.segment_bytes),
         (Some(604_800_000), 2_097_152)

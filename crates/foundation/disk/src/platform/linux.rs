@@ -54,10 +54,10 @@ pub fn file_system(path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
     Ok(Some(Arc::new(LinuxFileSystem { dir, path })))
 }
 
-fn is_at_least(release: &str, least: (u32, u32)) -> bool {
+fn is_at_least(release: &str, min: (u32, u32)) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse);
     match (numbers.next(), numbers.next()) {
-        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= least,
+        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= min,
         _ => false,
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Content {
 }
 
 impl Content {
-    pub fn pages_held(&self) -> u64 {
+    pub fn page_count(&self) -> u64 {
         self.pages.len() as u64
     }
 
@@ -33,29 +33,29 @@ impl Content {
 
     pub fn read(&self, buf: &mut [u8], position: u64) -> usize {
         let length = (buf.len() as u64).min(self.len.saturating_sub(position));
-        let mut done = 0;
-        while done < length {
-            let (page, at, count) = piece(position + done, length - done);
-            let into = &mut buf[done as usize..][..count];
+        let mut copied = 0;
+        while copied < length {
+            let (page, at, count) = piece(position + copied, length - copied);
+            let target = &mut buf[copied as usize..][..count];
             match self.pages.get(&page) {
-                Some(bytes) => into.copy_from_slice(&bytes[at..at + count]),
-                None => into.fill(0),
+                Some(bytes) => target.copy_from_slice(&bytes[at..at + count]),
+                None => target.fill(0),
             }
-            done += count as u64;
+            copied += count as u64;
         }
         length as usize
     }
 
     fn write(&mut self, bytes: &[u8], position: u64) {
-        let mut done = 0;
-        while done < bytes.len() as u64 {
-            let (page, at, count) = piece(position + done, bytes.len() as u64 - done);
-            let held = self
+        let mut copied = 0;
+        while copied < bytes.len() as u64 {
+            let (page, at, count) = piece(position + copied, bytes.len() as u64 - copied);
+            let stored = self
                 .pages
                 .entry(page)
                 .or_insert_with(|| Arc::new([0; PAGE as usize]));
-            Arc::make_mut(held)[at..at + count].copy_from_slice(&bytes[done as usize..][..count]);
-            done += count as u64;
+            Arc::make_mut(stored)[at..at + count].copy_from_slice(&bytes[copied as usize..][..count]);
+            copied += count as u64;
         }
         self.len = self.len.max(position + bytes.len() as u64);
     }
@@ -130,7 +130,7 @@ fn pages_of(position: u64, len: u64) -> std::ops::Range<u64> {
 pub(super) struct SurvivalChance(pub u64);
 
 impl SurvivalChance {
-    pub fn one(self, prng: &mut Prng) -> bool {
+    pub fn survives(self, prng: &mut Prng) -> bool {
         prng.chance(self.0, 4)
     }
 }
@@ -138,7 +138,7 @@ impl SurvivalChance {
 /// A file: its current content, and the content on the disk.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SimFileData {
-    pub now: Content,
+    pub current: Content,
     durable: Content,
     /// Pages that have changed since they were last written to the disk.
     dirty: BTreeSet<u64>,
@@ -156,16 +156,16 @@ impl SimFileData {
         if bytes.is_empty() {
             return;
         }
-        self.now.write(bytes, position);
+        self.current.write(bytes, position);
         self.dirty.extend(pages_of(position, bytes.len() as u64));
     }
 
     pub fn set_len(&mut self, len: u64) {
-        if len < self.now.len {
-            self.truncated_to = Some(self.truncated_to.map_or(len, |least| least.min(len)));
+        if len < self.current.len {
+            self.truncated_to = Some(self.truncated_to.map_or(len, |min| min.min(len)));
             self.dirty.split_off(&len.div_ceil(PAGE));
         }
-        self.now.set_len(len);
+        self.current.set_len(len);
         self.dirty.insert(len / PAGE);
         self.dirty.split_off(&len.div_ceil(PAGE));
     }
@@ -173,14 +173,14 @@ impl SimFileData {
     pub fn sync(&mut self) {
         self.write_truncation();
         for page in std::mem::take(&mut self.dirty) {
-            self.durable.take_page(&self.now, page, None);
+            self.durable.take_page(&self.current, page, None);
             self.never_written.remove(&page);
         }
-        self.durable.set_len(self.now.len);
+        self.durable.set_len(self.current.len);
     }
 
     /// Simulates a failed sync: dirty pages are marked clean without being written.
-    pub fn sync_fails(&mut self) {
+    pub fn fail_sync(&mut self) {
         self.never_written.append(&mut self.dirty);
     }
 
@@ -189,47 +189,47 @@ impl SimFileData {
         self.write_truncation();
         for page in self.dirty.clone() {
             if prng.chance(1, 2) {
-                self.durable.take_page(&self.now, page, None);
-                let end = self.now.len.min((page + 1) * PAGE);
+                self.durable.take_page(&self.current, page, None);
+                let end = self.current.len.min((page + 1) * PAGE);
                 self.durable.len = self.durable.len.max(end);
                 self.dirty.remove(&page);
             }
         }
     }
 
-    pub fn power_cut(&mut self, keep: SurvivalChance, prng: &mut Prng) {
+    pub fn power_cut(&mut self, survival: SurvivalChance, prng: &mut Prng) {
         self.never_written.append(&mut self.dirty);
         let unsynced = std::mem::take(&mut self.never_written);
         let cut = self.truncated_to.take();
-        let cut_is_lost = cut.is_some() && !keep.one(prng);
+        let cut_is_lost = cut.is_some() && !survival.survives(prng);
         if let (Some(len), false) = (cut, cut_is_lost) {
             self.durable.set_len(self.durable.len.min(len));
         }
         let bound = cut.filter(|_| cut_is_lost).map(|len| len / PAGE);
-        let mut kept_end = 0;
+        let mut surviving_end = 0;
         for page in unsynced {
             let possible = bound.is_none_or(|bound| page < bound);
-            if possible && keep.one(prng) {
+            if possible && survival.survives(prng) {
                 let torn = prng.chance(1, 4);
-                let new = &self.now;
+                let new = &self.current;
                 self.durable
                     .take_page(new, page, torn.then_some(&mut *prng));
-                kept_end = (page + 1) * PAGE;
+                surviving_end = (page + 1) * PAGE;
             }
         }
         let old = self.durable.len;
         let len = if cut_is_lost {
             old
         } else {
-            length_left(old, self.now.len, kept_end, keep, prng)
+            surviving_length(old, self.current.len, surviving_end, survival, prng)
         };
         self.durable.set_len(len);
-        self.now = self.durable.clone();
+        self.current = self.durable.clone();
     }
 
     /// Changes a bit on the disk and in the page cache.
     pub fn flip_bit(&mut self, position: u64, bit: u8) {
-        self.now.flip_bit(position, bit);
+        self.current.flip_bit(position, bit);
         self.durable.flip_bit(position, bit);
     }
 
@@ -242,17 +242,17 @@ impl SimFileData {
 
 /// The size after a power cut, for a file that has grown from `old` to `new` without a sync. If it is larger than the
 /// surviving content, the rest is zeros, as on a file system whose journal does not order data.
-fn length_left(old: u64, new: u64, kept_end: u64, keep: SurvivalChance, prng: &mut Prng) -> u64 {
-    if new <= old || keep.0 == 0 {
+fn surviving_length(old: u64, new: u64, surviving_end: u64, survival: SurvivalChance, prng: &mut Prng) -> u64 {
+    if new <= old || survival.0 == 0 {
         return old;
     }
-    if keep.0 == 4 {
+    if survival.0 == 4 {
         return new;
     }
     match prng.below(4) {
         0 => old,
         1 => new,
-        2 => kept_end.clamp(old, new),
+        2 => surviving_end.clamp(old, new),
         _ => old + prng.below(new - old + 1),
     }
 }

@@ -6,7 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::state::{MachineState, Completion, at, powerless};
+use super::state::{MachineState, Completion, with_context, stopped_error};
 use crate::{Advice, DirLock, File, FileSystem, Op};
 
 /// After this many calls, on average, the kernel writes some pages to the disk without a sync.
@@ -33,7 +33,7 @@ impl SimFile {
         if state.boot == self.boot {
             Ok(state)
         } else {
-            Err(powerless())
+            Err(stopped_error())
         }
     }
 
@@ -47,21 +47,21 @@ impl SimFile {
 
     fn read(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.state()?;
-        state.look(Op::Read, &self.path)?;
-        Ok(state.tree.file(self.id)?.now.read(buf, position))
+        state.begin_read(Op::Read, &self.path)?;
+        Ok(state.tree.file(self.id)?.current.read(buf, position))
     }
 
     fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let mut state = self.state_for_writing()?;
-        let result = state.change(Op::Write, &self.path)?;
+        let result = state.begin_mutation(Op::Write, &self.path)?;
         state.digest.word(position);
         state.digest.bytes(bytes);
-        let length = match result.done {
+        let length = match result.completion {
             Completion::Nothing => 0,
             Completion::Part => state.prng.below(bytes.len() as u64 + 1),
             Completion::All => bytes.len() as u64,
         };
-        let fits = state.fitting(self.id, position, length)?;
+        let fits = state.bytes_that_fit(self.id, position, length)?;
         let (now, mut prng) = (state.now, state.prng.fork());
         let file = state.tree.file_mut(self.id)?;
         file.write(&bytes[..fits as usize], position);
@@ -76,10 +76,10 @@ impl SimFile {
         }
     }
 
-    fn cut(&self, len: u64) -> io::Result<()> {
+    fn resize(&self, len: u64) -> io::Result<()> {
         let mut state = self.state_for_writing()?;
         state.digest.word(len);
-        state.change_whole(Op::SetLen, &self.path, |state| {
+        state.mutate_atomically(Op::SetLen, &self.path, |state| {
             let (now, mut prng) = (state.now, state.prng.fork());
             let file = state.tree.file_mut(self.id)?;
             file.set_len(len);
@@ -93,16 +93,16 @@ impl SimFile {
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.state()?;
-        let result = state.change(Op::Sync, &self.path)?;
+        let result = state.begin_mutation(Op::Sync, &self.path)?;
         let (lies, mut prng) = (state.sync_lies, state.prng.fork());
         let stopped = state.crashed.is_some();
-        state.failures += u64::from(result.done == Completion::Part);
+        state.failures += u64::from(result.completion == Completion::Part);
         let file = state.tree.file_mut(self.id)?;
-        match result.done {
+        match result.completion {
             _ if lies => {}
             Completion::All => file.sync(),
             Completion::Part if stopped => file.write_back_some(&mut prng),
-            Completion::Part => file.sync_fails(),
+            Completion::Part => file.fail_sync(),
             Completion::Nothing => {}
         }
         result.error.map_or(Ok(()), Err)
@@ -110,35 +110,35 @@ impl SimFile {
 
     fn length(&self) -> io::Result<u64> {
         let mut state = self.state()?;
-        state.look(Op::Len, &self.path)?;
-        Ok(state.tree.file(self.id)?.now.len)
+        state.begin_read(Op::Len, &self.path)?;
+        Ok(state.tree.file(self.id)?.current.len)
     }
 }
 
 impl File for SimFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.read(buf, position).map_err(at(Op::Read, &self.path))
+        self.read(buf, position).map_err(with_context(Op::Read, &self.path))
     }
 
     fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         if self.read_at(buf, position)? == buf.len() {
             Ok(())
         } else {
-            Err(at(Op::Read, &self.path)(ErrorKind::UnexpectedEof.into()))
+            Err(with_context(Op::Read, &self.path)(ErrorKind::UnexpectedEof.into()))
         }
     }
 
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         self.write(&parts.concat(), position)
-            .map_err(at(Op::Write, &self.path))
+            .map_err(with_context(Op::Write, &self.path))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.cut(len).map_err(at(Op::SetLen, &self.path))
+        self.resize(len).map_err(with_context(Op::SetLen, &self.path))
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.length().map_err(at(Op::Len, &self.path))
+        self.length().map_err(with_context(Op::Len, &self.path))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -146,7 +146,7 @@ impl File for SimFile {
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.sync().map_err(at(Op::Sync, &self.path))
+        self.sync().map_err(with_context(Op::Sync, &self.path))
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -187,14 +187,14 @@ impl SimFileSystem {
     fn sync_all(&self) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.boot != self.boot {
-            return Err(powerless());
+            return Err(stopped_error());
         }
-        let result = state.change(Op::SyncAll, &self.path)?;
+        let result = state.begin_mutation(Op::SyncAll, &self.path)?;
         let (lies, stopped) = (state.sync_lies, state.crashed.is_some());
-        match result.done {
+        match result.completion {
             _ if lies => {}
             Completion::All => state.tree.sync_all(),
-            Completion::Part if !stopped => state.tree.sync_all_fails(),
+            Completion::Part if !stopped => state.tree.fail_sync_all(),
             // The next power cut decides what was written.
             Completion::Part | Completion::Nothing => {}
         }
@@ -208,7 +208,7 @@ impl SimFileSystem {
 
 impl FileSystem for SimFileSystem {
     fn sync(&self) -> io::Result<()> {
-        self.sync_all().map_err(at(Op::SyncAll, &self.path))
+        self.sync_all().map_err(with_context(Op::SyncAll, &self.path))
     }
 }
 

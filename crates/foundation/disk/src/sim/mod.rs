@@ -20,7 +20,7 @@ use milena_base::Timestamp;
 use crate::{DirEntry, DirLock, Disk, File, FileSystem, Op, OpenFiles, OpenMode, Space, Stat};
 use content::SurvivalChance;
 use file::{SimFile, SimLock, SimFileSystem};
-use state::{MachineState, Completion, PlannedFault, at};
+use state::{MachineState, Completion, PlannedFault, with_context};
 
 /// The space of a disk without a quota.
 const SPACE_WITHOUT_QUOTA: u64 = 1 << 40;
@@ -179,7 +179,7 @@ impl SimDisk {
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut state = self.state();
-        let (id, boot) = open_node(&mut state, path, mode).map_err(at(Op::Open, path))?;
+        let (id, boot) = open_node(&mut state, path, mode).map_err(with_context(Op::Open, path))?;
         *state.open.entry(id).or_default() += 1;
         drop(state);
         Ok(Arc::new(SimFile {
@@ -194,40 +194,40 @@ impl Disk for SimDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let renamed = self
             .state()
-            .change_whole(Op::Rename, from, |state| state.tree.rename(from, to));
-        renamed.map_err(at(Op::Rename, from))
+            .mutate_atomically(Op::Rename, from, |state| state.tree.rename(from, to));
+        renamed.map_err(with_context(Op::Rename, from))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        let removed = state.change_whole(Op::RemoveFile, path, |state| {
+        let removed = state.mutate_atomically(Op::RemoveFile, path, |state| {
             let id = state.tree.find(path)?;
             state.tree.file(id)?;
             state.tree.unlink(path)
         });
-        removed.map_err(at(Op::RemoveFile, path))
+        removed.map_err(with_context(Op::RemoveFile, path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        remove_tree(&mut self.state(), path).map_err(at(Op::RemoveDir, path))
+        remove_tree(&mut self.state(), path).map_err(with_context(Op::RemoveDir, path))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        make_dirs(&mut self.state(), path).map_err(at(Op::CreateDir, path))
+        make_dirs(&mut self.state(), path).map_err(with_context(Op::CreateDir, path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        let synced = state.change_whole(Op::SyncDir, path, |state| state.tree.sync_dir(path));
-        synced.map_err(at(Op::SyncDir, path))
+        let synced = state.mutate_atomically(Op::SyncDir, path, |state| state.tree.sync_dir(path));
+        synced.map_err(with_context(Op::SyncDir, path))
     }
 
     fn file_system(&self, path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
         let mut state = self.state();
-        let looked = state.look(Op::Open, path);
-        looked
+        let checked = state.begin_read(Op::Open, path);
+        checked
             .and_then(|()| state.tree.find(path))
-            .map_err(at(Op::Open, path))?;
+            .map_err(with_context(Op::Open, path))?;
         Ok(Some(Arc::new(SimFileSystem {
             boot: state.boot,
             failures: state.failures,
@@ -242,59 +242,59 @@ impl Disk for SimDisk {
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut state = self.state();
-        let looked = state.look(Op::List, path);
-        looked
+        let checked = state.begin_read(Op::List, path);
+        checked
             .and_then(|()| state.tree.list(path))
-            .map_err(at(Op::List, path))
+            .map_err(with_context(Op::List, path))
     }
 
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>> {
         let mut state = self.state();
-        state.look(Op::Stat, path).map_err(at(Op::Stat, path))?;
+        state.begin_read(Op::Stat, path).map_err(with_context(Op::Stat, path))?;
         let id = match state.tree.find(path) {
             Ok(id) => id,
             Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(e) => return Err(at(Op::Stat, path)(e)),
+            Err(e) => return Err(with_context(Op::Stat, path)(e)),
         };
         let file = state.tree.file(id).ok();
         Ok(Some(Stat {
             is_dir: file.is_none(),
-            len: file.map_or(0, |file| file.now.len),
+            len: file.map_or(0, |file| file.current.len),
             modified: file.map_or(state.now, |file| file.modified),
         }))
     }
 
     fn set_read_only(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        let done = state.change_whole(Op::SetReadOnly, path, |state| {
+        let result = state.mutate_atomically(Op::SetReadOnly, path, |state| {
             let id = state.tree.find(path)?;
             state.tree.file_mut(id)?.read_only = true;
             Ok(())
         });
-        done.map_err(at(Op::SetReadOnly, path))
+        result.map_err(with_context(Op::SetReadOnly, path))
     }
 
     /// The simulated machine has only one user.
-    fn keep_private(&self, _: &Path) -> io::Result<()> {
+    fn make_private(&self, _: &Path) -> io::Result<()> {
         Ok(())
     }
 
     fn set_modified(&self, path: &Path, time: Timestamp) -> io::Result<()> {
         let mut state = self.state();
-        let done = state.change_whole(Op::SetModified, path, |state| {
+        let result = state.mutate_atomically(Op::SetModified, path, |state| {
             let id = state.tree.find(path)?;
             state.tree.file_mut(id)?.modified = time;
             Ok(())
         });
-        done.map_err(at(Op::SetModified, path))
+        result.map_err(with_context(Op::SetModified, path))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         let mut state = self.state();
-        let looked = state.look(Op::Space, path);
-        looked
+        let checked = state.begin_read(Op::Space, path);
+        checked
             .and_then(|()| state.tree.find(path))
-            .map_err(at(Op::Space, path))?;
+            .map_err(with_context(Op::Space, path))?;
         let total = state.quota.unwrap_or(SPACE_WITHOUT_QUOTA);
         let used = state.tree.used(&state.open_nodes());
         let free = total.saturating_sub(used);
@@ -303,7 +303,7 @@ impl Disk for SimDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
         let mut state = self.state();
-        let id = lock_node(&mut state, path).map_err(at(Op::Lock, path))?;
+        let id = lock_node(&mut state, path).map_err(with_context(Op::Lock, path))?;
         let boot = state.boot;
         drop(state);
         let state = self.state.clone();
@@ -315,11 +315,11 @@ fn open_node(state: &mut MachineState, path: &Path, mode: OpenMode) -> io::Resul
     let boot = state.boot;
     match (state.tree.find(path), mode) {
         (Ok(_), OpenMode::CreateNew) => {
-            state.look(Op::Open, path)?;
+            state.begin_read(Op::Open, path)?;
             Err(ErrorKind::AlreadyExists.into())
         }
         (Ok(id), _) => {
-            state.look(Op::Open, path)?;
+            state.begin_read(Op::Open, path)?;
             let read_only = state.tree.file(id)?.read_only;
             if read_only && mode != OpenMode::Read {
                 Err(ErrorKind::PermissionDenied.into())
@@ -328,15 +328,15 @@ fn open_node(state: &mut MachineState, path: &Path, mode: OpenMode) -> io::Resul
             }
         }
         (Err(e), OpenMode::Create | OpenMode::CreateNew) if e.kind() == ErrorKind::NotFound => {
-            let mut made = None;
-            state.change_whole(Op::Open, path, |state| {
-                made = Some(state.tree.add_file(path, state.now)?);
+            let mut created = None;
+            state.mutate_atomically(Op::Open, path, |state| {
+                created = Some(state.tree.add_file(path, state.now)?);
                 Ok(())
             })?;
-            made.map(|id| (id, boot)).ok_or_else(state::powerless)
+            created.map(|id| (id, boot)).ok_or_else(state::stopped_error)
         }
         (Err(e), _) => {
-            state.look(Op::Open, path)?;
+            state.begin_read(Op::Open, path)?;
             Err(e)
         }
     }
@@ -344,14 +344,14 @@ fn open_node(state: &mut MachineState, path: &Path, mode: OpenMode) -> io::Resul
 
 fn make_dirs(state: &mut MachineState, path: &Path) -> io::Result<()> {
     match state.tree.find(path) {
-        Ok(id) if state.tree.is_dir(id) => return state.look(Op::CreateDir, path),
+        Ok(id) if state.tree.is_dir(id) => return state.begin_read(Op::CreateDir, path),
         Ok(_) => return Err(ErrorKind::AlreadyExists.into()),
         Err(_) => {}
     }
     if let Some(parent) = path.parent() {
         make_dirs(state, parent)?;
     }
-    state.change_whole(Op::CreateDir, path, |state| {
+    state.mutate_atomically(Op::CreateDir, path, |state| {
         state.tree.add_dir(path).map(|_| ())
     })
 }
@@ -363,21 +363,21 @@ fn remove_tree(state: &mut MachineState, path: &Path) -> io::Result<()> {
         if entry.is_dir {
             remove_tree(state, &path)?
         } else {
-            state.change_whole(Op::RemoveDir, &path, |state| state.tree.unlink(&path))?
+            state.mutate_atomically(Op::RemoveDir, &path, |state| state.tree.unlink(&path))?
         }
     }
-    state.change_whole(Op::RemoveDir, path, |state| state.tree.unlink(path))
+    state.mutate_atomically(Op::RemoveDir, path, |state| state.tree.unlink(path))
 }
 
 fn lock_node(state: &mut MachineState, path: &Path) -> io::Result<u64> {
     let id = match state.tree.find(path) {
         Ok(id) => {
-            state.look(Op::Lock, path)?;
+            state.begin_read(Op::Lock, path)?;
             id
         }
         Err(_) => {
-            let result = state.change(Op::Lock, path)?;
-            if let (Completion::Nothing | Completion::Part, Some(error)) = (result.done, result.error) {
+            let result = state.begin_mutation(Op::Lock, path)?;
+            if let (Completion::Nothing | Completion::Part, Some(error)) = (result.completion, result.error) {
                 return Err(error);
             }
             state.tree.add_file(path, state.now)?

@@ -20,13 +20,13 @@ pub(super) enum Completion {
 
 /// The outcome of an operation: how much of it is applied, and what is returned to the caller.
 pub(super) struct CallResult {
-    pub done: Completion,
+    pub completion: Completion,
     pub error: Option<io::Error>,
 }
 
 impl CallResult {
     const SUCCESS: CallResult = CallResult {
-        done: Completion::All,
+        completion: Completion::All,
         error: None,
     };
 }
@@ -85,7 +85,7 @@ impl MachineState {
     }
 
     /// Counts a call that changes nothing.
-    pub fn look(&mut self, op: Op, path: &Path) -> io::Result<()> {
+    pub fn begin_read(&mut self, op: Op, path: &Path) -> io::Result<()> {
         self.check_power()?;
         *self.calls.entry(op).or_default() += 1;
         match self.due_fault(op, path) {
@@ -95,7 +95,7 @@ impl MachineState {
     }
 
     /// Counts a mutating call and determines its outcome.
-    pub fn change(&mut self, op: Op, path: &Path) -> io::Result<CallResult> {
+    pub fn begin_mutation(&mut self, op: Op, path: &Path) -> io::Result<CallResult> {
         self.check_power()?;
         *self.calls.entry(op).or_default() += 1;
         self.mutations += 1;
@@ -104,17 +104,17 @@ impl MachineState {
         if self.crash_at == Some(self.mutations) {
             self.crash_at = None;
             self.crashed = Some(format!("{op:?} {}", path.display()));
-            let done = match self.prng.below(3) {
+            let completion = match self.prng.below(3) {
                 0 => Completion::Nothing,
                 1 => Completion::Part,
                 _ => Completion::All,
             };
-            let error = Some(powerless());
-            return Ok(CallResult { done, error });
+            let error = Some(stopped_error());
+            return Ok(CallResult { completion, error });
         }
         Ok(match self.due_fault(op, path) {
             Some(kind) => CallResult {
-                done: Completion::Part,
+                completion: Completion::Part,
                 error: Some(injected(kind)),
             },
             None => CallResult::SUCCESS,
@@ -122,22 +122,22 @@ impl MachineState {
     }
 
     /// Counts an atomic mutation.
-    pub fn change_whole(
+    pub fn mutate_atomically(
         &mut self,
         op: Op,
         path: &Path,
-        act: impl FnOnce(&mut MachineState) -> io::Result<()>,
+        apply: impl FnOnce(&mut MachineState) -> io::Result<()>,
     ) -> io::Result<()> {
-        let result = self.change(op, path)?;
-        if result.done == Completion::All {
-            act(self)?;
+        let result = self.begin_mutation(op, path)?;
+        if result.completion == Completion::All {
+            apply(self)?;
         }
         result.error.map_or(Ok(()), Err)
     }
 
     fn check_power(&self) -> io::Result<()> {
         match self.crashed {
-            Some(_) => Err(powerless()),
+            Some(_) => Err(stopped_error()),
             None => Ok(()),
         }
     }
@@ -171,11 +171,11 @@ impl MachineState {
     }
 
     /// How many of `len` bytes at `position` still fit into the quota.
-    pub fn fitting(&self, id: NodeId, position: u64, len: u64) -> io::Result<u64> {
+    pub fn bytes_that_fit(&self, id: NodeId, position: u64, len: u64) -> io::Result<u64> {
         if self.quota.is_none() {
             return Ok(len);
         }
-        let content = &self.tree.file(id)?.now;
+        let content = &self.tree.file(id)?.current;
         let free_pages = self.free() / super::content::PAGE;
         let mut fits = len;
         while content.pages_missing(position, fits) > free_pages {
@@ -211,7 +211,7 @@ impl MachineState {
     }
 }
 
-pub(super) fn powerless() -> io::Error {
+pub(super) fn stopped_error() -> io::Error {
     io::Error::other("the simulated machine has stopped")
 }
 
@@ -219,6 +219,6 @@ fn injected(kind: ErrorKind) -> io::Error {
     io::Error::new(kind, "injected fault")
 }
 
-pub(super) fn at<'a>(op: Op, path: &'a Path) -> impl Fn(io::Error) -> io::Error + 'a {
+pub(super) fn with_context<'a>(op: Op, path: &'a Path) -> impl Fn(io::Error) -> io::Error + 'a {
     move |source| DiskError::wrap(op, path, source)
 }

@@ -20,7 +20,7 @@ enum Node {
 
 #[derive(Clone, Debug, Default)]
 struct SimDir {
-    now: BTreeMap<String, NodeId>,
+    current: BTreeMap<String, NodeId>,
     durable: BTreeMap<String, NodeId>,
 }
 
@@ -62,7 +62,7 @@ impl Tree {
     pub fn find(&self, path: &Path) -> io::Result<NodeId> {
         let mut at = ROOT;
         for name in names(path)? {
-            at = *self.dir(at)?.now.get(name).ok_or(ErrorKind::NotFound)?;
+            at = *self.dir(at)?.current.get(name).ok_or(ErrorKind::NotFound)?;
         }
         Ok(at)
     }
@@ -72,7 +72,7 @@ impl Tree {
         let (name, dirs) = all.split_last().ok_or(ErrorKind::InvalidInput)?;
         let mut at = ROOT;
         for dir in dirs {
-            at = *self.dir(at)?.now.get(*dir).ok_or(ErrorKind::NotFound)?;
+            at = *self.dir(at)?.current.get(*dir).ok_or(ErrorKind::NotFound)?;
         }
         self.dir(at)?;
         Ok((at, name))
@@ -112,13 +112,13 @@ impl Tree {
 
     fn add(&mut self, node: Node, path: &Path) -> io::Result<NodeId> {
         let (parent, name) = self.parent_of(path)?;
-        if self.dir(parent)?.now.contains_key(name) {
+        if self.dir(parent)?.current.contains_key(name) {
             return Err(ErrorKind::AlreadyExists.into());
         }
         let id = self.next;
         self.next += 1;
         self.nodes.insert(id, node);
-        self.dir_mut(parent).now.insert(name.to_string(), id);
+        self.dir_mut(parent).current.insert(name.to_string(), id);
         self.changes
             .push(NameChange::Link(parent, name.to_string(), id));
         Ok(id)
@@ -145,18 +145,18 @@ impl Tree {
                 Err(ErrorKind::InvalidInput.into())
             };
         }
-        if let Some(&replaced) = self.dir(target)?.now.get(new_name) {
+        if let Some(&replaced) = self.dir(target)?.current.get(new_name) {
             match (self.is_dir(id), self.is_dir(replaced)) {
                 (true, false) => return Err(ErrorKind::NotADirectory.into()),
                 (false, true) => return Err(ErrorKind::IsADirectory.into()),
-                (true, true) if !self.dir(replaced)?.now.is_empty() => {
+                (true, true) if !self.dir(replaced)?.current.is_empty() => {
                     return Err(ErrorKind::DirectoryNotEmpty.into());
                 }
                 _ => {}
             }
         }
-        self.dir_mut(source).now.remove(old_name);
-        self.dir_mut(target).now.insert(new_name.to_string(), id);
+        self.dir_mut(source).current.remove(old_name);
+        self.dir_mut(target).current.insert(new_name.to_string(), id);
         self.changes.push(NameChange::Rename(
             (source, old_name.to_string()),
             (target, new_name.to_string()),
@@ -169,10 +169,10 @@ impl Tree {
     pub fn unlink(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         let (parent, name) = self.parent_of(path)?;
-        if self.is_dir(id) && !self.dir(id)?.now.is_empty() {
+        if self.is_dir(id) && !self.dir(id)?.current.is_empty() {
             return Err(ErrorKind::DirectoryNotEmpty.into());
         }
-        self.dir_mut(parent).now.remove(name);
+        self.dir_mut(parent).current.remove(name);
         self.changes
             .push(NameChange::Unlink(parent, name.to_string()));
         Ok(())
@@ -183,20 +183,20 @@ impl Tree {
         let entry = |(name, id): (&String, &NodeId)| DirEntry {
             name: name.clone(),
             is_dir: self.is_dir(*id),
-            len: self.file(*id).map_or(0, |file| file.now.len),
+            len: self.file(*id).map_or(0, |file| file.current.len),
         };
-        Ok(dir.now.iter().map(entry).collect())
+        Ok(dir.current.iter().map(entry).collect())
     }
 
     pub fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         self.dir(id)?;
-        let (settled, left): (Vec<_>, Vec<_>) = std::mem::take(&mut self.changes)
+        let (synced, pending): (Vec<_>, Vec<_>) = std::mem::take(&mut self.changes)
             .into_iter()
             .partition(|change| change.touches(id));
-        self.changes = left;
-        for change in settled {
-            self.settle(change);
+        self.changes = pending;
+        for change in synced {
+            self.persist(change);
         }
         Ok(())
     }
@@ -204,13 +204,13 @@ impl Tree {
     /// Makes everything durable.
     pub fn sync_all(&mut self) {
         for change in std::mem::take(&mut self.changes) {
-            self.settle(change);
+            self.persist(change);
         }
         self.all_files().for_each(SimFileData::sync);
     }
 
-    pub fn sync_all_fails(&mut self) {
-        self.all_files().for_each(SimFileData::sync_fails);
+    pub fn fail_sync_all(&mut self) {
+        self.all_files().for_each(SimFileData::fail_sync);
     }
 
     fn all_files(&mut self) -> impl Iterator<Item = &mut SimFileData> {
@@ -220,7 +220,7 @@ impl Tree {
         })
     }
 
-    fn settle(&mut self, change: NameChange) {
+    fn persist(&mut self, change: NameChange) {
         match change {
             NameChange::Link(dir, name, id) => {
                 self.dir_mut(dir).durable.insert(name, id);
@@ -245,15 +245,15 @@ impl Tree {
         let in_order = prng.chance(1, 2);
         let mut reached = true;
         for change in changes {
-            let kept = entries.one(prng);
-            reached = reached && kept;
-            if (in_order && reached) || (!in_order && kept) {
-                self.settle(change);
+            let survives = entries.survives(prng);
+            reached = reached && survives;
+            if (in_order && reached) || (!in_order && survives) {
+                self.persist(change);
             }
         }
         for node in self.nodes.values_mut() {
             match node {
-                Node::Dir(dir) => dir.now = dir.durable.clone(),
+                Node::Dir(dir) => dir.current = dir.durable.clone(),
                 Node::File(file) => file.power_cut(pages, prng),
             }
         }
@@ -275,7 +275,7 @@ impl Tree {
             if reached.insert(id)
                 && let Some(Node::Dir(dir)) = self.nodes.get(&id)
             {
-                todo.extend(dir.now.values().chain(dir.durable.values()));
+                todo.extend(dir.current.values().chain(dir.durable.values()));
             }
         }
         self.nodes.retain(|id, _| reached.contains(id));
@@ -291,25 +291,25 @@ impl Tree {
                 continue;
             }
             match &self.nodes[&id] {
-                Node::File(file) => pages += file.now.pages_held(),
-                Node::Dir(dir) => todo.extend(dir.now.values()),
+                Node::File(file) => pages += file.current.page_count(),
+                Node::Dir(dir) => todo.extend(dir.current.values()),
             }
         }
         pages * super::content::PAGE
     }
 
     /// All files with their path relative to `dir`, and their content.
-    pub fn files(&self, dir: NodeId, prefix: &str, into: &mut BTreeMap<String, Vec<u8>>) {
+    pub fn files(&self, dir: NodeId, prefix: &str, out: &mut BTreeMap<String, Vec<u8>>) {
         let Node::Dir(dir) = &self.nodes[&dir] else {
             return;
         };
-        for (name, id) in &dir.now {
+        for (name, id) in &dir.current {
             let path = format!("{prefix}{name}");
             match &self.nodes[id] {
                 Node::File(file) => {
-                    into.insert(path, file.now.bytes());
+                    out.insert(path, file.current.bytes());
                 }
-                Node::Dir(_) => self.files(*id, &format!("{path}/"), into),
+                Node::Dir(_) => self.files(*id, &format!("{path}/"), out),
             }
         }
     }

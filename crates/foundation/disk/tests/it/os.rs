@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_disk::{
     Advice, Disk, DiskError, File, FileSlice, Generation, Op, OpenMode, OsDisk, read_all, replace,
-    wait, wait_by,
+    run_blocking, set_blocking_hook,
 };
 
 #[test]
@@ -56,9 +56,9 @@ fn a_write_with_more_parts_than_one_system_call_allows_is_complete() {
     let parts: Vec<Vec<u8>> = (0..5000_usize).map(|i| vec![i as u8; i % 7]).collect();
     let slices: Vec<&[u8]> = parts.iter().map(|part| &part[..]).collect();
     file.write_all_at(&slices, 3).unwrap();
-    let mut back = vec![0; parts.concat().len()];
-    file.read_exact_at(&mut back, 3).unwrap();
-    assert_eq!(back, parts.concat());
+    let mut read_back = vec![0; parts.concat().len()];
+    file.read_exact_at(&mut read_back, 3).unwrap();
+    assert_eq!(read_back, parts.concat());
 }
 
 const LOCK_TO_TRY: &str = "MILENA_TEST_LOCK_TO_TRY";
@@ -107,11 +107,11 @@ fn uncached_bytes_are_detected_and_read_into_the_page_cache() {
     assert!(slice.is_cached(), "just written");
     file.sync_all().unwrap();
     file.advise(0, 0, Advice::DontNeed);
-    let left = !slice.is_cached();
+    let was_evicted = !slice.is_cached();
     slice.read_into_cache();
     assert!(slice.is_cached(), "brought in");
     assert_eq!(slice.head(5).read().unwrap(), [7; 5]);
-    println!("left the cache: {left}");
+    println!("left the cache: {was_evicted}");
 }
 
 /// Removes the bytes of the file from the page cache, if the file system can do that.
@@ -136,14 +136,14 @@ fn a_blocking_read_uses_the_wait_hook_of_its_thread() {
     let file = file.unwrap();
     file.write_all_at(&[&vec![7; BYTES]], 0).unwrap();
     let reads = move || {
-        wait_by(|read| {
+        set_blocking_hook(|read| {
             WAITS.fetch_add(1, Ordering::SeqCst);
             read();
         });
         let mut bytes = vec![0; BYTES];
         file.read_exact_at(&mut bytes, 0).unwrap();
         assert_eq!(WAITS.load(Ordering::SeqCst), 0, "just written");
-        assert_eq!(wait(|| 7), 7);
+        assert_eq!(run_blocking(|| 7), 7);
         assert_eq!(
             WAITS.swap(0, Ordering::SeqCst),
             1,

@@ -91,8 +91,8 @@ fn an_unsynced_rename_survives_or_not_and_does_not_sync_the_content() {
         disk.sync_dir(Path::new(ROOT)).unwrap();
         disk.rename(&path("old"), &path("new")).unwrap();
         disk.power_cut();
-        let both = (content(&disk, "old"), content(&disk, "new"));
-        *seen.entry(both).or_insert(0) += 1;
+        let contents = (content(&disk, "old"), content(&disk, "new"));
+        *seen.entry(contents).or_insert(0) += 1;
     }
     let bytes = || Some(b"content".to_vec());
     let expected = BTreeSet::from([(bytes(), None), (None, bytes())]);
@@ -180,8 +180,8 @@ fn a_planned_crash_stops_the_machine_at_that_change() {
         assert_eq!(disk.crashed().unwrap(), "Write /d/b");
         assert!(disk.list(Path::new(ROOT)).is_err());
         disk.kill();
-        let left = content(&disk, "b").unwrap();
-        assert!(b"12".starts_with(&left), "{left:?}");
+        let surviving = content(&disk, "b").unwrap();
+        assert!(b"12".starts_with(&surviving), "{surviving:?}");
     }
 }
 

@@ -56,7 +56,7 @@ pub struct Faults {
 impl Faults {
     /// Injects one fault and waits for the node to return. Two times in three, it also waits for its replicas to be in
     /// sync.
-    pub fn one(&mut self, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
+    pub fn inject(&mut self, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
         if self.kinds.is_empty() {
             self.kinds = kinds(nodes);
             prng.shuffle(&mut self.kinds);
@@ -67,19 +67,19 @@ impl Faults {
         let id = node_of(target, prng, nodes, world);
         *self.counts.entry((fault, target)).or_default() += 1;
         println!("  {fault:?} of a {target:?}, node {id}");
-        let begun = Instant::now();
-        strike(fault, id, prng, nodes, world);
-        self.slowest = self.slowest.max(begun.elapsed());
+        let started_at = Instant::now();
+        apply(fault, id, prng, nodes, world);
+        self.slowest = self.slowest.max(started_at.elapsed());
         if prng.chance(2, 3) {
             until("all in sync", || world.client.all_in_sync(TOPIC));
         }
     }
 
     /// Injects `count` faults, with client operations before and after each.
-    pub fn many(&mut self, count: u64, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
+    pub fn inject_many(&mut self, count: u64, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
         for _ in 0..count {
             world.await_ops(OPS);
-            self.one(prng, nodes, world);
+            self.inject(prng, nodes, world);
         }
         world.await_ops(OPS);
     }
@@ -94,7 +94,7 @@ impl Faults {
 }
 
 fn kinds(nodes: &Nodes) -> Vec<Fault> {
-    match (nodes, nodes.spaces()) {
+    match (nodes, nodes.namespaces()) {
         (Nodes::One { .. }, _) => SINGLE_NODE_FAULTS.to_vec(),
         (_, None) => CLUSTER_FAULTS.to_vec(),
         (_, Some(_)) => [&CLUSTER_FAULTS[..], &NETWORK_FAULTS].concat(),
@@ -115,13 +115,13 @@ fn node_of(target: Target, prng: &mut Prng, nodes: &Nodes, world: &World) -> i32
     }
 }
 
-fn strike(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
-    let others_go_on = || world.await_ops(OPS_DURING_FAULT);
+fn apply(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
+    let await_progress = || world.await_ops(OPS_DURING_FAULT);
     match fault {
         Fault::Kill => {
             nodes.take(id).kill();
             if let Nodes::Three(_) = nodes {
-                others_go_on();
+                await_progress();
             }
             nodes.restart(id);
         }
@@ -131,7 +131,7 @@ fn strike(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &Wor
         }
         Fault::Pause => {
             nodes.node(id).pause();
-            others_go_on();
+            await_progress();
             nodes.node(id).resume();
         }
         Fault::ShortPause => {
@@ -141,21 +141,21 @@ fn strike(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &Wor
             nodes.node(id).resume();
         }
         Fault::Isolate | Fault::OneWay | Fault::Disconnect => {
-            let spaces = nodes.spaces().expect("the kind was chosen for them");
+            let namespaces = nodes.namespaces().expect("the kind was chosen for them");
             match fault {
-                Fault::Disconnect => assert!(spaces.end_connections(id), "ss -K"),
-                _ => cut_off(spaces, id, fault == Fault::Isolate, others_go_on),
+                Fault::Disconnect => assert!(namespaces.close_connections(id), "ss -K"),
+                _ => cut_off(namespaces, id, fault == Fault::Isolate, await_progress),
             }
         }
     }
     world.await_ops(OPS_DURING_FAULT);
 }
 
-fn cut_off(spaces: &Namespaces, id: i32, both_ways: bool, meanwhile: impl Fn()) {
+fn cut_off(namespaces: &Namespaces, id: i32, both_ways: bool, meanwhile: impl Fn()) {
     let others = (1..=3).filter(|other| *other != id);
-    let ways = others.flat_map(|other| [(id, other), (other, id)]);
-    let ways: Vec<(i32, i32)> = ways.filter(|(from, _)| both_ways || *from == id).collect();
-    ways.iter().for_each(|(from, to)| spaces.cut(*from, *to));
+    let directions = others.flat_map(|other| [(id, other), (other, id)]);
+    let directions: Vec<(i32, i32)> = directions.filter(|(from, _)| both_ways || *from == id).collect();
+    directions.iter().for_each(|(from, to)| namespaces.cut(*from, *to));
     meanwhile();
-    ways.iter().for_each(|(from, to)| spaces.repair(*from, *to));
+    directions.iter().for_each(|(from, to)| namespaces.repair(*from, *to));
 }

@@ -4,7 +4,7 @@
 //! `cargo xtask history` runs a longer test, and `cargo xtask faults` adds network faults.
 
 pub mod faults;
-mod line;
+mod connections;
 pub mod nodes;
 mod readers;
 mod writers;
@@ -36,28 +36,28 @@ pub struct World {
     topic_id: Uuid,
     /// The Produce and EndTxn versions of the transactional clients.
     versions: (i16, i16),
-    begun: Instant,
+    started_at: Instant,
     /// Each client's pause after each operation.
     pause: Duration,
     values: AtomicU64,
     count: AtomicU64,
     /// The number of lost responses.
-    lost: AtomicU64,
+    lost_responses: AtomicU64,
     ops: Mutex<Vec<Op>>,
     /// Whether producers should continue.
     writing: AtomicBool,
     /// Whether the run has failed, so that all clients stop.
-    over: AtomicBool,
+    is_aborted: AtomicBool,
     /// The offsets that consumers must reach once writing has ended.
     end_offsets: Mutex<Option<Vec<i64>>>,
 }
 
 impl World {
     fn now(&self) -> u64 {
-        self.begun.elapsed().as_micros() as u64
+        self.started_at.elapsed().as_micros() as u64
     }
 
-    fn value(&self) -> u64 {
+    fn next_value(&self) -> u64 {
         self.values.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -65,17 +65,17 @@ impl World {
         self.writing.load(Ordering::Relaxed)
     }
 
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
+    fn is_aborted(&self) -> bool {
+        self.is_aborted.load(Ordering::Relaxed)
     }
 
-    fn note(&self, process: u32, began: u64, outcome: Outcome, steps: Vec<Step>) {
+    fn record(&self, process: u32, started_at: u64, outcome: Outcome, steps: Vec<Step>) {
         let ended = self.now();
         self.count.fetch_add(1, Ordering::Relaxed);
         self.ops.lock().expect("no thread panics").push(Op {
             process,
-            began,
-            ended,
+            started_at,
+            ended_at: ended,
             outcome,
             steps,
         });
@@ -97,41 +97,41 @@ struct StopOnDrop<'a>(&'a World);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.over.store(true, Ordering::Relaxed);
+        self.0.is_aborted.store(true, Ordering::Relaxed);
         self.0.writing.store(false, Ordering::Relaxed);
     }
 }
 
 /// Reads a number from an environment variable.
-pub fn number(key: &str, default: u64) -> u64 {
+pub fn env_number(key: &str, default: u64) -> u64 {
     let text = std::env::var(key).ok();
     text.map_or(default, |text| text.parse().expect("a number"))
 }
 
 #[test]
 fn a_history_with_faults_has_no_anomaly() {
-    let seed = number("MILENA_HISTORY_SEED", 1);
-    let faults = number("MILENA_HISTORY_FAULTS", 3);
-    let count = number("MILENA_HISTORY_NODES", 1);
+    let seed = env_number("MILENA_HISTORY_SEED", 1);
+    let faults = env_number("MILENA_HISTORY_FAULTS", 3);
+    let count = env_number("MILENA_HISTORY_NODES", 1);
     for (protocol, versions, faults) in [("TV2", TV2, faults), ("TV1", TV1, faults.div_ceil(2))] {
         let mut nodes = Nodes::start(count, &[]);
         nodes.create_topic(&nodes.client());
-        let mut met = Faults::default();
+        let mut injected = Faults::default();
         let plan = Plan {
             seed,
             versions,
             pause: Duration::ZERO,
         };
         let ops = run(&plan, &mut nodes, |world, nodes, mut prng| {
-            met.many(faults, &mut prng, nodes, world);
+            injected.inject_many(faults, &mut prng, nodes, world);
         });
         let client = nodes.client();
-        nodes.end(&client);
+        nodes.stop(&client);
         println!(
             "history: {protocol} seed {seed} nodes {count}, {}",
-            met.summary()
+            injected.summary()
         );
-        judge(&ops, &format!("{protocol}-{seed}"));
+        assert_no_anomalies(&ops, &format!("{protocol}-{seed}"));
     }
 }
 
@@ -139,22 +139,22 @@ fn a_history_with_faults_has_no_anomaly() {
 fn cluster_under_faults(seed: u64, faults: u64, records: u64, network: Network) {
     let mut nodes = Nodes::start_three(network, &[]);
     nodes.create_topic(&nodes.client());
-    let mut met = Faults::default();
+    let mut injected = Faults::default();
     let plan = Plan {
         seed,
         versions: TV2,
         pause: Duration::ZERO,
     };
     let ops = run(&plan, &mut nodes, |world, nodes, mut prng| {
-        met.many(faults, &mut prng, nodes, world);
+        injected.inject_many(faults, &mut prng, nodes, world);
         while world.values.load(Ordering::Relaxed) < records {
             world.await_ops(OPS);
         }
     });
     let client = nodes.client();
-    nodes.end(&client);
-    println!("faults: seed {seed}, {}", met.summary());
-    judge(&ops, &format!("faults-{seed}"));
+    nodes.stop(&client);
+    println!("faults: seed {seed}, {}", injected.summary());
+    assert_no_anomalies(&ops, &format!("faults-{seed}"));
 }
 
 #[test]
@@ -165,20 +165,20 @@ fn a_cluster_under_faults_has_no_anomaly() {
 #[test]
 #[ignore = "long: cargo xtask faults"]
 fn many_faults() {
-    let spaces = Namespaces::make();
-    if spaces.is_none() {
+    let namespaces = Namespaces::create();
+    if namespaces.is_none() {
         println!("no network namespaces: only root may make them; nodes run on loopback");
     }
     cluster_under_faults(
-        number("MILENA_FAULTS_SEED", 1),
-        number("MILENA_FAULTS", 50),
-        number("MILENA_FAULTS_RECORDS", 100_000),
-        spaces.map_or(Network::Loopback, Network::Namespaces),
+        env_number("MILENA_FAULTS_SEED", 1),
+        env_number("MILENA_FAULTS", 50),
+        env_number("MILENA_FAULTS_RECORDS", 100_000),
+        namespaces.map_or(Network::Loopback, Network::Namespaces),
     );
 }
 
 /// Fails and saves the operations if they contain an anomaly.
-pub fn judge(ops: &[Op], name: &str) {
+pub fn assert_no_anomalies(ops: &[Op], name: &str) {
     let rules = Rules {
         read_to_the_end: true,
         moving_positions: false,
@@ -205,55 +205,55 @@ pub struct Plan {
     pub pause: Duration,
 }
 
-/// Runs the clients for as long as `course` runs, and returns their history.
+/// Runs the clients for as long as `scenario` runs, and returns their history.
 pub fn run(
     plan: &Plan,
     nodes: &mut Nodes,
-    course: impl FnOnce(&World, &mut Nodes, Prng),
+    scenario: impl FnOnce(&World, &mut Nodes, Prng),
 ) -> Vec<Op> {
     let client = nodes.client();
     let world = World {
         topic_id: client.any().expect("they run").topic_id(TOPIC),
         client,
         versions: plan.versions,
-        begun: Instant::now(),
+        started_at: Instant::now(),
         pause: plan.pause,
         values: AtomicU64::new(1),
         count: AtomicU64::new(0),
-        lost: AtomicU64::new(0),
+        lost_responses: AtomicU64::new(0),
         ops: Mutex::new(Vec::new()),
         writing: AtomicBool::new(true),
-        over: AtomicBool::new(false),
+        is_aborted: AtomicBool::new(false),
         end_offsets: Mutex::new(None),
     };
     let mut prng = Prng::new(plan.seed);
     thread::scope(|scope| {
         let world = &world;
         let _end = StopOnDrop(world);
-        let mut writing = Vec::new();
+        let mut writer_threads = Vec::new();
         for process in 0..2 {
             let prng = prng.fork();
-            writing.push(scope.spawn(move || writers::idempotent(world, process, prng)));
+            writer_threads.push(scope.spawn(move || writers::idempotent(world, process, prng)));
         }
         for process in 10..13 {
             let prng = prng.fork();
-            writing.push(scope.spawn(move || writers::transactional(world, process, prng)));
+            writer_threads.push(scope.spawn(move || writers::transactional(world, process, prng)));
         }
-        let mut reading = Vec::new();
+        let mut reader_threads = Vec::new();
         for process in 20..22 {
             let prng = prng.fork();
-            reading.push(scope.spawn(move || readers::reader(world, process, prng)));
+            reader_threads.push(scope.spawn(move || readers::reader(world, process, prng)));
         }
-        course(world, nodes, prng.fork());
+        scenario(world, nodes, prng.fork());
         world.writing.store(false, Ordering::Relaxed);
-        for writer in writing {
+        for writer in writer_threads {
             writer.join().expect("a writer comes to its end");
         }
         *world.end_offsets.lock().expect("no thread panics") = Some(readers::stable_end_offsets(world));
-        for reader in reading {
+        for reader in reader_threads {
             reader.join().expect("a reader comes to its end");
         }
     });
-    println!("history: {} answers lost", world.lost.into_inner());
+    println!("history: {} answers lost", world.lost_responses.into_inner());
     world.ops.into_inner().expect("no thread panics")
 }

@@ -30,8 +30,8 @@ impl Nodes {
         if count > 1 {
             return Nodes::start_three(Network::Loopback, keys);
         }
-        let keyed = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
-        let node_dir = KEYS.iter().chain(keys).fold(NodeDir::new(), keyed);
+        let with_key = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
+        let node_dir = KEYS.iter().chain(keys).fold(NodeDir::new(), with_key);
         let node = node_dir.start();
         Nodes::One {
             address: Arc::new(Mutex::new(vec![Some(node.address.clone())])),
@@ -41,31 +41,31 @@ impl Nodes {
     }
 
     pub fn start_three(network: Network, keys: &[(&str, &str)]) -> Nodes {
-        let more = [
+        let cluster_keys = [
             ("transaction.state.log.replication.factor", "3"),
             ("transaction.state.log.min.isr", "2"),
             ("broker.session.timeout.ms", "2000"),
         ];
-        let keys = [KEYS, &more, keys].concat();
-        let keyed = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
+        let keys = [KEYS, &cluster_keys, keys].concat();
+        let with_key = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
         Nodes::Three(Cluster::start_each(network, |node_dir| {
-            keys.iter().fold(node_dir, keyed)
+            keys.iter().fold(node_dir, with_key)
         }))
     }
 
     /// The network namespaces, if the nodes use them.
-    pub fn spaces(&self) -> Option<&Namespaces> {
+    pub fn namespaces(&self) -> Option<&Namespaces> {
         match self {
             Nodes::Three(Cluster {
-                network: Network::Namespaces(spaces),
+                network: Network::Namespaces(namespaces),
                 ..
-            }) => Some(spaces),
+            }) => Some(namespaces),
             _ => None,
         }
     }
 
     /// Stops the nodes. A cluster's replicas must end up byte-identical.
-    pub fn end(self, client: &Client) {
+    pub fn stop(self, client: &Client) {
         let Nodes::Three(mut cluster) = self else {
             return;
         };
@@ -82,7 +82,7 @@ impl Nodes {
 
     pub fn client(&self) -> Client {
         match self {
-            Nodes::One { address, .. } => Client::of(address.clone()),
+            Nodes::One { address, .. } => Client::new(address.clone()),
             Nodes::Three(cluster) => cluster.client(),
         }
     }

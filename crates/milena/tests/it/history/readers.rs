@@ -11,35 +11,35 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records};
 use milena_records::batches;
 use milena_testkit::history::{Outcome, Step};
 
-use super::line::{Connections, Destination};
+use super::connections::{Connections, Destination};
 use super::{WAIT_TIMEOUT, PARTITIONS, TOPIC, World};
 use crate::transactional::READ_COMMITTED;
 
 /// Polls all partitions until writing has ended and it has read everything. It occasionally rewinds.
 pub fn reader(world: &World, process: u32, mut prng: Prng) {
     let all: Vec<u32> = (0..PARTITIONS as u32).collect();
-    let mut line = Connections::new(world);
+    let mut connections = Connections::new(world);
     let mut positions = Positions::default();
     let mut deadline = None;
     loop {
-        let began = world.now();
+        let started_at = world.now();
         let mut steps = Vec::new();
         let end_offsets = world.end_offsets.lock().expect("no thread panics").clone();
         if end_offsets.is_none() && prng.chance(1, 60) {
             let partition = prng.below(PARTITIONS as u64) as u32;
-            positions.go_back(partition, &mut prng);
+            positions.rewind(partition, &mut prng);
             steps.push(Step::Seek { partition });
         }
-        steps.extend(positions.poll(&mut line, world, &all));
-        world.note(process, began, Outcome::Ok, steps);
+        steps.extend(positions.poll(&mut connections, world, &all));
+        world.record(process, started_at, Outcome::Ok, steps);
         if let Some(end_offsets) = end_offsets {
-            if (0..).zip(&end_offsets).all(|(at, end)| positions.at(at) >= *end) {
+            if (0..).zip(&end_offsets).all(|(at, end)| positions.position(at) >= *end) {
                 return;
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + WAIT_TIMEOUT);
             assert!(Instant::now() < deadline, "{positions:?} of {end_offsets:?}");
         }
-        if world.is_over() {
+        if world.is_aborted() {
             return;
         }
     }
@@ -47,7 +47,7 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
 
 /// Returns the end offsets of all partitions once every transaction has completed.
 pub fn stable_end_offsets(world: &World) -> Vec<i64> {
-    let mut line = Connections::new(world);
+    let mut connections = Connections::new(world);
     let mut end = |partition: u32, isolation_level| {
         let request = ListOffsetsRequest {
             replica_id: -1,
@@ -62,7 +62,7 @@ pub fn stable_end_offsets(world: &World) -> Vec<i64> {
             }],
             ..Default::default()
         };
-        line.insist(&Destination::Leader(partition), &request, 8, |response| {
+        connections.call_until(&Destination::Leader(partition), &request, 8, |response| {
             let found = &response.topics[0].partitions[0];
             (found.error_code == 0).then_some(found.offset)
         })
@@ -84,24 +84,24 @@ pub fn stable_end_offsets(world: &World) -> Vec<i64> {
 pub struct Positions(BTreeMap<u32, i64>);
 
 impl Positions {
-    fn at(&self, partition: u32) -> i64 {
+    fn position(&self, partition: u32) -> i64 {
         self.0.get(&partition).copied().unwrap_or(0)
     }
 
-    fn go_back(&mut self, partition: u32, prng: &mut Prng) {
-        let at = prng.below(self.at(partition) as u64 + 1);
+    fn rewind(&mut self, partition: u32, prng: &mut Prng) {
+        let at = prng.below(self.position(partition) as u64 + 1);
         self.0.insert(partition, at as i64);
     }
 
     /// Fetches each partition once, skipping those whose response was lost.
-    pub fn poll(&mut self, line: &mut Connections<'_>, world: &World, partitions: &[u32]) -> Vec<Step> {
+    pub fn poll(&mut self, connections: &mut Connections<'_>, world: &World, partitions: &[u32]) -> Vec<Step> {
         let polled = partitions.iter().filter_map(|partition| {
             let to = Destination::Leader(*partition);
-            let response = line.call(&to, &self.fetch(world, *partition), 17)?;
+            let response = connections.call(&to, &self.fetch(world, *partition), 17)?;
             let data = response.responses.first()?.partitions.first()?;
-            let step = self.take(data);
+            let step = self.advance(data);
             if step.is_none() {
-                line.forget(&to);
+                connections.disconnect(&to);
             }
             step
         });
@@ -119,7 +119,7 @@ impl Positions {
                 topic_id: world.topic_id,
                 partitions: vec![FetchPartition {
                     partition: partition as i32,
-                    fetch_offset: self.at(partition),
+                    fetch_offset: self.position(partition),
                     partition_max_bytes: 4_000,
                     ..Default::default()
                 }],
@@ -128,12 +128,12 @@ impl Positions {
         }
     }
 
-    fn take(&mut self, data: &PartitionData) -> Option<Step> {
+    fn advance(&mut self, data: &PartitionData) -> Option<Step> {
         if data.error_code != 0 {
             return None;
         }
         let partition = data.partition_index as u32;
-        let from = self.at(partition);
+        let from = self.position(partition);
         let (records, next) = committed(data, from);
         self.0.insert(partition, next);
         Some(Step::Poll { partition, records })
@@ -156,15 +156,15 @@ fn committed(data: &PartitionData, from: i64) -> (Vec<(i64, u64)>, i64) {
         let Ok(batch) = batch else { break };
         let header = batch.header();
         let id = header.producer_id();
-        let begins = |first: i64| Offset(first) <= header.last_offset();
+        let has_started = |first: i64| Offset(first) <= header.last_offset();
         next = header.next_offset().0;
         if header.is_control() {
-            aborted.retain(|(of, first)| *of != id || !begins(*first));
+            aborted.retain(|(producer_id, first)| *producer_id != id || !has_started(*first));
             continue;
         }
         let is_aborted = aborted
             .iter()
-            .any(|(of, first)| *of == id && begins(*first));
+            .any(|(producer_id, first)| *producer_id == id && has_started(*first));
         if header.is_transactional() && is_aborted {
             continue;
         }

@@ -12,7 +12,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::history::{Outcome, Step};
 
-use super::line::{Connections, Destination, is_temporary};
+use super::connections::{Connections, Destination, is_retriable};
 use super::readers::Positions;
 use super::{PARTITIONS, TOPIC, World};
 use crate::transactional::now_ms;
@@ -22,16 +22,16 @@ pub fn idempotent(world: &World, process: u32, mut prng: Prng) {
     let mut producer = Producer::new(world, None);
     producer.init();
     while world.is_writing() {
-        let began = world.now();
+        let started_at = world.now();
         let partition = prng.below(PARTITIONS as u64) as u32;
-        let values: Vec<u64> = (0..1 + prng.below(3)).map(|_| world.value()).collect();
+        let values: Vec<u64> = (0..1 + prng.below(3)).map(|_| world.next_value()).collect();
         let (code, base) = producer.send(partition, &values);
         // The batch was a duplicate whose offset the node no longer remembers.
         let is_known = code == 0 && base >= 0;
-        let is_repeat = code == ErrorCode::DuplicateSequenceNumber.code();
-        assert!(is_known || is_repeat, "produce: error {code}");
-        let sent = sent(partition, &values, is_known.then_some(base));
-        world.note(process, began, Outcome::Ok, sent);
+        let is_duplicate = code == ErrorCode::DuplicateSequenceNumber.code();
+        assert!(is_known || is_duplicate, "produce: error {code}");
+        let steps = send_steps(partition, &values, is_known.then_some(base));
+        world.record(process, started_at, Outcome::Ok, steps);
     }
 }
 
@@ -41,38 +41,38 @@ pub fn transactional(world: &World, process: u32, mut prng: Prng) {
     producer.init();
     let mut positions = Positions::default();
     while world.is_writing() {
-        let began = world.now();
+        let started_at = world.now();
         let before = positions.clone();
         let mut steps = Vec::new();
-        let mut is_good = true;
+        let mut can_continue = true;
         for _ in 0..1 + prng.below(5) {
             let partition = prng.below(PARTITIONS as u64) as u32;
-            is_good = if prng.chance(1, 3) {
-                steps.extend(positions.poll(&mut producer.line, world, &[partition]));
+            can_continue = if prng.chance(1, 3) {
+                steps.extend(positions.poll(&mut producer.connections, world, &[partition]));
                 true
             } else {
                 producer.send_in_transaction(world, partition, &mut prng, &mut steps)
             };
-            if !is_good {
+            if !can_continue {
                 break;
             }
         }
-        let outcome = producer.end(is_good, &mut prng, &steps);
-        world.note(process, began, outcome, steps);
+        let outcome = producer.end(can_continue, &mut prng, &steps);
+        world.record(process, started_at, outcome, steps);
         if outcome != Outcome::Ok {
             positions = before;
-            let began = world.now();
+            let started_at = world.now();
             let seeks = (0..PARTITIONS as u32).map(|partition| Step::Seek { partition });
-            world.note(process, began, Outcome::Ok, seeks.collect());
+            world.record(process, started_at, Outcome::Ok, seeks.collect());
         }
         if outcome == Outcome::Unknown || producer.is_abandoned {
-            producer.start_again(world, process, &mut prng);
+            producer.restart(world, process, &mut prng);
         }
     }
 }
 
 struct Producer<'a> {
-    line: Connections<'a>,
+    connections: Connections<'a>,
     versions: (i16, i16),
     transactional_id: Option<String>,
     id: i64,
@@ -85,7 +85,7 @@ struct Producer<'a> {
 impl<'a> Producer<'a> {
     fn new(world: &'a World, transactional_id: Option<String>) -> Producer<'a> {
         Producer {
-            line: Connections::new(world),
+            connections: Connections::new(world),
             versions: world.versions,
             transactional_id,
             id: -1,
@@ -116,9 +116,9 @@ impl<'a> Producer<'a> {
             ..Default::default()
         };
         let to = self.coordinator();
-        (self.id, self.epoch) = self.line.insist(&to, &request, 5, |response| {
+        (self.id, self.epoch) = self.connections.call_until(&to, &request, 5, |response| {
             let code = response.error_code;
-            assert!(code == 0 || is_temporary(code), "init: error {code}");
+            assert!(code == 0 || is_retriable(code), "init: error {code}");
             (code == 0).then_some((response.producer_id, response.producer_epoch))
         });
         self.sequences.clear();
@@ -130,10 +130,10 @@ impl<'a> Producer<'a> {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         let request = self.produce(partition, self.batch(sequence, values));
         let (to, version) = (Destination::Leader(partition), self.versions.0);
-        let (code, base) = self.line.insist(&to, &request, version, |response| {
+        let (code, base) = self.connections.call_until(&to, &request, version, |response| {
             let partition = &response.responses[0].partition_responses[0];
             let code = partition.error_code;
-            (!is_temporary(code)).then_some((code, partition.base_offset))
+            (!is_retriable(code)).then_some((code, partition.base_offset))
         });
         if code == 0 {
             let next = sequence + values.len() as i32;
@@ -185,9 +185,9 @@ impl<'a> Producer<'a> {
         if self.versions.1 < 5 {
             self.add(partition);
         }
-        let values: Vec<u64> = (0..1 + prng.below(2)).map(|_| world.value()).collect();
+        let values: Vec<u64> = (0..1 + prng.below(2)).map(|_| world.next_value()).collect();
         let (code, base) = self.send(partition, &values);
-        steps.extend(sent(partition, &values, (code == 0).then_some(base)));
+        steps.extend(send_steps(partition, &values, (code == 0).then_some(base)));
         code == 0
     }
 
@@ -203,22 +203,22 @@ impl<'a> Producer<'a> {
             }],
             ..Default::default()
         };
-        self.line
-            .insist(&self.coordinator(), &request, 3, |response| {
+        self.connections
+            .call_until(&self.coordinator(), &request, 3, |response| {
                 let topics = response.results_by_topic_v3_and_below;
                 let code = topics[0].results_by_partition[0].partition_error_code;
-                assert!(code == 0 || is_temporary(code), "add: error {code}");
+                assert!(code == 0 || is_retriable(code), "add: error {code}");
                 (code == 0).then_some(())
             });
     }
 
     /// Commits or aborts the transaction, or leaves it open.
-    fn end(&mut self, is_good: bool, prng: &mut Prng, steps: &[Step]) -> Outcome {
+    fn end(&mut self, can_continue: bool, prng: &mut Prng, steps: &[Step]) -> Outcome {
         let wrote = steps.iter().any(|step| matches!(step, Step::Send { .. }));
         if !wrote {
             return Outcome::Ok;
         }
-        self.is_abandoned = !is_good || prng.chance(1, 12);
+        self.is_abandoned = !can_continue || prng.chance(1, 12);
         if self.is_abandoned {
             return Outcome::Failed;
         }
@@ -230,8 +230,8 @@ impl<'a> Producer<'a> {
             committed,
         };
         let (to, version) = (self.coordinator(), self.versions.1);
-        let response = self.line.insist(&to, &request, version, |response| {
-            (!is_temporary(response.error_code)).then_some(response)
+        let response = self.connections.call_until(&to, &request, version, |response| {
+            (!is_retriable(response.error_code)).then_some(response)
         });
         if response.error_code != 0 {
             return Outcome::Unknown;
@@ -249,28 +249,28 @@ impl<'a> Producer<'a> {
     }
 
     /// Simulates a client restart. Sometimes the old instance survives as a zombie and sends once more.
-    fn start_again(&mut self, world: &World, process: u32, prng: &mut Prng) {
+    fn restart(&mut self, world: &World, process: u32, prng: &mut Prng) {
         let partition = prng.below(PARTITIONS as u64) as u32;
-        let values = [world.value()];
+        let values = [world.next_value()];
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         let late = self.produce(partition, self.batch(sequence, &values));
         self.init();
         if prng.chance(1, 2) {
-            let began = world.now();
+            let started_at = world.now();
             let (to, version) = (Destination::Leader(partition), self.versions.0);
-            self.line.insist(&to, &late, version, |response| {
+            self.connections.call_until(&to, &late, version, |response| {
                 let code = response.responses[0].partition_responses[0].error_code;
                 assert_ne!(code, 0, "a fenced producer appends");
-                (!is_temporary(code)).then_some(())
+                (!is_retriable(code)).then_some(())
             });
             // Record this as a separate process, because its sends are unordered relative to the others.
-            let steps = sent(partition, &values, None);
-            world.note(process + 100, began, Outcome::Failed, steps);
+            let steps = send_steps(partition, &values, None);
+            world.record(process + 100, started_at, Outcome::Failed, steps);
         }
     }
 }
 
-fn sent(partition: u32, values: &[u64], base: Option<i64>) -> Vec<Step> {
+fn send_steps(partition: u32, values: &[u64], base: Option<i64>) -> Vec<Step> {
     let at = |(index, value): (usize, &u64)| Step::Send {
         partition,
         value: *value,

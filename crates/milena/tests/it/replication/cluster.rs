@@ -50,10 +50,10 @@ impl Cluster {
     }
 
     /// Starts a cluster with these keys in addition to the common ones.
-    pub fn start_with(more: &[(&str, &str)]) -> Cluster {
+    pub fn start_with(keys: &[(&str, &str)]) -> Cluster {
         Cluster::start_each(Network::Loopback, |node_dir| {
             let set = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
-            more.iter().fold(node_dir, set)
+            keys.iter().fold(node_dir, set)
         })
     }
 
@@ -61,14 +61,14 @@ impl Cluster {
         Cluster::start_each(network, |node_dir| node_dir)
     }
 
-    /// Starts a cluster in which `more` customizes each node.
-    pub fn start_each(network: Network, more: impl Fn(NodeDir) -> NodeDir) -> Cluster {
+    /// Starts a cluster in which `customize` customizes each node.
+    pub fn start_each(network: Network, customize: impl Fn(NodeDir) -> NodeDir) -> Cluster {
         let slot = NEXT_SLOT.fetch_add(1, Ordering::Relaxed) % SLOTS.len();
         let slot = SLOTS[slot].lock().unwrap_or_else(PoisonError::into_inner);
         let ports = milena_testkit::free_ports::<3>();
         let voters = match &network {
             Network::Loopback => static_voters(&ports),
-            Network::Namespaces(spaces) => spaces.voters(),
+            Network::Namespaces(namespaces) => namespaces.voters(),
         };
         let node_dirs = (1..=3).map(|id| {
             let node_dir = node_dir(id, "broker,controller", &ports)
@@ -79,9 +79,9 @@ impl Cluster {
                 .with("replica.lag.time.max.ms", "5000");
             let node_dir = match &network {
                 Network::Loopback => node_dir,
-                Network::Namespaces(spaces) => spaces.place(node_dir, id),
+                Network::Namespaces(namespaces) => namespaces.assign_with_listeners(node_dir, id),
             };
-            let node_dir = more(node_dir);
+            let node_dir = customize(node_dir);
             format(&node_dir);
             node_dir
         });
@@ -176,7 +176,7 @@ pub struct Client(Arc<Mutex<Vec<Option<String>>>>);
 
 impl Client {
     /// Creates a client for the running nodes among these addresses.
-    pub fn of(addresses: Arc<Mutex<Vec<Option<String>>>>) -> Client {
+    pub fn new(addresses: Arc<Mutex<Vec<Option<String>>>>) -> Client {
         Client(addresses)
     }
 
@@ -197,7 +197,7 @@ impl Client {
         let known: Vec<String> = self.0.lock().unwrap().iter().flatten().cloned().collect();
         known.into_iter().filter_map(move |address| {
             let wire = Wire::try_connect(&address)?;
-            wire.within(CLIENT_TIMEOUT).try_call(request, version)
+            wire.with_timeout(CLIENT_TIMEOUT).try_call(request, version)
         })
     }
 
@@ -245,22 +245,22 @@ impl Client {
 
     /// Returns `Some` if all nodes report every replica of every partition as in sync.
     pub fn all_in_sync(&self, topic: &str) -> Option<()> {
-        let whole = |p: &MetadataResponsePartition| {
+        let is_in_sync = |p: &MetadataResponsePartition| {
             p.isr_nodes.len() == p.replica_nodes.len() && p.leader_id >= 0
         };
         let views = self.views(topic);
         let seen = |view: &Option<View>| {
             let partitions = view.as_ref().map(|(partitions, _)| partitions);
-            partitions.is_some_and(|all| !all.is_empty() && all.iter().all(whole))
+            partitions.is_some_and(|all| !all.is_empty() && all.iter().all(is_in_sync))
         };
         (!views.is_empty() && views.iter().all(seen)).then_some(())
     }
 
     /// Creates a topic with the given replica assignment, and waits until the replicas are in sync.
     pub fn create_topic(&self, name: &str, replicas: &[&[i32]], min_insync: i32) {
-        let assignment = |(at, on): (usize, &&[i32])| CreatableReplicaAssignment {
+        let assignment = |(at, brokers): (usize, &&[i32])| CreatableReplicaAssignment {
             partition_index: at as i32,
-            broker_ids: on.to_vec(),
+            broker_ids: brokers.to_vec(),
         };
         let request = CreateTopicsRequest {
             topics: vec![CreatableTopic {

@@ -30,9 +30,9 @@ fn leaders_move_away_from_a_failed_directory() {
     let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
         let second = node_dir.path().join("second");
         fs::create_dir(&second).expect("a second directory");
-        let both = format!("{},{}", node_dir.data().display(), second.display());
-        node_dir.with("log.dirs", &both)
-            .with("metadata.log.dir", &metadata_dir(&both))
+        let log_dirs = format!("{},{}", node_dir.data().display(), second.display());
+        node_dir.with("log.dirs", &log_dirs)
+            .with("metadata.log.dir", &metadata_dir(&log_dirs))
             .with("log.segment.bytes", &SEGMENT_BYTES.to_string())
     });
     let client = cluster.client();
@@ -89,8 +89,8 @@ fn leaders_move_away_from_a_failed_directory() {
 }
 
 /// The first of two directories.
-fn metadata_dir(both: &str) -> String {
-    let first = both.split(',').next();
+fn metadata_dir(log_dirs: &str) -> String {
+    let first = log_dirs.split(',').next();
     first.expect("there are two").to_owned()
 }
 

@@ -62,8 +62,8 @@ fn an_unclean_election_goes_on_without_what_is_lost() {
     cluster.kill_all();
     let log = cluster.log(2, TOPIC, 0);
     assert!(cluster.log(1, TOPIC, 0) == log, "the replicas differ");
-    let kept: Vec<i64> = (0..100).chain(1000..1010).collect();
-    assert_eq!(super::records::numbers(log), kept);
+    let retained: Vec<i64> = (0..100).chain(1000..1010).collect();
+    assert_eq!(super::records::numbers(log), retained);
     println!("50 records given up by an unclean election, 110 kept by both replicas");
 }
 

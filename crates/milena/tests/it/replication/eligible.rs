@@ -27,7 +27,7 @@ struct Brokers {
 }
 
 impl Brokers {
-    fn start(more: &[(&str, &str)]) -> Brokers {
+    fn start(keys: &[(&str, &str)]) -> Brokers {
         let ports = milena_testkit::free_ports::<1>();
         let node_dirs = (1..=4).map(|id| {
             let roles = if id == 1 { "controller" } else { "broker" };
@@ -35,7 +35,7 @@ impl Brokers {
                 .with("controller.quorum.voters", &static_voters(&ports))
                 .with("broker.session.timeout.ms", "2000")
                 .with("broker.heartbeat.interval.ms", "300");
-            let node_dir = more.iter().fold(node_dir, |node_dir, (k, v)| node_dir.with(k, v));
+            let node_dir = keys.iter().fold(node_dir, |node_dir, (k, v)| node_dir.with(k, v));
             node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
             node_dir
         });
@@ -87,7 +87,7 @@ fn partition_state(client: &Client) -> Option<PartitionState> {
     ))
 }
 
-fn comes_to(client: &Client, expected: (i32, &[i32], &[i32], &[i32])) {
+fn wait_for_state(client: &Client, expected: (i32, &[i32], &[i32], &[i32])) {
     let expected: PartitionState = (expected.0, expected.1.into(), expected.2.into(), expected.3.into());
     let mut last = None;
     let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
@@ -117,44 +117,44 @@ fn finalize(client: &Client, level: i16, upgrade_type: i8) {
 #[test]
 fn a_replica_with_all_acknowledged_records_may_lead() {
     let mut brokers = Brokers::start(&[]);
-    let client = Client::of(brokers.addresses.clone());
+    let client = Client::new(brokers.addresses.clone());
     // Without the feature, no replica is recorded as eligible.
     finalize(&client, 0, SAFE_DOWNGRADE);
     client.create_topic(TOPIC, &[&[2, 3]], 2);
     brokers.take(3).stop();
-    comes_to(&client, (2, &[2], &[], &[]));
+    wait_for_state(&client, (2, &[2], &[], &[]));
     brokers.restart(3);
-    comes_to(&client, (2, &[2, 3], &[], &[]));
+    wait_for_state(&client, (2, &[2, 3], &[], &[]));
     finalize(&client, 1, UPGRADE);
     assert_eq!(write(&client, TOPIC, 0, 100, -1), 0);
     // Both shut down cleanly in turn, so either is eligible.
     brokers.take(3).stop();
-    comes_to(&client, (2, &[2], &[3], &[]));
+    wait_for_state(&client, (2, &[2], &[3], &[]));
     brokers.take(2).stop();
-    comes_to(&client, (-1, &[], &[2, 3], &[2]));
+    wait_for_state(&client, (-1, &[], &[2, 3], &[2]));
     brokers.restart(3);
-    comes_to(&client, (3, &[3], &[2], &[]));
+    wait_for_state(&client, (3, &[3], &[2], &[]));
     brokers.restart(2);
-    comes_to(&client, (3, &[2, 3], &[], &[]));
+    wait_for_state(&client, (3, &[2, 3], &[], &[]));
     assert_eq!(write(&client, TOPIC, 100, 100, -1), 0);
     // A killed broker may have lost records, so it stops being eligible once that is known. The last leader is elected
     // again when it is the only one left, although it was also killed.
     brokers.take(3).kill();
-    comes_to(&client, (2, &[2], &[3], &[]));
+    wait_for_state(&client, (2, &[2], &[3], &[]));
     brokers.take(2).kill();
-    comes_to(&client, (-1, &[], &[2, 3], &[2]));
+    wait_for_state(&client, (-1, &[], &[2, 3], &[2]));
     brokers.restart(3);
-    comes_to(&client, (-1, &[], &[2], &[2]));
+    wait_for_state(&client, (-1, &[], &[2], &[2]));
     brokers.restart(2);
-    comes_to(&client, (2, &[2, 3], &[], &[]));
+    wait_for_state(&client, (2, &[2, 3], &[], &[]));
     assert_eq!(write(&client, TOPIC, 200, 100, -1), 0);
     // Changing `min.insync.replicas` invalidates the eligible replicas.
     brokers.take(3).stop();
-    comes_to(&client, (2, &[2], &[3], &[]));
+    wait_for_state(&client, (2, &[2], &[3], &[]));
     let (_, leader) = until("a leader", || client.leader(TOPIC, 0));
     let mut wire = crate::wire::Wire::connect(&leader);
     let altered = wire.alter_config(TOPIC_RESOURCE, TOPIC, "min.insync.replicas", Some("1"));
     assert_eq!(altered.0, 0, "{:?}", altered.1);
-    comes_to(&client, (2, &[2], &[], &[]));
+    wait_for_state(&client, (2, &[2], &[], &[]));
     assert_eq!(wire.log_end(TOPIC), 300);
 }

@@ -6,7 +6,7 @@ mod disks;
 mod elections;
 mod eligible;
 mod moves;
-mod nearby;
+mod follower_fetching;
 pub mod network;
 pub mod records;
 mod shards;
@@ -60,7 +60,7 @@ impl Workload {
     }
 
     /// Stops the writers and returns the number of retried batches. `counts` keeps the acknowledged totals.
-    fn end(&mut self) -> u32 {
+    fn stop(&mut self) -> u32 {
         self.is_stopped.store(true, Ordering::Release);
         let ended = self.threads.drain(..).map(|thread| thread.join());
         ended.map(|resent| resent.expect("it wrote on")).sum()
@@ -77,7 +77,7 @@ fn assert_kept_once(cluster: &Cluster, topic: &str, acked: &[i64]) -> i64 {
         }
         let found = numbers(first);
         let all: Vec<i64> = (0..*acked).collect();
-        let differs = || found.iter().zip(&all).find(|(found, right)| found != right);
+        let differs = || found.iter().zip(&all).find(|(found, expected)| found != expected);
         assert!(
             found == all,
             "partition {partition}: {} of {acked}, {:?}",
@@ -112,7 +112,7 @@ fn in_sync(client: &Client, topic: &str) -> usize {
 /// Meanwhile its follower rejects writes that need two replicas.
 #[test]
 fn what_one_leader_alone_had_is_truncated() {
-    let (parted, both) = ("parted", "both");
+    let (diverged, replicated) = ("parted", "both");
     // The paused follower stays in sync even on a slow machine. The killed leader's session ends when its port refuses
     // connections.
     let mut cluster = Cluster::start_with(&[
@@ -120,17 +120,17 @@ fn what_one_leader_alone_had_is_truncated() {
         ("replica.lag.time.max.ms", "30000"),
     ]);
     let client = cluster.client();
-    client.create_topic(parted, &[&[1, 2]], 1);
-    client.create_topic(both, &[&[1, 2]], 2);
-    assert_eq!(write(&client, both, 0, 10, -1), 0);
+    client.create_topic(diverged, &[&[1, 2]], 1);
+    client.create_topic(replicated, &[&[1, 2]], 2);
+    assert_eq!(write(&client, replicated, 0, 10, -1), 0);
     let committed = 100;
-    assert_eq!(write(&client, parted, 0, committed, -1), 0);
+    assert_eq!(write(&client, diverged, 0, committed, -1), 0);
     let leader = cluster.node(1).address.clone();
     cluster.node(2).pause();
     // The pending fetch may still replicate the first batch. The paused follower sends no further fetch.
-    assert_eq!(write_at(&leader, parted, 400, 1, 1), 0);
-    assert_eq!(write_at(&leader, parted, 500, 50, 1), 0);
-    let end = Wire::connect(&leader).list_offset(parted, 0, -1);
+    assert_eq!(write_at(&leader, diverged, 400, 1, 1), 0);
+    assert_eq!(write_at(&leader, diverged, 500, 50, 1), 0);
+    let end = Wire::connect(&leader).list_offset(diverged, 0, -1);
     assert_eq!(
         (end.0, end.2),
         (0, committed),
@@ -138,36 +138,36 @@ fn what_one_leader_alone_had_is_truncated() {
     );
     cluster.kill(1);
     cluster.node(2).resume();
-    for topic in [parted, both] {
+    for topic in [diverged, replicated] {
         until("the follower leads", || {
             let (error, ..) = Wire::connect(&cluster.node(2).address).list_offset(topic, 0, -2);
             (error == 0).then_some(())
         });
     }
-    assert_eq!(write(&client, both, 10, 10, -1), NOT_ENOUGH_REPLICAS);
-    assert_eq!(write(&client, parted, 1000, 70, -1), 0);
+    assert_eq!(write(&client, replicated, 10, 10, -1), NOT_ENOUGH_REPLICAS);
+    assert_eq!(write(&client, diverged, 1000, 70, -1), 0);
     cluster.restart(1);
-    until("in sync again", || client.all_in_sync(parted));
-    until("in sync again", || client.all_in_sync(both));
-    assert_eq!(write(&client, both, 10, 10, -1), 0);
+    until("in sync again", || client.all_in_sync(diverged));
+    until("in sync again", || client.all_in_sync(replicated));
+    assert_eq!(write(&client, replicated, 10, 10, -1), 0);
     cluster.kill_all();
     assert!(
         cluster.node_dirs[0]
             .log()
             .contains("truncated to the offset where")
     );
-    for topic in [parted, both] {
+    for topic in [diverged, replicated] {
         assert!(
             cluster.log(1, topic, 0) == cluster.log(2, topic, 0),
             "{topic} differs"
         );
     }
-    let mut kept = numbers(cluster.log(2, parted, 0));
-    kept.retain(|number| *number != 400);
+    let mut retained = numbers(cluster.log(2, diverged, 0));
+    retained.retain(|number| *number != 400);
     let acknowledged: Vec<i64> = (0..100).chain(1000..1070).collect();
-    assert_eq!(kept, acknowledged);
+    assert_eq!(retained, acknowledged);
     let all: Vec<i64> = (0..20).collect();
-    assert_eq!(numbers(cluster.log(2, both, 0)), all);
+    assert_eq!(numbers(cluster.log(2, replicated, 0)), all);
     println!(
         "50 records of a lone leader truncated, 170 + 20 acknowledged ones kept by both replicas"
     );

@@ -39,23 +39,23 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn start(cluster: &Cluster, topic: &str, group: &'static str, more: &[&str]) -> Reader {
+    pub fn start(cluster: &Cluster, topic: &str, group: &'static str, extra_args: &[&str]) -> Reader {
         let addresses = [1, 2, 3].map(|id| cluster.node(id).address.as_str());
         let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
         command.args(["kafka-verifiable-consumer", "--verbose"]);
         command.args(["--bootstrap-server", &addresses.join(",")]);
         command.args(["--topic", topic, "--group-id", group]);
-        command.args(more);
+        command.args(extra_args);
         command.stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = command.spawn().expect("it is started");
         let stdout = BufReader::new(child.stdout.take().expect("it is piped"));
         let read = Arc::new(Mutex::new(Read::new()));
-        let notes = read.clone();
+        let consumed = read.clone();
         let lines = Some(thread::spawn(move || {
             for line in stdout.lines().map_while(Result::ok) {
                 if let Some((partition, offset, number)) = record(&line) {
-                    let mut notes = notes.lock().unwrap();
-                    notes.entry(partition).or_default().push((offset, number));
+                    let mut consumed = consumed.lock().unwrap();
+                    consumed.entry(partition).or_default().push((offset, number));
                 }
             }
         }));
@@ -71,7 +71,7 @@ impl Reader {
         self.read.lock().unwrap().values().map(Vec::len).sum()
     }
 
-    fn goes_on(&self, description: &str) {
+    fn wait_for_progress(&self, description: &str) {
         let before = self.count();
         until(description, || {
             (self.count() >= before + BETWEEN_MOVES).then_some(())
@@ -79,7 +79,7 @@ impl Reader {
     }
 
     /// Waits until it has read and committed all these records, and checks that none is missing.
-    pub fn reads_all(&self, client: &Client, acked: &[i64], time_limit: Duration) {
+    pub fn assert_reads_all(&self, client: &Client, acked: &[i64], time_limit: Duration) {
         let end_offsets: BTreeMap<i32, i64> = (0..).zip(acked.iter().copied()).collect();
         let deadline = Instant::now() + time_limit;
         loop {
@@ -164,7 +164,7 @@ fn committed(address: &str, group: &str) -> Option<(i16, BTreeMap<i32, i64>)> {
         require_stable: true,
         ..OffsetFetchRequest::default()
     };
-    let wire = Wire::try_connect(address)?.within(CLIENT_TIMEOUT);
+    let wire = Wire::try_connect(address)?.with_timeout(CLIENT_TIMEOUT);
     let mut response = { wire }.try_call(&request, 9)?;
     let group = response.groups.remove(0);
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
@@ -197,7 +197,7 @@ fn a_group_goes_on_when_its_coordinator_moves() {
     client.create_topic(TOPIC, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], 2);
     let mut workload = Workload::start(&client, TOPIC, PAUSE);
     let reader = Reader::start(&cluster, TOPIC, GROUP, &[]);
-    reader.goes_on("records before the first move");
+    reader.wait_for_progress("records before the first move");
     // Kill the coordinator. The new leader loads the group from its replica, and the member continues.
     let (first, _) = coordinator(&client, GROUP);
     cluster.kill(first);
@@ -209,7 +209,7 @@ fn a_group_goes_on_when_its_coordinator_moves() {
         .iter()
         .any(|node_dir| node_dir.log().contains("listener refuses connections"));
     assert!(noticed, "the dead broker's session ran out");
-    reader.goes_on("records without the first broker");
+    reader.wait_for_progress("records without the first broker");
     cluster.restart(first);
     until("offsets in sync", || client.all_in_sync(OFFSETS));
     // The coordinator moves back while both brokers are alive, and the old one reports that.
@@ -220,10 +220,10 @@ fn a_group_goes_on_when_its_coordinator_moves() {
     until("the second has let go", || {
         committed(&address, GROUP).filter(|result| result.0 == NOT_COORDINATOR)
     });
-    reader.goes_on("records with the coordinator back at its broker");
-    workload.end();
+    reader.wait_for_progress("records with the coordinator back at its broker");
+    workload.stop();
     let acked = workload.counts();
-    reader.reads_all(&client, &acked, TIMEOUT);
+    reader.assert_reads_all(&client, &acked, TIMEOUT);
     let count: usize = reader.stop().values().map(Vec::len).sum();
     let total: i64 = acked.iter().sum();
     println!(

@@ -21,53 +21,53 @@ pub struct Namespaces {
 }
 
 /// Runs a command and returns whether it succeeded.
-fn done(words: &str) -> bool {
-    let mut words = words.split_whitespace();
-    let mut command = Command::new(words.next().expect("a program"));
-    command.args(words).stdin(Stdio::null());
+fn succeeds(args: &str) -> bool {
+    let mut args = args.split_whitespace();
+    let mut command = Command::new(args.next().expect("a program"));
+    command.args(args).stdin(Stdio::null());
     let command = command.stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }
 
 impl Namespaces {
     /// Returns `None` if the user may not create namespaces.
-    pub fn make() -> Option<Namespaces> {
+    pub fn create() -> Option<Namespaces> {
         static CREATED: AtomicU32 = AtomicU32::new(0);
         let pid = std::process::id();
         let at = CREATED.fetch_add(1, Ordering::Relaxed);
-        let spaces = Namespaces {
+        let namespaces = Namespaces {
             name: format!("mi{}x{at}", pid % 1_000_000),
             prefix: format!("10.{}.{}", 64 + pid % 128, (pid / 128 + at) % 256),
         };
-        let (name, prefix) = (&spaces.name, &spaces.prefix);
-        let bridged = done(&format!("ip link add {name} type bridge"))
-            && done(&format!("ip addr add {prefix}.254/24 dev {name}"))
-            && done(&format!("ip link set {name} up"));
-        let all = bridged && (1..=3).all(|id| spaces.add(id));
-        all.then_some(spaces)
+        let (name, prefix) = (&namespaces.name, &namespaces.prefix);
+        let bridged = succeeds(&format!("ip link add {name} type bridge"))
+            && succeeds(&format!("ip addr add {prefix}.254/24 dev {name}"))
+            && succeeds(&format!("ip link set {name} up"));
+        let all = bridged && (1..=3).all(|id| namespaces.add(id));
+        all.then_some(namespaces)
     }
 
     fn add(&self, id: i32) -> bool {
-        let (name, prefix, space) = (&self.name, &self.prefix, self.space(id));
+        let (name, prefix, namespace) = (&self.name, &self.prefix, self.namespace(id));
         [
-            format!("ip netns add {space}"),
-            format!("ip link add {space} type veth peer name eth0 netns {space}"),
-            format!("ip link set {space} master {name} up"),
-            format!("ip -n {space} addr add {prefix}.{id}/24 dev eth0"),
-            format!("ip -n {space} link set eth0 up"),
-            format!("ip -n {space} link set lo up"),
+            format!("ip netns add {namespace}"),
+            format!("ip link add {namespace} type veth peer name eth0 netns {namespace}"),
+            format!("ip link set {namespace} master {name} up"),
+            format!("ip -n {namespace} addr add {prefix}.{id}/24 dev eth0"),
+            format!("ip -n {namespace} link set eth0 up"),
+            format!("ip -n {namespace} link set lo up"),
         ]
         .iter()
-        .all(|words| done(words))
+        .all(|command_line| succeeds(command_line))
     }
 
-    fn space(&self, id: i32) -> String {
+    fn namespace(&self, id: i32) -> String {
         format!("{}n{id}", self.name)
     }
 
     /// Runs the node in its namespace, with the listeners from its properties file.
-    pub fn within(&self, mut node_dir: NodeDir, id: usize) -> NodeDir {
-        node_dir.namespace = Some(self.space(id as i32));
+    pub fn assign(&self, mut node_dir: NodeDir, id: usize) -> NodeDir {
+        node_dir.namespace = Some(self.namespace(id as i32));
         node_dir
     }
 
@@ -82,42 +82,42 @@ impl Namespaces {
     }
 
     /// The node listens in its namespace, at fixed ports.
-    pub fn place(&self, node_dir: NodeDir, id: usize) -> NodeDir {
+    pub fn assign_with_listeners(&self, node_dir: NodeDir, id: usize) -> NodeDir {
         let host = format!("{}.{id}", self.prefix);
         let listeners =
             format!("PLAINTEXT://{host}:{BROKER_PORT},CONTROLLER://{host}:{CONTROLLER_PORT}");
         let mut node_dir = node_dir.with("listeners", &listeners);
-        node_dir.namespace = Some(self.space(id as i32));
+        node_dir.namespace = Some(self.namespace(id as i32));
         node_dir
     }
 
     /// Drops all packets from one node to the other.
     pub fn cut(&self, from: i32, to: i32) {
-        let (space, prefix) = (self.space(from), &self.prefix);
-        assert!(done(&format!(
-            "ip -n {space} route add blackhole {prefix}.{to}/32"
+        let (namespace, prefix) = (self.namespace(from), &self.prefix);
+        assert!(succeeds(&format!(
+            "ip -n {namespace} route add blackhole {prefix}.{to}/32"
         )));
     }
 
     pub fn repair(&self, from: i32, to: i32) {
-        let (space, prefix) = (self.space(from), &self.prefix);
-        assert!(done(&format!(
-            "ip -n {space} route del blackhole {prefix}.{to}/32"
+        let (namespace, prefix) = (self.namespace(from), &self.prefix);
+        assert!(succeeds(&format!(
+            "ip -n {namespace} route del blackhole {prefix}.{to}/32"
         )));
     }
 
     /// Closes all of the node's connections, so that its peers notice.
-    pub fn end_connections(&self, id: i32) -> bool {
-        let space = self.space(id);
-        done(&format!("ip netns exec {space} ss -K state established"))
+    pub fn close_connections(&self, id: i32) -> bool {
+        let namespace = self.namespace(id);
+        succeeds(&format!("ip netns exec {namespace} ss -K state established"))
     }
 }
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
         for id in 1..=3 {
-            done(&format!("ip netns del {}", self.space(id)));
+            succeeds(&format!("ip netns del {}", self.namespace(id)));
         }
-        done(&format!("ip link del {}", self.name));
+        succeeds(&format!("ip link del {}", self.name));
     }
 }

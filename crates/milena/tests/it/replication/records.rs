@@ -57,7 +57,7 @@ impl Writer {
         if wire.is_none() {
             let leader = self.client.leader(self.topic, self.partition);
             let connected = leader.and_then(|(_, at)| Wire::try_connect(&at));
-            *wire = connected.map(|wire| wire.within(PRODUCE_TIMEOUT));
+            *wire = connected.map(|wire| wire.with_timeout(PRODUCE_TIMEOUT));
         }
         let Some(wire) = wire else { return false };
         let response = wire.try_call(request, 9);

@@ -63,7 +63,7 @@ fn sharded_followers_catch_up_and_end_with_identical_logs() {
     assert_eq!(changed.0, 0, "{changed:?}");
     cluster.node_dirs[2].wait_for_log("5 fetchers for each leader on 3 threads");
     all_advance(&workload);
-    workload.end();
+    workload.stop();
     until("the replicas are identical", || {
         let same = |p| {
             [2, 3]

@@ -1,9 +1,9 @@
 //! A soak test that runs all workloads together with shortened expiry times. Afterwards, no acknowledged record may be
 //! missing, and memory, open files and disk usage must be back at their baseline. `cargo xtask soak` runs it.
 
-mod left;
+mod usage;
 mod table;
-mod visits;
+mod workloads;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,11 +15,11 @@ use milena_protocol::{ListGroupsRequest, ListTransactionsRequest};
 
 use crate::history::faults::Faults;
 use crate::history::nodes::Nodes;
-use crate::history::{self, Plan, World, number};
+use crate::history::{self, Plan, World, env_number};
 use crate::replication::cluster::Client;
 use crate::transactional::{TV2, eventually};
-use left::Sample;
-use visits::{FEED, WORKLOADS, Workload};
+use usage::Sample;
+use workloads::{FEED, WORKLOADS, Workload};
 
 /// Makes all state expire and segments roll within minutes.
 const SHORT_EXPIRY_KEYS: &[(&str, &str)] = &[
@@ -64,30 +64,30 @@ const FAULT_EVERY: Duration = Duration::from_secs(60);
 #[test]
 #[ignore = "long: cargo xtask soak"]
 fn what_comes_and_goes_leaves_nothing_behind() {
-    let count = number("MILENA_SOAK_NODES", 1);
-    let span = Duration::from_secs(60 * number("MILENA_SOAK_MINUTES", 4));
+    let count = env_number("MILENA_SOAK_NODES", 1);
+    let duration = Duration::from_secs(60 * env_number("MILENA_SOAK_MINUTES", 4));
     let mut nodes = Nodes::start(count, SHORT_EXPIRY_KEYS);
     let client = nodes.client();
     nodes.create_topic(&client);
-    visits::prepare(&client, count);
+    workloads::prepare(&client, count);
     table::create(&client, count);
     let plan = Plan {
-        seed: number("MILENA_SOAK_SEED", 1),
+        seed: env_number("MILENA_SOAK_SEED", 1),
         versions: TV2,
         pause: Duration::from_millis(20),
     };
-    let (mut early, mut kept) = (BTreeMap::new(), table::Table::default());
+    let (mut early, mut table) = (BTreeMap::new(), table::Table::default());
     let ops = history::run(&plan, &mut nodes, |world, nodes, prng| {
-        early = load(world, nodes, span, prng, &mut kept);
+        early = load(world, nodes, duration, prng, &mut table);
     });
-    history::judge(&ops, "soak");
+    history::assert_no_anomalies(&ops, "soak");
     drop(ops);
     println!("soak: the load has ended; waiting {EXPIRY:?} for all that expires");
     thread::sleep(EXPIRY);
-    kept.check(&client);
-    nothing_is_listed(&client);
+    table.check(&client);
+    assert_nothing_is_listed(&client);
     for topic in [history::TOPIC, FEED, table::TOPIC] {
-        visits::delete(&client, topic).expect("the topic is deleted");
+        workloads::delete(&client, topic).expect("the topic is deleted");
     }
     thread::sleep(REMOVAL);
     let late = Sample::of_all(&nodes);
@@ -95,7 +95,7 @@ fn what_comes_and_goes_leaves_nothing_behind() {
         println!("node {id}\n  early   {early:?}\n  settled {:?}", late[id]);
         late[id]
             .grown_since(early)
-            .map(|what| format!("node {id}: {what}"))
+            .map(|description| format!("node {id}: {description}"))
     });
     let grown: Vec<String> = grown.collect();
     assert!(grown.is_empty(), "it is not back: {grown:#?}");
@@ -105,59 +105,59 @@ fn what_comes_and_goes_leaves_nothing_behind() {
 fn load(
     world: &World,
     nodes: &mut Nodes,
-    span: Duration,
+    duration: Duration,
     mut prng: Prng,
-    kept: &mut table::Table,
+    table: &mut table::Table,
 ) -> BTreeMap<i32, Sample> {
     let client = &world.client;
-    let over = AtomicBool::new(false);
+    let is_stopped = AtomicBool::new(false);
     thread::scope(|scope| {
-        let over = &over;
-        scope.spawn(move || kept.write(client, over));
-        let visiting = WORKLOADS
+        let is_stopped = &is_stopped;
+        scope.spawn(move || table.write(client, is_stopped));
+        let threads = WORKLOADS
             .iter()
-            .map(|visit| scope.spawn(move || come_and_go(client, visit, over)));
-        let visiting: Vec<_> = visiting.collect();
-        let mut met = Faults::default();
-        let mut half = |nodes: &mut Nodes| {
-            let end = Instant::now() + span / 2;
+            .map(|workload| scope.spawn(move || repeat(client, workload, is_stopped)));
+        let threads: Vec<_> = threads.collect();
+        let mut injected = Faults::default();
+        let mut run_half = |nodes: &mut Nodes| {
+            let end = Instant::now() + duration / 2;
             while Instant::now() < end {
                 thread::sleep(FAULT_EVERY.min(end - Instant::now()));
                 if nodes.node_dirs().len() > 1 {
-                    met.one(&mut prng, nodes, world);
+                    injected.inject(&mut prng, nodes, world);
                 }
             }
         };
-        half(nodes);
+        run_half(nodes);
         let early = Sample::of_all(nodes);
-        half(nodes);
-        over.store(true, Ordering::Relaxed);
-        for (visit, count) in WORKLOADS.iter().zip(visiting) {
-            let (done, in_vain) = count.join().expect("they come and go");
-            println!("soak: {done} times, and {in_vain} in vain: {}", visit.what);
-            assert!(done > 3, "{}: {done} times", visit.what);
+        run_half(nodes);
+        is_stopped.store(true, Ordering::Relaxed);
+        for (workload, count) in WORKLOADS.iter().zip(threads) {
+            let (completed, failed) = count.join().expect("they come and go");
+            println!("soak: {completed} times, and {failed} in vain: {}", workload.description);
+            assert!(completed > 3, "{}: {completed} times", workload.description);
         }
-        println!("soak: {}", met.summary());
+        println!("soak: {}", injected.summary());
         early
     })
 }
 
 /// Repeats a visit, and returns how often it completed and how often a node was unavailable.
-fn come_and_go(client: &Client, visit: &Workload, over: &AtomicBool) -> (u64, u64) {
-    let (mut done, mut in_vain) = (0, 0);
-    while !over.load(Ordering::Relaxed) {
-        match (visit.come)(client, done + in_vain) {
-            Some(()) => done += 1,
-            None => in_vain += 1,
+fn repeat(client: &Client, workload: &Workload, is_stopped: &AtomicBool) -> (u64, u64) {
+    let (mut completed, mut failed) = (0, 0);
+    while !is_stopped.load(Ordering::Relaxed) {
+        match (workload.run)(client, completed + failed) {
+            Some(()) => completed += 1,
+            None => failed += 1,
         }
-        thread::sleep(visit.pause);
+        thread::sleep(workload.pause);
     }
-    (done, in_vain)
+    (completed, failed)
 }
 
 /// Checks that all groups and transactional ids have expired.
-fn nothing_is_listed(client: &Client) {
-    let mut left = Vec::new();
+fn assert_nothing_is_listed(client: &Client) {
+    let mut remaining = Vec::new();
     for mut wire in client.all() {
         let groups = eventually("the groups", || {
             let response = wire.call(&ListGroupsRequest::default(), 5);
@@ -171,8 +171,8 @@ fn nothing_is_listed(client: &Client) {
             let response = wire.call(&request, 1);
             (response.error_code == 0).then_some(response.transaction_states)
         });
-        left.extend(groups.into_iter().map(|group| group.group_id));
-        left.extend(transactions.into_iter().map(|one| one.transactional_id));
+        remaining.extend(groups.into_iter().map(|group| group.group_id));
+        remaining.extend(transactions.into_iter().map(|transaction| transaction.transactional_id));
     }
-    assert!(left.is_empty(), "{} are left: {:?}", left.len(), left[0]);
+    assert!(remaining.is_empty(), "{} are left: {:?}", remaining.len(), remaining[0]);
 }

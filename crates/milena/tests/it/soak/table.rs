@@ -10,7 +10,7 @@ use milena_base::Timestamp;
 use milena_protocol::Records;
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 
-use super::visits;
+use super::workloads;
 use crate::replication::cluster::Client;
 use crate::transactional::{eventually, fetch_request, now_ms};
 use crate::wire::{Wire, produce};
@@ -30,19 +30,19 @@ pub fn create(client: &Client, replicas: u64) {
         ("min.cleanable.dirty.ratio", "0.1"),
         ("delete.retention.ms", "10000"),
     ];
-    visits::create(client, TOPIC, replicas, &configs).expect("the table is made");
+    workloads::create(client, TOPIC, replicas, &configs).expect("the table is made");
 }
 
 impl Table {
     /// Writes keys in turn, retrying each until it is acknowledged, and occasionally deletes one.
-    pub fn write(&mut self, client: &Client, over: &AtomicBool) {
+    pub fn write(&mut self, client: &Client, is_stopped: &AtomicBool) {
         for number in 0u64.. {
-            if over.load(Ordering::Relaxed) {
+            if is_stopped.load(Ordering::Relaxed) {
                 return;
             }
             let key = format!("{}", number * 7919 % KEYS);
             let value = (number % 4 > 0).then(|| format!("{number}"));
-            let batch = one(&key, value.as_deref());
+            let batch = keyed_batch(&key, value.as_deref());
             eventually("an acknowledged record", || {
                 let (_, leader) = client.leader(TOPIC, 0)?;
                 let request = produce(TOPIC, batch.clone(), -1);
@@ -58,14 +58,14 @@ impl Table {
     pub fn check(&self, client: &Client) {
         let found = read(client);
         for (key, value) in &self.0 {
-            let there = found.get(key).cloned().flatten();
-            assert_eq!(there, *value, "key {key} has not its last value");
+            let actual = found.get(key).cloned().flatten();
+            assert_eq!(actual, *value, "key {key} has not its last value");
         }
         println!("soak: {} keys have their last values", self.0.len());
     }
 }
 
-fn one(key: &str, value: Option<&str>) -> Bytes {
+fn keyed_batch(key: &str, value: Option<&str>) -> Bytes {
     let mut builder = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
         timestamp: Timestamp(now_ms()),

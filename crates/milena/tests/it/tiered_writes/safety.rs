@@ -48,7 +48,7 @@ fn wait_for_error(node: &Node, text: &str) {
 
 #[test]
 fn nothing_is_created_in_a_directory_that_is_not_mounted() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     node.stop();
     bucket.unmount();
     let node = node_dir.start();
@@ -63,7 +63,7 @@ fn nothing_is_created_in_a_directory_that_is_not_mounted() {
 
 #[test]
 fn a_store_without_a_marker_is_adopted_once_it_has_a_recorded_segment() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     fs::remove_dir_all(bucket.root().join("milena-store")).unwrap();
     bucket.unmount();
     let key = "remote.storage.marker.id";
@@ -82,7 +82,7 @@ fn a_store_without_a_marker_is_adopted_once_it_has_a_recorded_segment() {
 
 #[test]
 fn an_empty_store_is_adopted_only_if_the_loss_is_accepted() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     alter(
         &node.address,
         TOPIC_CONFIG,
@@ -109,7 +109,7 @@ fn an_empty_store_is_adopted_only_if_the_loss_is_accepted() {
 
 #[test]
 fn a_missing_object_is_reported() {
-    let (bucket, _home, node) = uploaded(|node_dir| node_dir);
+    let (bucket, _home, node) = node_with_uploads(|node_dir| node_dir);
     let id = Wire::connect(&node.address).topic_id(TOPIC);
     fs::remove_dir_all(bucket.root().join(format!("{TOPIC}-{id}"))).unwrap();
     wait_for_error(&node, "are missing from the store");
@@ -118,7 +118,7 @@ fn a_missing_object_is_reported() {
 
 #[test]
 fn a_refused_topic_is_reported_and_does_not_delay_the_others() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| {
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| {
         node_dir.with("remote.log.manager.task.retry.backoff.ms", "600000")
             .with("remote.log.manager.task.retry.backoff.max.ms", "600000")
     });
@@ -145,7 +145,7 @@ fn a_refused_topic_is_reported_and_does_not_delay_the_others() {
 
 #[test]
 fn the_metadata_topic_keeps_its_partitions_and_is_searched_in_all_of_them() {
-    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir);
     let mut wire = Wire::connect(&node.address);
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {

@@ -50,7 +50,7 @@ impl Audit {
             false if !tracing::enabled!(target: logger!(), tracing::Level::INFO) => {}
             false => {
                 let line = line(request, "Denied", &reason());
-                if let Some(line) = self.bounded(line, request.now) {
+                if let Some(line) = self.rate_limited(line, request.now) {
                     tracing::info!(target: logger!(), "{line}");
                 }
             }
@@ -58,16 +58,16 @@ impl Audit {
     }
 
     /// Returns the line and the number of suppressed repetitions, if the line is due to be logged.
-    fn bounded(&self, line: String, now: Instant) -> Option<String> {
-        let left_out = self.recent.count(line.clone(), now)? - 1;
-        Some(match left_out {
+    fn rate_limited(&self, line: String, now: Instant) -> Option<String> {
+        let suppressed = self.recent.count(line.clone(), now)? - 1;
+        Some(match suppressed {
             0 => line,
-            again => format!("{line} ({again} more times since this was last logged)"),
+            repeats => format!("{line} ({repeats} more times since this was last logged)"),
         })
     }
 
     /// Formats the ACL that decided a request.
-    pub fn named(acl: &AccessControlEntryRecord) -> String {
+    pub fn describe(acl: &AccessControlEntryRecord) -> String {
         let name = |name: Option<&'static str>| name.unwrap_or("UNKNOWN");
         format!(
             "MatchingAcl(acl=StandardAcl(resourceType={}, resourceName={}, patternType={}, principal={}, host={}, operation={}, permissionType={}))",
@@ -150,7 +150,7 @@ mod tests {
     fn a_flood_of_equal_lines_is_logged_once_a_minute() {
         let audit = Audit::default();
         let log = |line: &str, second| {
-            audit.bounded(line.into(), Instant::ZERO + Duration::from_secs(second))
+            audit.rate_limited(line.into(), Instant::ZERO + Duration::from_secs(second))
         };
         assert_eq!(log("a", 0).as_deref(), Some("a"));
         assert_eq!((log("a", 1), log("a", 59)), (None, None));
@@ -161,8 +161,8 @@ mod tests {
             assert!(log(&number.to_string(), 61).is_some());
         }
         // Remembered lines are not logged a second time.
-        let again = (0..2 * REMEMBERED_MAX).map(|number| log(&number.to_string(), 62));
-        let remembered = again.filter(Option::is_none).count();
+        let repeats = (0..2 * REMEMBERED_MAX).map(|number| log(&number.to_string(), 62));
+        let remembered = repeats.filter(Option::is_none).count();
         assert!(remembered <= REMEMBERED_MAX);
     }
 }

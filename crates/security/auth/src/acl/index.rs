@@ -30,7 +30,7 @@ struct Grant {
 
 impl Grant {
     /// Whether the ACL applies to this operation. Allowing an operation may imply others, but denying one does not.
-    fn is_about(&self, operation: Operation, host: IpAddr) -> bool {
+    fn applies_to(&self, operation: Operation, host: IpAddr) -> bool {
         let named = self.operation == operation as i8 || self.operation == AclOperation::All.code();
         let implied = || self.allows && implies(self.operation, operation);
         (named || implied()) && self.host.matches(host)
@@ -40,7 +40,7 @@ impl Grant {
 /// Whether allowing one operation implies another.
 fn implies(allowed: i8, requested: Operation) -> bool {
     use AclOperation::{Alter, AlterConfigs, Delete, Read, Write};
-    let one_of = |all: &[AclOperation]| all.iter().any(|one| one.code() == allowed);
+    let one_of = |all: &[AclOperation]| all.iter().any(|item| item.code() == allowed);
     match requested {
         Operation::Describe => one_of(&[Read, Write, Delete, Alter]),
         Operation::DescribeConfigs => one_of(&[AlterConfigs]),
@@ -94,14 +94,14 @@ impl AclIndex {
     }
 
     fn add(&mut self, acl: &AccessControlEntryRecord) {
-        let of_type = self.patterns.entry(acl.resource_type).or_default();
-        let Some(count) = of_type.entry(acl.pattern_type, &acl.resource_name) else {
+        let names = self.patterns.entry(acl.resource_type).or_default();
+        let Some(count) = names.entry(acl.pattern_type, &acl.resource_name) else {
             return;
         };
         *count += 1;
-        let of_principal = self.by_principal.entry(acl.principal.clone()).or_default();
-        let of_type = of_principal.entry(acl.resource_type).or_default();
-        let grants = of_type.entry(acl.pattern_type, &acl.resource_name);
+        let by_type = self.by_principal.entry(acl.principal.clone()).or_default();
+        let names = by_type.entry(acl.resource_type).or_default();
+        let grants = names.entry(acl.pattern_type, &acl.resource_name);
         Arc::make_mut(grants.expect("its type of pattern is known")).push(Grant {
             id: acl.id,
             host: AclHost::parse(&acl.host),
@@ -115,15 +115,15 @@ impl AclIndex {
             *count -= 1;
             *count == 0
         });
-        let Some(of_principal) = self.by_principal.get_mut(&acl.principal) else {
+        let Some(by_type) = self.by_principal.get_mut(&acl.principal) else {
             return;
         };
-        remove_from(of_principal, acl, |grants| {
+        remove_from(by_type, acl, |grants| {
             let grants = Arc::make_mut(grants);
             grants.retain(|grant| grant.id != acl.id);
             grants.is_empty()
         });
-        if of_principal.is_empty() {
+        if by_type.is_empty() {
             self.by_principal.remove(&acl.principal);
         }
     }
@@ -141,7 +141,7 @@ impl AclIndex {
             2
         };
         let principals = principals.into_iter().take(distinct);
-        principals.filter_map(move |one| self.by_principal.get(one)?.get(&kind.code()))
+        principals.filter_map(move |item| self.by_principal.get(item)?.get(&kind.code()))
     }
 
     /// Decides whether a principal may perform an operation on one resource.
@@ -154,8 +154,8 @@ impl AclIndex {
     ) -> Rule {
         let mut allowed = None;
         for names in self.names_of(principal, kind) {
-            let grants = names.about(name).flat_map(|grants| grants.iter());
-            for grant in grants.filter(|grant| grant.is_about(operation, host)) {
+            let grants = names.matching(name).flat_map(|grants| grants.iter());
+            for grant in grants.filter(|grant| grant.applies_to(operation, host)) {
                 if grant.allows {
                     allowed = Some(grant.id);
                 } else {
@@ -165,7 +165,7 @@ impl AclIndex {
         }
         let is_mentioned = || {
             let patterns = self.patterns.get(&kind.code());
-            patterns.is_some_and(|names| names.about(name).next().is_some())
+            patterns.is_some_and(|names| names.matching(name).next().is_some())
         };
         match allowed {
             Some(id) => Rule::Allowed(id),
@@ -179,14 +179,14 @@ impl AclIndex {
     pub fn allows_some_topic(&self, principal: &str, host: IpAddr, operation: Operation) -> bool {
         let all: Vec<_> = self.names_of(principal, ResourceType::Topic).collect();
         let has = |grants: &Arc<Vec<Grant>>, allows: bool| {
-            let mut about = grants
+            let mut matching = grants
                 .iter()
-                .filter(|grant| grant.is_about(operation, host));
-            about.any(|grant| grant.allows == allows)
+                .filter(|grant| grant.applies_to(operation, host));
+            matching.any(|grant| grant.allows == allows)
         };
         let denied = |name: &str| {
             all.iter()
-                .any(|names| names.about(name).any(|g| has(g, false)))
+                .any(|names| names.matching(name).any(|g| has(g, false)))
         };
         let prefix_denied = |prefix: &str| {
             let mut covering = all.iter().flat_map(|names| names.prefixes_of(prefix));
@@ -211,16 +211,16 @@ impl AclIndex {
 fn remove_from<T: Clone + Default>(
     all: &mut ByType<T>,
     acl: &AccessControlEntryRecord,
-    take_out: impl FnOnce(&mut T) -> bool,
+    remove_acl: impl FnOnce(&mut T) -> bool,
 ) {
-    let Some(of_type) = all.get_mut(&acl.resource_type) else {
+    let Some(names) = all.get_mut(&acl.resource_type) else {
         return;
     };
     let (pattern_type, name) = (acl.pattern_type, &acl.resource_name);
-    if of_type.entry(pattern_type, name).is_some_and(take_out) {
-        of_type.remove(pattern_type, name);
+    if names.entry(pattern_type, name).is_some_and(remove_acl) {
+        names.remove(pattern_type, name);
     }
-    if of_type.is_empty() {
+    if names.is_empty() {
         all.remove(&acl.resource_type);
     }
 }

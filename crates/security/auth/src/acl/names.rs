@@ -43,7 +43,7 @@ impl<T: Clone + Default> Names<T> {
     }
 
     /// The values of all patterns that match a name.
-    pub fn about<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a T> {
+    pub fn matching<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a T> {
         let literal = [name, WILDCARD];
         let distinct = if name == WILDCARD { 1 } else { 2 };
         let literal = literal.into_iter().take(distinct);
@@ -59,13 +59,13 @@ impl<T: Clone + Default> Names<T> {
             loop {
                 let target = rest?;
                 let (found, value) = self.prefixed.get_prev(target)?;
-                let shared = shared(target, found);
-                rest = if shared == found.as_str() {
-                    shorter(shared)
+                let common = common_prefix(target, found);
+                rest = if common == found.as_str() {
+                    without_last_char(common)
                 } else {
-                    Some(shared)
+                    Some(common)
                 };
-                if shared.len() == found.len() {
+                if common.len() == found.len() {
                     return Some(value);
                 }
             }
@@ -74,7 +74,7 @@ impl<T: Clone + Default> Names<T> {
 }
 
 /// The longest common prefix of two strings.
-fn shared<'a>(a: &'a str, b: &str) -> &'a str {
+fn common_prefix<'a>(a: &'a str, b: &str) -> &'a str {
     let mut end = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
     while !a.is_char_boundary(end) {
         end -= 1;
@@ -83,7 +83,7 @@ fn shared<'a>(a: &'a str, b: &str) -> &'a str {
 }
 
 /// The string without its last character.
-fn shorter(text: &str) -> Option<&str> {
+fn without_last_char(text: &str) -> Option<&str> {
     let (last, _) = text.char_indices().next_back()?;
     Some(&text[..last])
 }

@@ -81,7 +81,7 @@ impl StandardAuthorizer {
             Rule::Allowed(id) | Rule::Denied(id) => {
                 let index = self.index.load();
                 let acl = index.acls().get(&id);
-                acl.map_or_else(String::new, |acl| Audit::named(acl))
+                acl.map_or_else(String::new, |acl| Audit::describe(acl))
             }
             rule if self.allows_by(rule) => "DefaultAllow".into(),
             _ => "DefaultDeny".into(),

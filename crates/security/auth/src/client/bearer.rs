@@ -23,7 +23,7 @@ pub struct BearerLogin {
     pub tokens: Tokens,
     pub extensions: Arc<[(String, String)]>,
     /// Both clocks at the time when the login was created.
-    pub made: Now,
+    pub created_at: Now,
 }
 
 impl Login for BearerLogin {
@@ -34,8 +34,8 @@ impl Login for BearerLogin {
     fn step(&mut self, challenge: Option<&[u8]>, now: Instant) -> Result<LoginStep, String> {
         match challenge {
             None => {
-                let since = now.since(self.made.mono).as_millis() as i64;
-                let wall = Timestamp(self.made.wall.0 + since);
+                let since = now.since(self.created_at.mono).as_millis() as i64;
+                let wall = Timestamp(self.created_at.wall.0 + since);
                 let token = match &self.tokens {
                     Tokens::Unsecured(claims) => claims.token(wall.0),
                     Tokens::Unknown => return Err("no source of OAuth tokens is configured".into()),

@@ -11,7 +11,7 @@ use crate::kerberos::{Context, Identity, Kerberos, KerberosError, LAYERS, has_no
 /// The client's identity and the service that it logs in to.
 pub struct Ticket {
     pub kerberos: Arc<dyn Kerberos>,
-    pub own: Identity,
+    pub identity: Identity,
     /// `sasl.kerberos.service.name`.
     pub service: String,
 }
@@ -38,18 +38,18 @@ impl KerberosLogin {
     fn begin(&mut self) -> LoginStep {
         self.has_chosen = false;
         let (ticket, host) = (self.ticket.clone(), self.host.clone());
-        let place = self.context.clone();
+        let slot = self.context.clone();
         LoginStep::Wait(LoginWork::new(move || {
             let Ticket {
                 kerberos,
-                own,
+                identity,
                 service,
             } = &*ticket;
             let mut context = kerberos
-                .connect(own, service, &host)
+                .connect(identity, service, &host)
                 .map_err(|error| error.to_string())?;
             let token = context.step(&[]).map_err(|error| error.to_string())?;
-            *place.lock().expect("no panic while held") = Some(context);
+            *slot.lock().expect("no panic while held") = Some(context);
             Ok(LoginStep::Send(token))
         }))
     }

@@ -72,7 +72,7 @@ impl Logins {
                 ));
             }
         }
-        refuse_classes(keys)?;
+        reject_classes(keys)?;
         let mechanism = keys("sasl.mechanism").unwrap_or_else(|| GSSAPI.into());
         if !MECHANISMS.contains(&mechanism.as_str()) {
             let problem = format!("is not one of {}", MECHANISMS.join(", "));
@@ -83,27 +83,27 @@ impl Logins {
             ));
         }
         let line = keys(jaas::KEY).ok_or_else(|| {
-            let what = match mechanism.as_str() {
+            let description = match mechanism.as_str() {
                 GSSAPI => "Krb5LoginModule (GSSAPI is Kerberos, the default)",
                 _ => "a login module with the credentials",
             };
             SaslConfigError::missing(
                 jaas::KEY,
-                format!("sasl.mechanism={mechanism} needs {what}"),
+                format!("sasl.mechanism={mechanism} needs {description}"),
             )
         })?;
-        let within = |cause| SaslConfigError::jaas(jaas::KEY, cause);
-        let entries = parse_line(&line).map_err(within)?;
-        let entry = module_for(&mechanism, &entries).map_err(within)?;
-        let fetches = keys("sasl.login.callback.handler.class");
-        let fetches = fetches.is_some_and(|class| !is_default_login_class(&class));
+        let jaas_error = |cause| SaslConfigError::jaas(jaas::KEY, cause);
+        let entries = parse_line(&line).map_err(jaas_error)?;
+        let entry = module_for(&mechanism, &entries).map_err(jaas_error)?;
+        let fetches_tokens = keys("sasl.login.callback.handler.class");
+        let fetches_tokens = fetches_tokens.is_some_and(|class| !is_default_login_class(&class));
         let (kind, tickets) = match mechanism.as_str() {
             GSSAPI => {
                 let ticket = ticket(keys, entry, kerberos)?;
-                let tickets = TicketRenewer::of(keys, &ticket.own, kerberos)?;
+                let tickets = TicketRenewer::from_config(keys, &ticket.identity, kerberos)?;
                 (Kind::Kerberos(Arc::new(ticket)), tickets.map(Arc::new))
             }
-            _ => (kind(&mechanism, entry, fetches).map_err(within)?, None),
+            _ => (kind(&mechanism, entry, fetches_tokens).map_err(jaas_error)?, None),
         };
         Ok(Some(Logins {
             kind,
@@ -163,7 +163,7 @@ impl Logins {
             Kind::Bearer(tokens, extensions) => Box::new(BearerLogin {
                 tokens: tokens.clone(),
                 extensions: extensions.clone(),
-                made: now,
+                created_at: now,
             }),
             Kind::Kerberos(ticket) => Box::new(KerberosLogin::new(ticket.clone(), host)),
         }
@@ -171,7 +171,7 @@ impl Logins {
 }
 
 /// Rejects custom Java classes, because they cannot be loaded.
-fn refuse_classes(keys: &dyn Fn(&str) -> Option<String>) -> Result<(), SaslConfigError> {
+fn reject_classes(keys: &dyn Fn(&str) -> Option<String>) -> Result<(), SaslConfigError> {
     for key in [
         "sasl.client.callback.handler.class",
         "sasl.login.class",
@@ -204,7 +204,7 @@ pub(crate) const MODULES: [&str; 4] = [
 ];
 
 /// Rejects unknown login modules, because their behavior cannot be reproduced.
-pub(crate) fn refuse_unknown(entries: &[Entry]) -> Result<(), JaasError> {
+pub(crate) fn reject_unknown(entries: &[Entry]) -> Result<(), JaasError> {
     let is_known = |entry: &&Entry| {
         let is_kafkas = PACKAGES
             .iter()
@@ -219,20 +219,20 @@ pub(crate) fn refuse_unknown(entries: &[Entry]) -> Result<(), JaasError> {
 
 /// Finds the login module for a mechanism.
 fn module_for<'a>(mechanism: &str, entries: &'a [Entry]) -> Result<&'a Entry, JaasError> {
-    refuse_unknown(entries)?;
+    reject_unknown(entries)?;
     // Both of the first two modules hold a user name and a password.
-    let fitting: &[&'static str] = match mechanism {
+    let candidates: &[&'static str] = match mechanism {
         OAUTHBEARER => &MODULES[2..3],
         GSSAPI => &[krb::MODULE],
         PLAIN => &MODULES[..2],
         _ => &["ScramLoginModule", "PlainLoginModule"],
     };
-    let found = fitting
+    let found = candidates
         .iter()
         .find_map(|module| entries.iter().find(|e| e.short_module() == *module));
     found.ok_or_else(|| JaasError::MissingModule {
         mechanism: mechanism.to_owned(),
-        module: fitting[0],
+        module: candidates[0],
     })
 }
 
@@ -248,34 +248,34 @@ fn ticket(
     let in_line = in_line.map(|name| name.reveal().to_owned());
     let in_key = keys(SERVICE).filter(|name| !name.is_empty());
     let service = match (in_line, in_key) {
-        (Some(one), Some(other)) if one != other => {
+        (Some(jaas_name), Some(key_name)) if jaas_name != key_name => {
             return Err(SaslConfigError::invalid(
                 SERVICE,
-                &other,
-                format!("conflicts with serviceName={one} in sasl.jaas.config"),
+                &key_name,
+                format!("conflicts with serviceName={jaas_name} in sasl.jaas.config"),
             ));
         }
-        (one, other) => one.or(other).ok_or_else(|| {
+        (jaas_name, key_name) => jaas_name.or(key_name).ok_or_else(|| {
             SaslConfigError::missing(
                 SERVICE,
                 "GSSAPI needs the first part of the brokers' principal, such as kafka",
             )
         })?,
     };
-    let own = Identity::of(entry).map_err(|cause| SaslConfigError::jaas(jaas::KEY, cause))?;
+    let identity = Identity::from_entry(entry).map_err(|cause| SaslConfigError::jaas(jaas::KEY, cause))?;
     Ok(Ticket {
         kerberos: kerberos.clone(),
-        own,
+        identity,
         service,
     })
 }
 
-fn kind(mechanism: &str, entry: &Entry, fetches: bool) -> Result<Kind, JaasError> {
+fn kind(mechanism: &str, entry: &Entry, fetches_tokens: bool) -> Result<Kind, JaasError> {
     if mechanism == OAUTHBEARER {
-        return bearer(entry, fetches);
+        return bearer(entry, fetches_tokens);
     }
-    let user = entry.needed("username")?.reveal().to_owned();
-    let password = entry.needed("password")?;
+    let user = entry.required("username")?.reveal().to_owned();
+    let password = entry.required("password")?;
     let by_token = entry
         .option(TOKEN_AUTH)
         .is_some_and(|value| value.reveal().eq_ignore_ascii_case("true"));
@@ -290,8 +290,8 @@ fn kind(mechanism: &str, entry: &Entry, fetches: bool) -> Result<Kind, JaasError
     })
 }
 
-fn bearer(entry: &Entry, fetches: bool) -> Result<Kind, JaasError> {
-    let prefix = if fetches {
+fn bearer(entry: &Entry, fetches_tokens: bool) -> Result<Kind, JaasError> {
+    let prefix = if fetches_tokens {
         "extension_"
     } else {
         "unsecuredLoginExtension_"
@@ -315,11 +315,11 @@ fn bearer(entry: &Entry, fetches: bool) -> Result<Kind, JaasError> {
             expected: "an ASCII value with a name of letters other than auth",
         });
     }
-    let tokens = if fetches {
+    let tokens = if fetches_tokens {
         Tokens::Unknown
     } else {
         Tokens::Unsecured(Arc::new(
-            Claims::of(entry)?.ok_or(JaasError::NoTokenSource)?,
+            Claims::from_entry(entry)?.ok_or(JaasError::NoTokenSource)?,
         ))
     };
     Ok(Kind::Bearer(tokens, extensions))

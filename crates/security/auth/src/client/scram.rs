@@ -7,7 +7,7 @@ use milena_connection::{Login, LoginStep};
 
 use crate::nonces::Nonces;
 use crate::scram::{self, NO_BINDING, TOKEN_AUTH};
-use crate::secret::{Secret, same};
+use crate::secret::{Secret, constant_time_eq};
 
 /// Limits the CPU time that a server can make the client spend.
 const ITERATIONS_ACCEPTED_MAX: i32 = 1_000_000;
@@ -47,7 +47,7 @@ impl ScramLogin {
     }
 
     fn begin(&mut self) -> String {
-        let nonce = self.nonces.draw();
+        let nonce = self.nonces.generate();
         let mut bare = format!("n={},r={nonce}", scram::escape(&self.user));
         if self.by_token {
             bare += &format!(",{TOKEN_AUTH}=true");
@@ -61,7 +61,7 @@ impl ScramLogin {
     fn prove(&mut self, bare: &str, nonce: &str, message: &str) -> Result<String, String> {
         let unreadable = || "the server's first SCRAM message is malformed".to_owned();
         let attributes = scram::attributes(message).ok_or_else(unreadable)?;
-        let value = |place, name| scram::value(&attributes, place, name).ok_or_else(unreadable);
+        let value = |index, name| scram::value(&attributes, index, name).ok_or_else(unreadable);
         let server_nonce = value(0, "r")?;
         if !server_nonce.starts_with(nonce) || server_nonce.len() == nonce.len() {
             return Err("the server's nonce does not extend the client's".into());
@@ -100,7 +100,7 @@ fn check(message: &str, server_signature: &[u8]) -> Result<(), String> {
         ));
     }
     let value = message.strip_prefix("v=").and_then(scram::decode);
-    if value.is_some_and(|value| same(&value, server_signature)) {
+    if value.is_some_and(|value| constant_time_eq(&value, server_signature)) {
         Ok(())
     } else {
         Err("the server failed to prove that it knows the password".into())

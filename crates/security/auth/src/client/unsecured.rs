@@ -16,7 +16,7 @@ pub struct Claims {
 
 impl Claims {
     /// Reads the `unsecuredLogin…` options. Returns `None` if they contain no claim.
-    pub fn of(entry: &Entry) -> Result<Option<Claims>, JaasError> {
+    pub fn from_entry(entry: &Entry) -> Result<Option<Claims>, JaasError> {
         let option = |name| entry.option(name).map(|value| value.reveal());
         let mut claims = Map::new();
         for (name, value) in entry.options_of("unsecuredLoginStringClaim_") {
@@ -61,8 +61,8 @@ impl Claims {
         let seconds = now_ms / 1000;
         let mut claims = self.claims.clone();
         claims.entry("iat").or_insert(seconds.into());
-        let end = seconds.saturating_add(self.lifetime_seconds);
-        claims.entry("exp").or_insert(end.into());
+        let expires_at = seconds.saturating_add(self.lifetime_seconds);
+        claims.entry("exp").or_insert(expires_at.into());
         let part = |value: Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
         format!("{}.{}.", part(json!({"alg": "none"})), part(claims.into()))
     }
@@ -71,8 +71,8 @@ impl Claims {
 /// The first character is the delimiter: `|a|b`.
 fn list(text: &str) -> Value {
     let mut letters = text.chars();
-    let Some(between) = letters.next() else {
+    let Some(delimiter) = letters.next() else {
         return Value::Array(Vec::new());
     };
-    letters.as_str().split(between).collect()
+    letters.as_str().split(delimiter).collect()
 }

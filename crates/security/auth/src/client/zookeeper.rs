@@ -52,10 +52,10 @@ impl ZooKeeperLogins {
         // ZooKeeper's client takes a name and a password from any module that provides them.
         let modules = [DIGEST_MODULE, "PlainLoginModule", "ScramLoginModule"];
         if let Some(entry) = modules.into_iter().find_map(named) {
-            let user = entry.needed("username")?.reveal().to_owned();
+            let user = entry.required("username")?.reveal().to_owned();
             return Ok(ZooKeeperLogins(Kind::Password {
                 user,
-                password: entry.needed("password")?,
+                password: entry.required("password")?,
                 nonces: Arc::new(Nonces::new(random)),
             }));
         }
@@ -64,7 +64,7 @@ impl ZooKeeperLogins {
         kerberos.check_available()?;
         Ok(ZooKeeperLogins(Kind::Kerberos(Arc::new(Ticket {
             kerberos: kerberos.clone(),
-            own: Identity::of(entry)?,
+            identity: Identity::from_entry(entry)?,
             service: service.to_owned(),
         }))))
     }
@@ -78,8 +78,8 @@ impl ZooKeeperLogins {
             } => Box::new(DigestLogin {
                 user: user.clone(),
                 password: password.clone(),
-                nonce: nonces.draw(),
-                awaited: None,
+                nonce: nonces.generate(),
+                expected: None,
             }),
             Kind::Kerberos(ticket) => Box::new(KerberosLogin::new(ticket.clone(), host)),
         }
@@ -91,7 +91,7 @@ struct DigestLogin {
     password: Secret,
     nonce: String,
     /// The response that proves that the server also knows the password.
-    awaited: Option<String>,
+    expected: Option<String>,
 }
 
 impl Login for DigestLogin {
@@ -104,15 +104,15 @@ impl Login for DigestLogin {
             // The server sends the first challenge.
             return Ok(LoginStep::Send(bytes::Bytes::new()));
         };
-        match self.awaited.take() {
+        match self.expected.take() {
             None => {
                 let password = self.password.reveal();
                 let proof = prove(challenge, &self.user, password, &self.nonce);
                 let proof = proof.ok_or("the server's challenge is malformed")?;
-                self.awaited = Some(proof.awaited);
+                self.expected = Some(proof.expected_reply);
                 Ok(LoginStep::Send(proof.message.into()))
             }
-            Some(awaited) if awaited.as_bytes() == challenge => Ok(LoginStep::Done),
+            Some(expected) if expected.as_bytes() == challenge => Ok(LoginStep::Done),
             Some(_) => Err("the server failed to prove that it knows the password".into()),
         }
     }

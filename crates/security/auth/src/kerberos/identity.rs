@@ -16,7 +16,7 @@ pub struct Identity {
 impl Identity {
     /// Options such as `storeKey`, `doNotPrompt` and `isInitiator` only control internals of Java's module, and are
     /// ignored.
-    pub(crate) fn of(entry: &Entry) -> Result<Identity, JaasError> {
+    pub(crate) fn from_entry(entry: &Entry) -> Result<Identity, JaasError> {
         let is_on = |name: &str| {
             let value = entry.text(name);
             value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
@@ -40,9 +40,9 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Like [`Identity::of`], but for a listener, which needs a keytab.
-    pub(crate) fn of_server(entry: &Entry) -> Result<Identity, JaasError> {
-        let identity = Identity::of(entry)?;
+    /// Like [`Identity::from_entry`], but for a listener, which needs a keytab.
+    pub(crate) fn for_server(entry: &Entry) -> Result<Identity, JaasError> {
+        let identity = Identity::from_entry(entry)?;
         match identity.keytab {
             Some(_) => Ok(identity),
             None => Err(JaasError::NoKeytab),
@@ -57,7 +57,7 @@ mod tests {
 
     fn read(options: &str) -> Result<Identity, JaasError> {
         let line = format!("com.sun.security.auth.module.Krb5LoginModule required {options};");
-        Identity::of(&parse_line(&line).expect("a line")[0])
+        Identity::from_entry(&parse_line(&line).expect("a line")[0])
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! tickets and the KDC are behind the [`Kerberos`] trait.
 
 mod identity;
-mod kept;
+mod renewer;
 mod names;
 mod replays;
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use identity::Identity;
-pub(crate) use kept::TicketRenewer;
+pub(crate) use renewer::TicketRenewer;
 pub(crate) use names::ShortNames;
 pub(crate) use replays::Replays;
 
@@ -48,16 +48,16 @@ pub trait Kerberos: fmt::Debug + Send + Sync {
     /// The default realm of this machine.
     fn default_realm(&self) -> Result<String, KerberosError>;
 
-    /// Returns the remaining lifetime of the cached tickets. With `renews`, they are renewed first.
-    fn tickets(&self, own: &Identity, renews: bool) -> Result<Duration, KerberosError>;
+    /// Returns the remaining lifetime of the cached tickets. With `renew`, they are renewed first.
+    fn tickets(&self, identity: &Identity, renew: bool) -> Result<Duration, KerberosError>;
 
     /// Creates the acceptor's context, with the keys of this identity.
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError>;
+    fn accept(&self, identity: &Identity) -> Result<Box<dyn Context>, KerberosError>;
 
     /// Creates the initiator's context for a service, such as `kafka`, on a host.
     fn connect(
         &self,
-        own: &Identity,
+        identity: &Identity,
         service: &str,
         host: &str,
     ) -> Result<Box<dyn Context>, KerberosError>;

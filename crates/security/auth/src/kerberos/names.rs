@@ -55,7 +55,7 @@ enum Kind {
         /// The number of components before the realm.
         parts: usize,
         format: String,
-        fits: Option<Regex>,
+        pattern: Option<Regex>,
         change: Option<Change>,
     },
 }
@@ -63,7 +63,7 @@ enum Kind {
 struct Change {
     from: Regex,
     to: String,
-    everywhere: bool,
+    is_global: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -92,7 +92,7 @@ impl ShortNames {
         rules.collect::<Result<_, _>>().map(ShortNames)
     }
 
-    pub fn of(&self, principal: &str) -> Result<String, NameError> {
+    pub fn map(&self, principal: &str) -> Result<String, NameError> {
         let Some(name) = Name::parse(principal) else {
             // A name without a realm is already short.
             let is_short = !principal.contains(['/', '@']);
@@ -148,7 +148,7 @@ impl Rule {
             None => Kind::Rewrite {
                 parts: part(2).and_then(|n| n.parse().ok()).ok_or_else(malformed)?,
                 format: part(3).unwrap_or_default().to_owned(),
-                fits: part(4)
+                pattern: part(4)
                     .map(|pattern| regex(&format!("^(?:{pattern})$")))
                     .transpose()?,
                 change: match part(5) {
@@ -156,7 +156,7 @@ impl Rule {
                     Some(from) => Some(Change {
                         from: regex(from)?,
                         to: part(6).unwrap_or_default().to_owned(),
-                        everywhere: part(7).is_some(),
+                        is_global: part(7).is_some(),
                     }),
                 },
             },
@@ -171,22 +171,22 @@ impl Rule {
     }
 
     fn apply(&self, name: &Name<'_>) -> Option<String> {
-        let (parts, format, fits, change) = match &self.kind {
+        let (parts, format, pattern, change) = match &self.kind {
             Kind::Default(realm) => {
                 return (name.parts[0] == realm).then(|| name.parts[1].to_owned());
             }
             Kind::Rewrite {
                 parts,
                 format,
-                fits,
+                pattern,
                 change,
-            } => (*parts, format, fits, change),
+            } => (*parts, format, pattern, change),
         };
         if name.parts.len() != parts + 1 {
             return None;
         }
         let base = fill(format, &name.parts);
-        if fits.as_ref().is_some_and(|fits| !fits.is_match(&base)) {
+        if pattern.as_ref().is_some_and(|pattern| !pattern.is_match(&base)) {
             return None;
         }
         let Some(change) = change else {
@@ -196,7 +196,7 @@ impl Rule {
             let group = |group| found.get(group).map_or("", |part| part.as_str());
             java::replacement(&change.to, found.len(), group)
         };
-        let count = if change.everywhere { 0 } else { 1 };
+        let count = if change.is_global { 0 } else { 1 };
         Some(change.from.replacen(&base, count, expand).into_owned())
     }
 }
@@ -243,14 +243,14 @@ mod tests {
             ("a/b/c@EXAMPLE.COM", None),
             ("a/b", None),
         ] {
-            assert_eq!(names.of(principal).ok().as_deref(), short, "{principal}");
+            assert_eq!(names.map(principal).ok().as_deref(), short, "{principal}");
         }
     }
 
     #[test]
     fn a_rule_has_to_make_a_short_name() {
         let names = names("RULE:[2:$1/$2]").expect("good");
-        let error = names.of("kafka/k1@EXAMPLE.COM");
+        let error = names.map("kafka/k1@EXAMPLE.COM");
         assert!(matches!(error, Err(NameError::NotShort { name, .. }) if name == "kafka/k1"));
         for rule in [
             "default",

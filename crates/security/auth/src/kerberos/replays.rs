@@ -21,26 +21,26 @@ pub struct Replays(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
-    /// The authenticators since `turned`, and those of the period before.
+    /// The authenticators since `rotated_at`, and those of the period before.
     recent: BTreeSet<Fingerprint>,
     older: BTreeSet<Fingerprint>,
-    turned: Instant,
+    rotated_at: Instant,
 }
 
 impl Replays {
     /// Records the authenticator of a client's first token, which the library has verified. Returns false for a replay.
     pub fn is_new(&self, token: &[u8], now: Instant) -> bool {
-        let Some(mark) = proof(token).and_then(|proof| proof.last_chunk().copied()) else {
+        let Some(fingerprint) = proof(token).and_then(|proof| proof.last_chunk().copied()) else {
             return false;
         };
         let mut seen = self.0.lock().expect("no panic while held");
-        if now.since(seen.turned) >= ACCEPT_WINDOW {
-            let is_long_ago = now.since(seen.turned) >= 2 * ACCEPT_WINDOW;
+        if now.since(seen.rotated_at) >= ACCEPT_WINDOW {
+            let is_long_ago = now.since(seen.rotated_at) >= 2 * ACCEPT_WINDOW;
             let recent = take(&mut seen.recent);
             seen.older = if is_long_ago { BTreeSet::new() } else { recent };
-            seen.turned = now;
+            seen.rotated_at = now;
         }
-        !seen.older.contains(&mark) && seen.recent.insert(mark)
+        !seen.older.contains(&fingerprint) && seen.recent.insert(fingerprint)
     }
 }
 
@@ -49,8 +49,8 @@ impl Replays {
 fn proof(token: &[u8]) -> Option<&[u8]> {
     const SEQUENCE: u8 = 0x30;
     let (_, framed) = element(token, 0x60)?;
-    let (behind, _) = element(framed, 0x06)?;
-    let (_, request) = element(behind.strip_prefix(&[1, 0])?, 0x6e)?;
+    let (remainder, _) = element(framed, 0x06)?;
+    let (_, request) = element(remainder.strip_prefix(&[1, 0])?, 0x6e)?;
     let fields = element(request, SEQUENCE)?.1;
     let encrypted = element(field(fields, 4)?, SEQUENCE)?.1;
     Some(element(field(encrypted, 2)?, 0x04)?.1)
@@ -82,8 +82,8 @@ fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
             .iter()
             .fold(0, |sum, digit| sum << 8 | usize::from(*digit));
     }
-    let (content, behind) = rest.split_at_checked(length)?;
-    (first == tag).then_some((behind, content))
+    let (content, remainder) = rest.split_at_checked(length)?;
+    (first == tag).then_some((remainder, content))
 }
 
 #[cfg(test)]
@@ -113,17 +113,17 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_counts_once() {
+    fn a_replayed_authenticator_is_rejected() {
         let replays = Replays::default();
         let minutes = |minutes: u64| Instant::from_millis(minutes * 60_000);
-        let (one, other) = ([1; 40], [2; 40]);
-        assert!(replays.is_new(&token(&one, b"t"), minutes(1)));
+        let (first, other) = ([1; 40], [2; 40]);
+        assert!(replays.is_new(&token(&first, b"t"), minutes(1)));
         assert!(replays.is_new(&token(&other, b"t"), minutes(1)));
         // An attacker can change everything around the authenticator.
-        assert!(!replays.is_new(&token(&one, &[7; 90]), minutes(9)));
-        assert!(!replays.is_new(&token(&one, b"t"), minutes(11)));
+        assert!(!replays.is_new(&token(&first, &[7; 90]), minutes(9)));
+        assert!(!replays.is_new(&token(&first, b"t"), minutes(11)));
         assert!(!replays.is_new(b"no token", minutes(11)));
-        assert!(replays.is_new(&token(&one, b"t"), minutes(40)));
+        assert!(replays.is_new(&token(&first, b"t"), minutes(40)));
     }
 
     #[test]

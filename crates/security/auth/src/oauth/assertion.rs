@@ -41,7 +41,7 @@ pub struct AssertionSettings {
 
 impl Assertion {
     /// All files must be listed in `org.apache.kafka.sasl.oauthbearer.allowed.files`.
-    pub fn of(
+    pub fn from_config(
         keys: Keys<'_>,
         allowed: &[PathBuf],
         random: [u8; 32],
@@ -108,9 +108,9 @@ impl AssertionSettings {
         if let Some(path) = &self.template {
             let template: Value = serde_json::from_str(&read_text(path, read)?)
                 .map_err(|error| OAuthError::file(path, error))?;
-            for (name, into) in [("header", &mut header), ("payload", &mut claims)] {
-                let more = template.get(name).and_then(Value::as_object);
-                into.extend(more.cloned().unwrap_or_default());
+            for (name, target) in [("header", &mut header), ("payload", &mut claims)] {
+                let extra = template.get(name).and_then(Value::as_object);
+                target.extend(extra.cloned().unwrap_or_default());
             }
         }
         header.insert("alg".into(), self.algorithm.as_str().into());
@@ -119,7 +119,7 @@ impl AssertionSettings {
         let times = json!({"iat": seconds, "exp": seconds + self.seconds, "nbf": seconds - self.seconds_before});
         claims.extend(times.as_object().cloned().unwrap_or_default());
         if self.has_id {
-            claims.insert("jti".into(), self.ids.draw().into());
+            claims.insert("jti".into(), self.ids.generate().into());
         }
         let part = |part: Map<String, Value>| jwt::encode(Value::from(part).to_string().as_bytes());
         let signed = format!("{}.{}", part(header), part(claims));

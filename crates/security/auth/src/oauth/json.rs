@@ -16,15 +16,15 @@ pub fn object(text: &[u8], names: &[&str]) -> serde_json::Result<Map<String, Val
     read(text, Members(names))
 }
 
-/// Parses an object whose member `list` is a list of objects, and passes the named members of each one to `take`. Stops
+/// Parses an object whose member `list` is a list of objects, and passes the named members of each one to `on_item`. Stops
 /// at the first error. Returns false if there is no such list.
 pub fn each_in_list(
     text: &[u8],
     list: &str,
     names: &[&str],
-    take: &mut dyn FnMut(Map<String, Value>) -> serde_json::Result<()>,
+    on_item: &mut dyn FnMut(Map<String, Value>) -> serde_json::Result<()>,
 ) -> serde_json::Result<bool> {
-    read(text, WithList { list, names, take })
+    read(text, WithList { list, names, on_item })
 }
 
 fn read<'de, S: DeserializeSeed<'de>>(text: &'de [u8], seed: S) -> serde_json::Result<S::Value> {
@@ -53,21 +53,21 @@ impl<'de> Visitor<'de> for Members<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut json: A) -> Result<Self::Value, A::Error> {
-        let mut kept = Map::new();
+        let mut members = Map::new();
         while let Some(name) = json.next_key::<String>()? {
             if self.0.contains(&name.as_str()) {
-                kept.insert(name, json.next_value_seed(Flat { takes_list: true })?);
+                members.insert(name, json.next_value_seed(Flat { allows_list: true })?);
             } else {
                 json.next_value::<IgnoredAny>()?;
             }
         }
-        Ok(kept)
+        Ok(members)
     }
 }
 
 /// A scalar or a list of scalars. Anything nested more deeply becomes null.
 struct Flat {
-    takes_list: bool,
+    allows_list: bool,
 }
 
 impl<'de> DeserializeSeed<'de> for Flat {
@@ -111,11 +111,11 @@ impl<'de> Visitor<'de> for Flat {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut json: A) -> Result<Value, A::Error> {
         let mut items = Vec::new();
-        if !self.takes_list {
+        if !self.allows_list {
             while json.next_element::<IgnoredAny>()?.is_some() {}
             return Ok(Value::Null);
         }
-        while let Some(item) = json.next_element_seed(Flat { takes_list: false })? {
+        while let Some(item) = json.next_element_seed(Flat { allows_list: false })? {
             if items.len() == ITEMS_MAX {
                 let reason = format!("a list of more than {ITEMS_MAX} values");
                 return Err(A::Error::custom(reason));
@@ -134,7 +134,7 @@ impl<'de> Visitor<'de> for Flat {
 struct WithList<'a> {
     list: &'a str,
     names: &'a [&'a str],
-    take: &'a mut dyn FnMut(Map<String, Value>) -> serde_json::Result<()>,
+    on_item: &'a mut dyn FnMut(Map<String, Value>) -> serde_json::Result<()>,
 }
 
 impl<'de> DeserializeSeed<'de> for WithList<'_> {
@@ -153,16 +153,16 @@ impl<'de> Visitor<'de> for WithList<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut json: A) -> Result<bool, A::Error> {
-        let mut is_here = false;
+        let mut is_present = false;
         while let Some(name) = json.next_key::<String>()? {
             if name == self.list {
-                is_here = true;
+                is_present = true;
                 json.next_value_seed(List(&mut self))?;
             } else {
                 json.next_value::<IgnoredAny>()?;
             }
         }
-        Ok(is_here)
+        Ok(is_present)
     }
 }
 
@@ -185,7 +185,7 @@ impl<'de> Visitor<'de> for List<'_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut json: A) -> Result<(), A::Error> {
         while let Some(item) = json.next_element_seed(Members(self.0.names))? {
-            (self.0.take)(item).map_err(A::Error::custom)?;
+            (self.0.on_item)(item).map_err(A::Error::custom)?;
         }
         Ok(())
     }
@@ -200,9 +200,9 @@ mod tests {
     #[test]
     fn only_the_requested_members_are_kept() {
         let text = br#"{"a": [1, "x", [2], {"b": 3}], "b": {"a": 1}, "c": {"d": [[]]}, "e": 1.5}"#;
-        let kept = object(text, &["a", "b", "e", "f"]).unwrap();
+        let members = object(text, &["a", "b", "e", "f"]).unwrap();
         let expected = json!({"a": [1, "x", null, null], "b": null, "e": 1.5});
-        assert_eq!(Value::from(kept), expected);
+        assert_eq!(Value::from(members), expected);
         object(br#"{"a": 1} x"#, &["a"]).expect_err("there is more behind it");
         object(b"[1]", &["a"]).expect_err("it is no object");
         let long = format!("{{\"a\": [0{}]}}", ",0".repeat(ITEMS_MAX));

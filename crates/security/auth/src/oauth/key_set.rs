@@ -46,7 +46,7 @@ enum Algorithm {
 }
 
 impl Algorithm {
-    fn of(name: &str) -> Option<Algorithm> {
+    fn from_name(name: &str) -> Option<Algorithm> {
         Some(match name {
             "RS256" => Algorithm::Rsa(&RSA_PKCS1_2048_8192_SHA256),
             "RS384" => Algorithm::Rsa(&RSA_PKCS1_2048_8192_SHA384),
@@ -99,19 +99,19 @@ impl KeySet {
 
     pub fn check(&self, token: &Jwt<'_>) -> Result<(), SignatureError> {
         let name = token.header("alg").unwrap_or_default();
-        let algorithm = Algorithm::of(name).ok_or(SignatureError::Algorithm)?;
+        let algorithm = Algorithm::from_name(name).ok_or(SignatureError::Algorithm)?;
         let id = token.header("kid");
         let fits = |key: &&Key| {
             (id.is_none() || key.id.as_deref() == id)
                 && key.algorithm.as_deref().is_none_or(|only| only == name)
                 && key.public.fits(&algorithm)
         };
-        let mut fitting = self.0.iter().filter(fits).peekable();
-        if fitting.peek().is_none() {
+        let mut candidates = self.0.iter().filter(fits).peekable();
+        if candidates.peek().is_none() {
             return Err(SignatureError::UnknownKey);
         }
         let (signed, signature) = (token.signed.as_bytes(), &token.signature);
-        if fitting.any(|key| key.public.has_signed(&algorithm, signed, signature)) {
+        if candidates.any(|key| key.public.has_signed(&algorithm, signed, signature)) {
             Ok(())
         } else {
             Err(SignatureError::Signature)
@@ -176,7 +176,7 @@ impl Public {
     fn fits(&self, algorithm: &Algorithm) -> bool {
         match (self, algorithm) {
             (Public::Rsa { .. }, Algorithm::Rsa(_)) => true,
-            (Public::Point(own, _), Algorithm::Curve(expected, _)) => own == expected,
+            (Public::Point(curve, _), Algorithm::Curve(expected, _)) => curve == expected,
             _ => false,
         }
     }
@@ -188,8 +188,8 @@ impl Public {
                 let key = RsaPublicKeyComponents { n, e };
                 key.verify(parameters, signed, signature).is_ok()
             }
-            (Public::Point(_, point), Algorithm::Curve(_, by)) => {
-                let key = UnparsedPublicKey::new(*by, point);
+            (Public::Point(_, point), Algorithm::Curve(_, verifier)) => {
+                let key = UnparsedPublicKey::new(*verifier, point);
                 key.verify(signed, signature).is_ok()
             }
             _ => false,

@@ -42,12 +42,12 @@ struct Credentials {
     id: String,
     secret: Secret,
     /// `sasl.oauthbearer.header.urlencode`.
-    encodes: bool,
+    url_encodes: bool,
 }
 
 impl TokenRequest {
     /// With `is_jwt_bearer`, an assertion itself is exchanged for the token (RFC 7523, section 2.1).
-    pub fn of(
+    pub fn from_config(
         url: &Url,
         is_jwt_bearer: bool,
         keys: Keys<'_>,
@@ -60,16 +60,16 @@ impl TokenRequest {
             text(keys, key).or_else(|| entry.text(option).map(str::to_owned))
         };
         let (id, secret) = (value(ID, "clientId"), value(SECRET, "clientSecret"));
-        let asserts = [assertion::FILE, assertion::ISSUER];
-        let asserts = asserts.iter().any(|key| text(keys, key).is_some());
-        let assertion = || Assertion::of(keys, &system.oauth_files, random);
+        let uses_assertion = [assertion::FILE, assertion::ISSUER];
+        let uses_assertion = uses_assertion.iter().any(|key| text(keys, key).is_some());
+        let assertion = || Assertion::from_config(keys, &system.oauth_files, random);
         let proof = match (id, secret) {
             _ if is_jwt_bearer => Proof::Grant(assertion()?),
-            (id, _) if asserts => Proof::Assertion(assertion()?, id),
+            (id, _) if uses_assertion => Proof::Assertion(assertion()?, id),
             (Some(id), Some(secret)) => Proof::Secret(Credentials {
                 id,
                 secret: secret.into(),
-                encodes: flag(keys, "sasl.oauthbearer.header.urlencode")?,
+                url_encodes: flag(keys, "sasl.oauthbearer.header.urlencode")?,
             }),
             (id, _) => {
                 let hint = format!(
@@ -82,8 +82,8 @@ impl TokenRequest {
                 ));
             }
         };
-        let connecting = millis(keys, "sasl.login.connect.timeout.ms", 0)?;
-        let timeout = connecting + millis(keys, "sasl.login.read.timeout.ms", 0)?;
+        let connect_timeout = millis(keys, "sasl.login.connect.timeout.ms", 0)?;
+        let timeout = connect_timeout + millis(keys, "sasl.login.read.timeout.ms", 0)?;
         Ok(TokenRequest {
             url: url.clone(),
             proof,
@@ -98,23 +98,23 @@ impl TokenRequest {
         now: Now,
         read: Read<'_>,
     ) -> Result<HttpRequest, OAuthError> {
-        let scope = |encodes: bool| match &self.scope {
-            Some(scope) if encodes => format!("&scope={}", form_encode(scope)),
+        let scope = |url_encodes: bool| match &self.scope {
+            Some(scope) if url_encodes => format!("&scope={}", form_encode(scope)),
             Some(scope) => format!("&scope={scope}"),
             None => String::new(),
         };
         let mut request = HttpRequest::new(&self.url, transport);
         let form = match &self.proof {
-            Proof::Secret(own) => {
-                let (id, secret) = (&own.id, own.secret.reveal());
-                let both = if own.encodes {
+            Proof::Secret(credentials) => {
+                let (id, secret) = (&credentials.id, credentials.secret.reveal());
+                let pair = if credentials.url_encodes {
                     format!("{}:{}", form_encode(id), form_encode(secret))
                 } else {
                     format!("{id}:{secret}")
                 };
                 request.authorization =
-                    Some(format!("Basic {}", BASE64_STANDARD.encode(both)).into());
-                format!("grant_type=client_credentials{}", scope(own.encodes))
+                    Some(format!("Basic {}", BASE64_STANDARD.encode(pair)).into());
+                format!("grant_type=client_credentials{}", scope(credentials.url_encodes))
             }
             Proof::Assertion(assertion, id) => {
                 let token = form_encode(&assertion.token(now, read)?);
@@ -141,7 +141,7 @@ fn form_encode(text: &str) -> String {
 }
 
 /// Extracts the token from a server's response.
-pub fn token_in(response: &HttpResponse) -> Result<String, OAuthError> {
+pub fn extract_token(response: &HttpResponse) -> Result<String, OAuthError> {
     let names = ["access_token", "id_token", "error", "error_description"];
     let body = json::object(&response.body, &names).unwrap_or_default();
     let text = |name: &str| body.get(name).and_then(Value::as_str).map(str::trim);

@@ -12,7 +12,7 @@ use super::issuer_keys::printable;
 use super::jwt::{self, Jwt};
 use super::location::read_text;
 use super::settings::{Keys, millis, number, text};
-use super::token_request::{TokenRequest, token_in};
+use super::token_request::{TokenRequest, extract_token};
 use super::{HttpRequest, HttpResponse, Location, NoToken, OAuthError, Read, Refresher, Transport};
 use crate::jaas::{self, parse_line};
 use crate::{SaslConfigError, Secret};
@@ -86,7 +86,7 @@ impl TokenSource {
         let location = Location::parse(URL, &url, &system.oauth_urls)?;
         let class = text(keys, CLASS).unwrap_or_else(|| format!("{PACKAGE}DefaultJwtRetriever"));
         let server = |url, is_jwt_bearer| {
-            let request = TokenRequest::of(url, is_jwt_bearer, keys, entry, system, random);
+            let request = TokenRequest::from_config(url, is_jwt_bearer, keys, entry, system, random);
             request.map(|request| Retriever::Server(Box::new(request)))
         };
         let retriever = match (class.strip_prefix(PACKAGE).unwrap_or_default(), &location) {
@@ -109,7 +109,7 @@ impl TokenSource {
             location,
             transport: Transport::new(entry, system),
             retriever,
-            schedule: Schedule::of(keys, f64::from(random[0]) / 255.0)?,
+            schedule: Schedule::from_config(keys, f64::from(random[0]) / 255.0)?,
             state: Mutex::default(),
         })
     }
@@ -156,7 +156,7 @@ impl TokenSource {
     /// Stores a new token, or records the failure, and schedules the next attempt.
     fn update(&self, token: Result<String, OAuthError>, now: Now) {
         let token =
-            token.and_then(|token| Lifetime::of(&token, now).map(|lifetime| (token, lifetime)));
+            token.and_then(|token| Lifetime::from_token(&token, now).map(|lifetime| (token, lifetime)));
         let mut state = self.state();
         state.is_in_flight = false;
         match token {
@@ -188,7 +188,7 @@ struct Lifetime {
 }
 
 impl Lifetime {
-    fn of(token: &str, now: Now) -> Result<Lifetime, OAuthError> {
+    fn from_token(token: &str, now: Now) -> Result<Lifetime, OAuthError> {
         let claims = Jwt::parse(token).and_then(|token| token.claims(&["exp", "iat"]));
         let claims = claims.unwrap_or_default();
         let time = |name| jwt::seconds(&claims, name).map(|seconds| seconds.saturating_mul(1000));
@@ -205,7 +205,7 @@ impl Lifetime {
 
 impl Schedule {
     /// `random`, between 0 and 1, scales the jitter that keeps clients from refreshing all at once.
-    fn of(keys: Keys<'_>, random: f64) -> Result<Schedule, SaslConfigError> {
+    fn from_config(keys: Keys<'_>, random: f64) -> Result<Schedule, SaslConfigError> {
         let factor: f64 = number(keys, "sasl.login.refresh.window.factor", 0.8)?;
         let jitter: f64 = number(keys, "sasl.login.refresh.window.jitter", 0.05)?;
         let seconds =
@@ -240,14 +240,14 @@ impl Schedule {
             Some(failure) => (failure.since, failure.count.saturating_add(1)),
             None => (now, 1),
         };
-        let pause = if last.is_retriable() {
+        let delay = if last.is_retriable() {
             self.backoff
                 .saturating_mul(1 << (count - 1).min(16))
                 .min(self.backoff_max)
         } else {
             PERMANENT_ERROR_BACKOFF
         };
-        state.due = now + pause;
+        state.due = now + delay;
         state.failure = Some(Failure { last, since, count });
     }
 }
@@ -277,6 +277,6 @@ impl Refresher for TokenSource {
     }
 
     fn end(&self, response: Result<HttpResponse, OAuthError>, now: Now) {
-        self.update(response.and_then(|response| token_in(&response)), now);
+        self.update(response.and_then(|response| extract_token(&response)), now);
     }
 }

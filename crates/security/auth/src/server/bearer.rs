@@ -14,20 +14,20 @@ use crate::{Principal, bearer};
 pub struct BearerExchange {
     pub validator: Arc<dyn Validator>,
     /// The error that was sent to the client, and the reason for the log.
-    pub refused: Option<(String, String)>,
+    pub rejection: Option<(String, String)>,
 }
 
 impl Exchange for BearerExchange {
-    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
-        if let Some((error_json, reason)) = self.refused.take() {
+    fn step(&mut self, message: &[u8], context: &ExchangeContext<'_>) -> Result<Step, Failure> {
+        if let Some((error_json, reason)) = self.rejection.take() {
             return Err(Failure {
                 client_message: (message == [bearer::END]).then_some(error_json),
                 reason,
             });
         }
-        let unreadable = || Failure::quiet("the client's message is malformed");
+        let unreadable = || Failure::generic("the client's message is malformed");
         let message = bearer::Message::parse(message).ok_or_else(unreadable)?;
-        let token = match self.validator.check(message.token, known.now) {
+        let token = match self.validator.check(message.token, context.now) {
             Ok(token) => token,
             Err(TokenRejection { scope, reason }) => {
                 let error_json = match scope {
@@ -37,7 +37,7 @@ impl Exchange for BearerExchange {
                     ),
                     None => r#"{"status":"invalid_token"}"#.into(),
                 };
-                self.refused = Some((error_json.clone(), reason.clone()));
+                self.rejection = Some((error_json.clone(), reason.clone()));
                 return Ok(Step::Rejecting(error_json.into(), reason));
             }
         };
@@ -48,10 +48,10 @@ impl Exchange for BearerExchange {
                  token's principal name ({name})"
             )));
         }
-        let proven = Authenticated {
+        let identity = Authenticated {
             principal: Principal::user(name),
-            until: Some(Timestamp(token.until_ms)),
+            expires_at: Some(Timestamp(token.until_ms)),
         };
-        Ok(Step::Done(Bytes::new(), proven))
+        Ok(Step::Done(Bytes::new(), identity))
     }
 }

@@ -18,7 +18,7 @@ pub struct ExchangeContext<'a> {
 /// The server's side of a SASL mechanism.
 pub trait Exchange: Send {
     /// Processes the client's next message.
-    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure>;
+    fn step(&mut self, message: &[u8], context: &ExchangeContext<'_>) -> Result<Step, Failure>;
 }
 
 /// The result of processing a message.
@@ -34,7 +34,7 @@ pub enum Step {
 pub struct Authenticated {
     pub principal: Principal,
     /// When the credential expires.
-    pub until: Option<Timestamp>,
+    pub expires_at: Option<Timestamp>,
 }
 
 /// Why a login failed.
@@ -48,7 +48,7 @@ pub struct Failure {
 
 impl Failure {
     /// The client learns only that its credentials are invalid, not whether the user exists.
-    pub fn quiet(reason: impl Into<String>) -> Failure {
+    pub fn generic(reason: impl Into<String>) -> Failure {
         Failure {
             client_message: None,
             reason: reason.into(),

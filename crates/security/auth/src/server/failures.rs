@@ -26,9 +26,9 @@ impl Failures {
         };
         let mechanism = match mechanism {
             "" => "none".into(),
-            name => for_the_log(name),
+            name => sanitize(name),
         };
-        let reason = for_the_log(reason);
+        let reason = sanitize(reason);
         match suppressed {
             0 => warn!(%peer, listener, mechanism, "login refused: {reason}"),
             _ => {
@@ -44,14 +44,14 @@ impl Failures {
             IpAddr::V4(address) => digest.bytes(&address.octets()),
             IpAddr::V6(address) => digest.bytes(&address.octets()),
         }
-        let place = digest.value() as usize % BUCKETS;
-        let count = self.0.count(place, now)?;
+        let bucket = digest.value() as usize % BUCKETS;
+        let count = self.0.count(bucket, now)?;
         Some(count - 1)
     }
 }
 
 /// Escapes and truncates a client's input to one short line.
-fn for_the_log(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     let mut line = String::new();
     let mut rest = text.chars();
     for c in rest.by_ref().take(CHARACTERS_MAX) {
@@ -70,8 +70,8 @@ mod tests {
 
     #[test]
     fn a_reason_is_one_short_line() {
-        assert_eq!(for_the_log("it's u\nWARN"), r"it's u\nWARN");
-        assert_eq!(for_the_log(&"ä".repeat(500_000)), "ä".repeat(400) + "…");
+        assert_eq!(sanitize("it's u\nWARN"), r"it's u\nWARN");
+        assert_eq!(sanitize(&"ä".repeat(500_000)), "ä".repeat(400) + "…");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::kerberos::{
 /// The state that all Kerberos logins of a listener share.
 pub struct Tickets {
     pub kerberos: Arc<dyn Kerberos>,
-    pub own: Identity,
+    pub identity: Identity,
     pub names: ShortNames,
     pub replays: Replays,
 }
@@ -40,22 +40,22 @@ impl KerberosExchange {
 
     /// Verifies the client's ticket. With mutual authentication, the client receives the server's proof and responds
     /// with an empty message.
-    fn take_ticket(&mut self, token: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
+    fn accept_ticket(&mut self, token: &[u8], exchange: &ExchangeContext<'_>) -> Result<Step, Failure> {
         let Tickets {
             kerberos,
-            own,
+            identity,
             replays,
             ..
         } = &*self.tickets;
-        let mut context = kerberos.accept(own).map_err(failure)?;
+        let mut context = kerberos.accept(identity).map_err(failure)?;
         let response = context.step(token).map_err(failure)?;
         if !context.is_established() {
-            return Err(Failure::quiet(
+            return Err(Failure::generic(
                 "the client's first message did not establish the security context",
             ));
         }
-        if !replays.is_new(token, known.now.mono) {
-            return Err(Failure::quiet("the client's first message is a replay"));
+        if !replays.is_new(token, exchange.now.mono) {
+            return Err(Failure::generic("the client's first message is a replay"));
         }
         if response.is_empty() {
             return self.offer(context);
@@ -71,31 +71,31 @@ impl KerberosExchange {
     }
 
     /// Processes the client's choice of a security layer. As in Kafka, the authorization id after it is ignored.
-    fn let_in(&self, mut context: Box<dyn Context>, message: &[u8]) -> Result<Step, Failure> {
+    fn complete(&self, mut context: Box<dyn Context>, message: &[u8]) -> Result<Step, Failure> {
         let choice = context.unwrap(message).map_err(failure)?;
         if !has_no_layer(&choice) {
             return Err(failure(KerberosError::SecurityLayer));
         }
         let principal = context.peer().map_err(failure)?;
-        let name = self.tickets.names.of(&principal).map_err(failure)?;
-        let proven = Authenticated {
+        let name = self.tickets.names.map(&principal).map_err(failure)?;
+        let identity = Authenticated {
             principal: Principal::user(&name),
-            until: None,
+            expires_at: None,
         };
-        Ok(Step::Done(Bytes::new(), proven))
+        Ok(Step::Done(Bytes::new(), identity))
     }
 }
 
 impl Exchange for KerberosExchange {
-    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
+    fn step(&mut self, message: &[u8], exchange: &ExchangeContext<'_>) -> Result<Step, Failure> {
         match std::mem::replace(&mut self.state, State::Started) {
-            State::Started => self.take_ticket(message, known),
+            State::Started => self.accept_ticket(message, exchange),
             State::Tickets(context) => self.offer(context),
-            State::Offered(context) => self.let_in(context, message),
+            State::Offered(context) => self.complete(context, message),
         }
     }
 }
 
 fn failure(error: impl std::error::Error) -> Failure {
-    Failure::quiet(error.to_string())
+    Failure::generic(error.to_string())
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use milena_base::{ScramMechanism, TokenSecret};
 use milena_config::{NodeConfig, is_default_login_class};
 
-use crate::jaas::{Entry, JaasError, parse_line, refuse_disallowed};
+use crate::jaas::{Entry, JaasError, parse_line, reject_disallowed};
 use crate::kerberos::{self as krb, Identity, Kerberos, Replays, ShortNames};
 use crate::nonces::Nonces;
 use crate::oauth::Refresher;
@@ -121,7 +121,7 @@ impl ServerLogins {
             Kind::Scram(mechanism) => Box::new(ScramExchange::new(*mechanism)),
             Kind::Bearer(validator) => Box::new(BearerExchange {
                 validator: validator.clone(),
-                refused: None,
+                rejection: None,
             }),
             Kind::Kerberos(tickets) => Box::new(KerberosExchange::new(tickets.clone())),
         })
@@ -182,17 +182,17 @@ fn mechanism(
 ) -> Result<Mechanism, SaslConfigError> {
     let kind = match ScramMechanism::from_name(name) {
         Some(scram) => {
-            refuse_handler(config, listener, name)?;
+            reject_handler(config, listener, name)?;
             module(config, listener, name, "ScramLoginModule")?;
             Kind::Scram(scram)
         }
         None if name == PLAIN => {
-            refuse_handler(config, listener, name)?;
+            reject_handler(config, listener, name)?;
             Kind::Plain(Arc::new(users(config, listener)?))
         }
         None if name == OAUTHBEARER => Kind::Bearer(validator(config, listener)?),
         None if name == GSSAPI => {
-            refuse_handler(config, listener, name)?;
+            reject_handler(config, listener, name)?;
             Kind::Kerberos(Arc::new(tickets(config, listener, kerberos)?))
         }
         None => {
@@ -213,9 +213,9 @@ fn mechanism(
 /// Looks up a key with the listener's and the mechanism's prefix, then with the listener's prefix, then without a
 /// prefix.
 fn at_mechanism(config: &NodeConfig, listener: &str, name: &str, key: &str) -> Option<String> {
-    let own = listener_key(listener, name, key);
-    let own = config.originals().get(&own).cloned();
-    own.or_else(|| config.at_listener(listener, key))
+    let prefixed = listener_key(listener, name, key);
+    let prefixed = config.originals().get(&prefixed).cloned();
+    prefixed.or_else(|| config.at_listener(listener, key))
 }
 
 fn session_max(
@@ -244,10 +244,10 @@ fn module(
     let Some(line) = config.originals().get(&key) else {
         return Ok((None, key));
     };
-    let within = |cause| SaslConfigError::jaas(&key, cause);
-    let entries = parse_line(line).map_err(within)?;
-    crate::client::refuse_unknown(&entries).map_err(within)?;
-    refuse_disallowed(line, config.system_properties()).map_err(within)?;
+    let jaas_error = |cause| SaslConfigError::jaas(&key, cause);
+    let entries = parse_line(line).map_err(jaas_error)?;
+    crate::client::reject_unknown(&entries).map_err(jaas_error)?;
+    reject_disallowed(line, config.system_properties()).map_err(jaas_error)?;
     let found = entries
         .into_iter()
         .find(|entry| entry.short_module() == module);
@@ -256,7 +256,7 @@ fn module(
 
 fn users(config: &NodeConfig, listener: &str) -> Result<Users, SaslConfigError> {
     let (entry, key) = module(config, listener, PLAIN, "PlainLoginModule")?;
-    let users = entry.map(|entry| Users::of(&entry));
+    let users = entry.map(|entry| Users::from_entry(&entry));
     users
         .filter(|users| !users.is_empty())
         .ok_or(SaslConfigError::NoPlainUsers { key })
@@ -275,25 +275,25 @@ fn tickets(
                     principal=\"kafka/HOST@REALM\";";
         SaslConfigError::missing(&key, hint)
     };
-    let own = Identity::of_server(&entry.ok_or_else(missing)?);
-    let own = own.map_err(|cause| SaslConfigError::jaas(&key, cause))?;
-    kerberos.accept(&own)?;
+    let identity = Identity::for_server(&entry.ok_or_else(missing)?);
+    let identity = identity.map_err(|cause| SaslConfigError::jaas(&key, cause))?;
+    kerberos.accept(&identity)?;
     let keys: Keys<'_> = &|key| config.at_listener(listener, key);
     let rules = &list(keys, "sasl.kerberos.principal.to.local.rules");
     Ok(Tickets {
         names: ShortNames::parse(rules, kerberos.default_realm())?,
         replays: Replays::default(),
         kerberos: kerberos.clone(),
-        own,
+        identity,
     })
 }
 
 fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, SaslConfigError> {
     let handler = listener_key(listener, OAUTHBEARER, HANDLER);
     let handler = config.originals().get(&handler);
-    let checks = handler.is_some_and(|class| CHECKS_SIGNATURES.contains(&class.as_str()));
-    if !checks {
-        refuse_handler(config, listener, OAUTHBEARER)?;
+    let checks_signatures = handler.is_some_and(|class| CHECKS_SIGNATURES.contains(&class.as_str()));
+    if !checks_signatures {
+        reject_handler(config, listener, OAUTHBEARER)?;
     }
     let (entry, key) = module(config, listener, OAUTHBEARER, "OAuthBearerLoginModule")?;
     let entry = entry.ok_or_else(|| {
@@ -306,10 +306,10 @@ fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, 
         )
     })?;
     // If signing keys are configured, unsigned tokens must not be accepted, even without the callback handler.
-    if checks || signed::is_configured(config, listener) {
-        return Ok(Arc::new(Signed::of(config, listener, &entry)?));
+    if checks_signatures || signed::is_configured(config, listener) {
+        return Ok(Arc::new(Signed::from_config(config, listener, &entry)?));
     }
-    let unsecured = Unsecured::of(&entry).map_err(|cause| SaslConfigError::jaas(&key, cause))?;
+    let unsecured = Unsecured::from_entry(&entry).map_err(|cause| SaslConfigError::jaas(&key, cause))?;
     tracing::warn!(
         listener,
         "OAUTHBEARER accepts unsigned tokens: any client that reaches this listener can log in as any user"
@@ -318,7 +318,7 @@ fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, 
 }
 
 /// Rejects a custom callback handler, because Java classes cannot be loaded.
-fn refuse_handler(
+fn reject_handler(
     config: &NodeConfig,
     listener: &str,
     mechanism: &str,
@@ -328,10 +328,10 @@ fn refuse_handler(
     let Some(class) = class.filter(|class| !is_default_login_class(class)) else {
         return Ok(());
     };
-    let instead = match mechanism {
+    let alternative = match mechanism {
         PLAIN => "list the users in the listener's sasl.jaas.config, or use SCRAM",
         OAUTHBEARER => "use Kafka's OAuthBearerValidatorCallbackHandler, which verifies signatures",
         _ => "store the users in the cluster with kafka-configs",
     };
-    Err(SaslConfigError::class(&key, class, instead))
+    Err(SaslConfigError::class(&key, class, alternative))
 }

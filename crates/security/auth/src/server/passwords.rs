@@ -6,7 +6,7 @@ use milena_protocol::Str;
 
 use super::{Kind, ServerLogins};
 use crate::PLAIN;
-use crate::secret::same;
+use crate::secret::constant_time_eq;
 
 /// How well a password fits the credentials of a mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +17,7 @@ pub(super) enum Fit {
 }
 
 impl Fit {
-    pub(super) fn of(is_correct: Option<bool>) -> Fit {
+    pub(super) fn from_check(is_correct: Option<bool>) -> Fit {
         match is_correct {
             None => Fit::UnknownUser,
             Some(false) => Fit::WrongPassword,
@@ -51,9 +51,9 @@ impl ServerLogins {
 
 fn scram_fit(mechanism: ScramMechanism, user: &str, password: &str, security: &Security) -> Fit {
     let record = security.scram.get(&(mechanism.id(), Str::copy(user)));
-    Fit::of(record.map(|record| {
+    Fit::from_check(record.map(|record| {
         let salted =
             mechanism.salted_password(password.as_bytes(), &record.salt, record.iterations);
-        same(&mechanism.stored_key(&salted), &record.stored_key)
+        constant_time_eq(&mechanism.stored_key(&salted), &record.stored_key)
     }))
 }

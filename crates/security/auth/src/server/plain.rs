@@ -13,7 +13,7 @@ use crate::{Principal, Secret};
 pub struct Users(BTreeMap<String, Secret>);
 
 impl Users {
-    pub fn of(entry: &Entry) -> Users {
+    pub fn from_entry(entry: &Entry) -> Users {
         let users = entry.options_of("user_");
         Users(
             users
@@ -27,7 +27,7 @@ impl Users {
     }
 
     pub(super) fn fit(&self, user: &str, password: &str) -> Fit {
-        Fit::of(self.0.get(user).map(|known| known.is(password.as_bytes())))
+        Fit::from_check(self.0.get(user).map(|stored| stored.matches(password.as_bytes())))
     }
 }
 
@@ -36,20 +36,20 @@ pub struct PlainExchange(pub std::sync::Arc<Users>);
 impl Exchange for PlainExchange {
     fn step(&mut self, message: &[u8], _: &ExchangeContext<'_>) -> Result<Step, Failure> {
         let text = str::from_utf8(message)
-            .map_err(|_| Failure::quiet("the message is not valid UTF-8"))?;
+            .map_err(|_| Failure::generic("the message is not valid UTF-8"))?;
         let parts: Vec<&str> = text.split('\0').collect();
         let [authorization_id, name, password] = parts[..] else {
             let count = parts.len();
-            return Err(Failure::quiet(format!(
+            return Err(Failure::generic(format!(
                 "the message has {count} parts instead of 3"
             )));
         };
         if name.is_empty() || password.is_empty() {
-            return Err(Failure::quiet("the message has no name or no password"));
+            return Err(Failure::generic("the message has no name or no password"));
         }
-        let known = self.0.0.get(name);
-        if !known.is_some_and(|known| known.is(password.as_bytes())) {
-            let reason = match known {
+        let stored = self.0.0.get(name);
+        if !stored.is_some_and(|stored| stored.matches(password.as_bytes())) {
+            let reason = match stored {
                 Some(_) => format!("wrong password for {name:?}"),
                 None => format!("there is no user {name:?}"),
             };
@@ -64,7 +64,7 @@ impl Exchange for PlainExchange {
             Bytes::new(),
             Authenticated {
                 principal,
-                until: None,
+                expires_at: None,
             },
         ))
     }

@@ -3,7 +3,7 @@
 use milena_base::ScramMechanism;
 use milena_config::NodeConfig;
 
-use super::{Kind, Mechanism, ServerLogins, enabled, refuse_handler, session_max, users};
+use super::{Kind, Mechanism, ServerLogins, enabled, reject_handler, session_max, users};
 use crate::{PLAIN, SaslConfigError};
 
 impl ServerLogins {
@@ -22,7 +22,7 @@ impl ServerLogins {
                 },
             };
             if !matches!(kind, Kind::Bearer(_)) {
-                refuse_handler(config, listener, &name)?;
+                reject_handler(config, listener, &name)?;
             }
             Ok(Mechanism {
                 session_max: session_max(config, listener, &name)?,
@@ -47,18 +47,18 @@ impl ServerLogins {
     }
 
     /// Whether two configurations have the same SASL settings for a listener.
-    pub fn is_same_at(listener: &str, one: &NodeConfig, other: &NodeConfig) -> bool {
-        let own = format!("listener.name.{}.", listener.to_lowercase());
-        let counts = |key: &str| {
-            let rest = key.strip_prefix(&own).unwrap_or(key);
-            let is_others = rest.starts_with("listener.name.");
-            !is_others && (rest.contains("sasl.") || rest.contains("connections.max.reauth.ms"))
+    pub fn is_same_at(listener: &str, old: &NodeConfig, new: &NodeConfig) -> bool {
+        let prefix = format!("listener.name.{}.", listener.to_lowercase());
+        let applies = |key: &str| {
+            let rest = key.strip_prefix(&prefix).unwrap_or(key);
+            let is_other_listener = rest.starts_with("listener.name.");
+            !is_other_listener && (rest.contains("sasl.") || rest.contains("connections.max.reauth.ms"))
         };
-        let of = |config: &NodeConfig| -> Vec<(String, String)> {
-            let own = config.originals().iter().filter(|(key, _)| counts(key));
-            own.map(|(key, value)| (key.clone(), value.clone()))
+        let sasl_settings = |config: &NodeConfig| -> Vec<(String, String)> {
+            let prefix = config.originals().iter().filter(|(key, _)| applies(key));
+            prefix.map(|(key, value)| (key.clone(), value.clone()))
                 .collect()
         };
-        of(one) == of(other)
+        sasl_settings(old) == sasl_settings(new)
     }
 }

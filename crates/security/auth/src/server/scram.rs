@@ -6,7 +6,7 @@ use milena_protocol::Str;
 use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step, check_authorization_id};
 use crate::Principal;
 use crate::scram::{self, TOKEN_AUTH};
-use crate::secret::same;
+use crate::secret::constant_time_eq;
 
 pub struct ScramExchange {
     mechanism: ScramMechanism,
@@ -75,17 +75,17 @@ impl ScramExchange {
         }
     }
 
-    fn challenge(&self, message: &str, known: &ExchangeContext<'_>) -> Result<First, Failure> {
+    fn challenge(&self, message: &str, context: &ExchangeContext<'_>) -> Result<First, Failure> {
         let first = ClientFirst::parse(message);
         let first =
-            first.ok_or_else(|| Failure::quiet("the client's first message is malformed"))?;
+            first.ok_or_else(|| Failure::generic("the client's first message is malformed"))?;
         let credential = if first.by_token {
-            self.of_token(&first.name, known)?
+            self.token_credential(&first.name, context)?
         } else {
-            self.of_user(&first.name, known)?
+            self.user_credential(&first.name, context)?
         };
         check_authorization_id(first.authorization_id, &first.name)?;
-        let nonce = format!("{}{}", first.nonce, known.logins.nonces.draw());
+        let nonce = format!("{}{}", first.nonce, context.logins.nonces.generate());
         let salt = scram::encode(&credential.salt);
         Ok(First {
             client_bare: first.bare.to_owned(),
@@ -95,10 +95,10 @@ impl ScramExchange {
         })
     }
 
-    fn of_user(&self, name: &str, known: &ExchangeContext<'_>) -> Result<Credential, Failure> {
+    fn user_credential(&self, name: &str, context: &ExchangeContext<'_>) -> Result<Credential, Failure> {
         let key = (self.mechanism.id(), Str::copy(name));
-        let missing = || Failure::quiet(format!("there is no user {name:?} for this mechanism"));
-        let record = known.security.scram.get(&key).ok_or_else(missing)?;
+        let missing = || Failure::generic(format!("there is no user {name:?} for this mechanism"));
+        let record = context.security.scram.get(&key).ok_or_else(missing)?;
         Ok(Credential {
             salt: record.salt.to_vec(),
             stored_key: record.stored_key.to_vec(),
@@ -111,20 +111,20 @@ impl ScramExchange {
 
     /// A token's password is derived from its id and the secret that all nodes share. An expired token is rejected even
     /// if it has not been removed yet.
-    fn of_token(&self, id: &str, known: &ExchangeContext<'_>) -> Result<Credential, Failure> {
-        let missing = || Failure::quiet(format!("there is no delegation token {id:?}"));
-        let secret = known.logins.token_secret.as_ref().ok_or_else(missing)?;
-        let token = known.security.tokens.get(id).ok_or_else(missing)?;
+    fn token_credential(&self, id: &str, context: &ExchangeContext<'_>) -> Result<Credential, Failure> {
+        let missing = || Failure::generic(format!("there is no delegation token {id:?}"));
+        let secret = context.logins.token_secret.as_ref().ok_or_else(missing)?;
+        let token = context.security.tokens.get(id).ok_or_else(missing)?;
         let until = Timestamp(token.expiration_timestamp);
-        if until <= known.now.wall {
-            return Err(Failure::quiet(format!(
+        if until <= context.now.wall {
+            return Err(Failure::generic(format!(
                 "the delegation token {id:?} has expired"
             )));
         }
         let mut principal = Principal::parse(&token.owner).ok_or_else(missing)?;
         principal.by_token = true;
         let password = scram::encode(&secret.hmac(id));
-        let salt = known.logins.nonces.draw().into_bytes();
+        let salt = context.logins.nonces.generate().into_bytes();
         let (mechanism, iterations) = (self.mechanism, ScramMechanism::ITERATIONS_MIN);
         let salted = mechanism.salted_password(password.as_bytes(), &salt, iterations);
         Ok(Credential {
@@ -139,13 +139,13 @@ impl ScramExchange {
 
     /// Verifies the client's proof and returns the server's.
     fn prove(&self, first: First, message: &str) -> Result<Step, Failure> {
-        let unreadable = || Failure::quiet("the client's final message is malformed");
+        let unreadable = || Failure::generic("the client's final message is malformed");
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or_else(unreadable)?;
         let attributes = scram::attributes(without_proof).ok_or_else(unreadable)?;
         let proof = scram::decode(proof).ok_or_else(unreadable)?;
         scram::value(&attributes, 0, "c").ok_or_else(unreadable)?;
         if scram::value(&attributes, 1, "r") != Some(&first.nonce) {
-            return Err(Failure::quiet(
+            return Err(Failure::generic(
                 "the client's final message does not repeat the server's nonce",
             ));
         }
@@ -153,32 +153,32 @@ impl ScramExchange {
         let auth_message = format!("{},{},{without_proof}", first.client_bare, first.message);
         let sign = |key: &[u8]| self.mechanism.hmac(key, &[auth_message.as_bytes()]);
         let client_key = scram::xor(&proof, &sign(&credential.stored_key));
-        if !same(&self.mechanism.hash(&client_key), &credential.stored_key) {
+        if !constant_time_eq(&self.mechanism.hash(&client_key), &credential.stored_key) {
             let name = &credential.principal;
-            return Err(Failure::quiet(format!(
+            return Err(Failure::generic(format!(
                 "wrong password for {:?}",
                 name.as_str()
             )));
         }
         let signature = scram::encode(&sign(&credential.server_key));
-        let proven = Authenticated {
+        let identity = Authenticated {
             principal: credential.principal,
-            until: credential.until,
+            expires_at: credential.until,
         };
-        Ok(Step::Done(format!("v={signature}").into(), proven))
+        Ok(Step::Done(format!("v={signature}").into(), identity))
     }
 }
 
 impl Exchange for ScramExchange {
-    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
+    fn step(&mut self, message: &[u8], context: &ExchangeContext<'_>) -> Result<Step, Failure> {
         let ascii = message.is_ascii().then(|| str::from_utf8(message).ok());
         let message = ascii
             .flatten()
-            .ok_or_else(|| Failure::quiet("the client's message is not ASCII"))?;
+            .ok_or_else(|| Failure::generic("the client's message is not ASCII"))?;
         if let Some(first) = self.sent.take() {
             return self.prove(first, message);
         }
-        let first = self.challenge(message, known)?;
+        let first = self.challenge(message, context)?;
         let response = first.message.clone().into();
         self.sent = Some(first);
         Ok(Step::Send(response))

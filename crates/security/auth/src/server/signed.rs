@@ -47,7 +47,7 @@ pub fn is_configured(config: &NodeConfig, listener: &str) -> bool {
 
 impl Signed {
     /// Accepting any issuer or any audience must be configured explicitly.
-    pub fn of(
+    pub fn from_config(
         config: &NodeConfig,
         listener: &str,
         entry: &Entry,
@@ -114,13 +114,13 @@ impl Signed {
 
     fn check_claims(&self, claims: &Map<String, Value>, now: Now) -> Result<Token, TokenRejection> {
         let now_seconds = now.wall.0.div_euclid(1000);
-        let needed = |name| {
+        let required_time = |name| {
             let time = jwt::seconds(claims, name).filter(|seconds| *seconds >= 0);
             time.ok_or_else(|| {
                 TokenRejection::new(format!("the token's {name} claim is not a valid time"))
             })
         };
-        let (until, issued) = (needed("exp")?, needed("iat")?);
+        let (until, issued) = (required_time("exp")?, required_time("iat")?);
         if now_seconds.saturating_sub(self.skew_seconds) >= until {
             return Err(TokenRejection::new("the token has expired"));
         }
@@ -130,8 +130,8 @@ impl Signed {
             ));
         }
         if claims.contains_key("nbf") {
-            let begins = needed("nbf")?;
-            if now_seconds.saturating_add(self.skew_seconds) < begins || until < begins {
+            let not_before = required_time("nbf")?;
+            if now_seconds.saturating_add(self.skew_seconds) < not_before || until < not_before {
                 return Err(TokenRejection::new("the token is not valid yet (nbf claim)"));
             }
         }
@@ -142,7 +142,7 @@ impl Signed {
                 "the token's issuer \"{issuer}\" does not match {ISSUER}"
             )));
         }
-        if !self.audiences.is_empty() && !self.is_for_us(claims.get("aud")) {
+        if !self.audiences.is_empty() && !self.matches_audience(claims.get("aud")) {
             return Err(TokenRejection::new(format!(
                 "the token's aud claim does not match {AUDIENCE}"
             )));
@@ -168,14 +168,14 @@ impl Signed {
         })
     }
 
-    fn is_for_us(&self, audience: Option<&Value>) -> bool {
-        let is_ours = |audience: &Value| {
+    fn matches_audience(&self, audience: Option<&Value>) -> bool {
+        let is_expected = |audience: &Value| {
             let audience = audience.as_str();
-            audience.is_some_and(|audience| self.audiences.iter().any(|ours| ours == audience))
+            audience.is_some_and(|audience| self.audiences.iter().any(|expected| expected == audience))
         };
         match audience {
-            Some(Value::Array(all)) => all.iter().any(is_ours),
-            Some(one) => is_ours(one),
+            Some(Value::Array(all)) => all.iter().any(is_expected),
+            Some(single) => is_expected(single),
             None => false,
         }
     }

@@ -48,7 +48,7 @@ pub struct ClaimRules {
     pub subject: String,
     pub scope: String,
     /// All of these scopes are required.
-    pub scopes_needed: Vec<String>,
+    pub required_scopes: Vec<String>,
     pub skew_ms: i64,
     pub needs_issued_at: bool,
 }
@@ -84,7 +84,7 @@ impl ClaimRules {
         }
         let scopes = scopes(claims.get(&self.scope));
         match self
-            .scopes_needed
+            .required_scopes
             .iter()
             .find(|scope| !scopes.contains(&scope.as_str()))
         {
@@ -125,15 +125,15 @@ pub struct Unsecured(ClaimRules);
 
 impl Unsecured {
     /// Reads the `unsecuredValidator…` options of the login module.
-    pub fn of(entry: &Entry) -> Result<Unsecured, JaasError> {
+    pub fn from_entry(entry: &Entry) -> Result<Unsecured, JaasError> {
         let option = |name: &str| entry.text(&format!("unsecuredValidator{name}"));
         let skew = option("AllowableClockSkewMs").map_or(Ok(0), |text| text.parse());
         let skew_ms = skew.ok().filter(|skew| *skew >= 0);
-        let needed = option("RequiredScope").unwrap_or_default();
+        let required = option("RequiredScope").unwrap_or_default();
         Ok(Unsecured(ClaimRules {
             subject: option("PrincipalClaimName").unwrap_or("sub").to_owned(),
             scope: option("ScopeClaimName").unwrap_or("scope").to_owned(),
-            scopes_needed: needed.split_whitespace().map(str::to_owned).collect(),
+            required_scopes: required.split_whitespace().map(str::to_owned).collect(),
             skew_ms: skew_ms.ok_or_else(|| JaasError::InvalidOption {
                 option: "unsecuredValidatorAllowableClockSkewMs".into(),
                 expected: "a number of milliseconds",

@@ -67,16 +67,16 @@ impl ModelRequest<'_> {
         }
     }
 
-    fn is_of(&self, acl: &AccessControlEntryRecord) -> bool {
+    fn matches_principal(&self, acl: &AccessControlEntryRecord) -> bool {
         let host = match &*acl.host {
             "*" | "0.0.0.0/0" => true,
             "10.0.0.0/24" => self.host.starts_with("10.0.0."),
-            one => one == self.host,
+            other => other == self.host,
         };
         host && (acl.principal == *self.principal || acl.principal == *"User:*")
     }
 
-    fn is_named(&self, acl: &AccessControlEntryRecord) -> bool {
+    fn matches_operation(&self, acl: &AccessControlEntryRecord) -> bool {
         let implied: &[i8] = match (acl.permission_type, self.operation) {
             (ALLOW, Operation::Describe) => &[3, 4, 6, 7],
             (ALLOW, Operation::DescribeConfigs) => &[11],
@@ -87,13 +87,13 @@ impl ModelRequest<'_> {
     }
 
     fn decide(&self, acls: &Acls, default: bool) -> bool {
-        let about = acls.values().filter(|acl| acl.resource_type == self.kind);
-        let about: Vec<_> = about.filter(|acl| Self::covers(acl, self.name)).collect();
-        let mine = about
+        let covering = acls.values().filter(|acl| acl.resource_type == self.kind);
+        let covering: Vec<_> = covering.filter(|acl| Self::covers(acl, self.name)).collect();
+        let matching = covering
             .iter()
-            .filter(|acl| self.is_of(acl) && self.is_named(acl));
-        let permissions: Vec<i8> = mine.map(|acl| acl.permission_type).collect();
-        match (permissions.iter().min(), about.is_empty()) {
+            .filter(|acl| self.matches_principal(acl) && self.matches_operation(acl));
+        let permissions: Vec<i8> = matching.map(|acl| acl.permission_type).collect();
+        match (permissions.iter().min(), covering.is_empty()) {
             (Some(strictest), _) => *strictest == ALLOW,
             (None, has_no_acl) => has_no_acl && default,
         }
@@ -103,14 +103,14 @@ impl ModelRequest<'_> {
     /// ACL matches.
     fn decide_for_some_topic(&self, acls: &Acls, default: bool) -> bool {
         let topics = acls.values().filter(|acl| acl.resource_type == 2);
-        let mine: Vec<_> = topics
-            .filter(|acl| self.is_of(acl) && self.is_named(acl))
+        let matching: Vec<_> = topics
+            .filter(|acl| self.matches_principal(acl) && self.matches_operation(acl))
             .collect();
-        let denied: Vec<_> = mine
+        let denied: Vec<_> = matching
             .iter()
             .filter(|acl| acl.permission_type != ALLOW)
             .collect();
-        let mut allowed = mine.iter().filter(|acl| acl.permission_type == ALLOW);
+        let mut allowed = matching.iter().filter(|acl| acl.permission_type == ALLOW);
         let is_all = |acl: &AccessControlEntryRecord| {
             acl.pattern_type == LITERAL && acl.resource_name == *"*"
         };
@@ -175,11 +175,11 @@ fn change(
 fn compare(authorizer: &StandardAuthorizer, acls: &Acls, default: bool) {
     let names = ["a", "abcd", "äbc", "b", "c", "*b1", "hardcode", "å"];
     for principal in ["User:a", "User:c", "Service:a"] {
-        let who = Principal::parse(principal).expect("it has a type");
+        let parsed = Principal::parse(principal).expect("it has a type");
         for host in ADDRESSES {
             let address: IpAddr = host.parse().expect("an address");
             for operation in OPERATIONS {
-                let allows = |resource| authorizer.allows(&who, address, operation, resource);
+                let allows = |resource| authorizer.allows(&parsed, address, operation, resource);
                 let model = |kind, name| ModelRequest {
                     principal,
                     host,

@@ -22,7 +22,7 @@ fn only_the_signed_user_logs_in() {
         assert!(host.session.forward(client(user, 1)));
         assert_eq!(host.log_in("PLAIN", ALICE).is_ok(), logs_in, "{user}");
     }
-    let anonymous = Session::open(Principal::ANONYMOUS);
+    let anonymous = Session::without_login(Principal::ANONYMOUS);
     assert!(!anonymous.forward(client("alice", 1)));
     assert!(anonymous.forward(client("ANONYMOUS", 1)));
 }

@@ -36,17 +36,17 @@ listener.name.sasl_plaintext.scram-sha-256.connections.max.reauth.ms=60000
 ";
 
 /// The logins of the listener, with more lines in the node's properties.
-pub fn logins(more: &str) -> Result<ServerLogins, SaslConfigError> {
-    ServerLogins::new(&config(more).unwrap(), "SASL_PLAINTEXT", [1; 32], &realm())
+pub fn logins(extra: &str) -> Result<ServerLogins, SaslConfigError> {
+    ServerLogins::new(&config(extra).unwrap(), "SASL_PLAINTEXT", [1; 32], &realm())
 }
 
 /// The error of such a listener, without the listener's name.
-pub fn error(more: &str) -> SaslConfigError {
-    logins(more).expect_err(more).root().clone()
+pub fn error(extra: &str) -> SaslConfigError {
+    logins(extra).expect_err(extra).root().clone()
 }
 
-pub fn config(more: &str) -> Result<NodeConfig, ConfigError> {
-    let properties = Properties::parse(format!("{SERVER}{more}").as_bytes()).unwrap();
+pub fn config(extra: &str) -> Result<NodeConfig, ConfigError> {
+    let properties = Properties::parse(format!("{SERVER}{extra}").as_bytes()).unwrap();
     let config = NodeConfig::from_properties(&properties)?;
     Ok(config.0)
 }
@@ -92,11 +92,11 @@ impl Host {
     }
 
     /// With more lines in the node's properties.
-    pub fn with(more: &str) -> Host {
-        let secret = format!("{ALL}delegation.token.secret.key={TOKEN_SECRET}\n{more}");
+    pub fn with(extra: &str) -> Host {
+        let secret = format!("{ALL}delegation.token.secret.key={TOKEN_SECRET}\n{extra}");
         let logins = Arc::new(logins(&secret).unwrap());
         Host {
-            session: Session::closed(logins.clone(), PEER),
+            session: Session::with_login(logins.clone(), PEER),
             logins,
             security: security(),
             now: Now::from_millis(0, 0),
@@ -105,10 +105,10 @@ impl Host {
     }
 
     pub fn connect(&mut self) {
-        self.session = Session::closed(self.logins.clone(), PEER);
+        self.session = Session::with_login(self.logins.clone(), PEER);
     }
 
-    pub fn pass(&mut self, millis: u64) {
+    pub fn advance(&mut self, millis: u64) {
         self.now.mono += Duration::from_millis(millis);
         self.now.wall = Timestamp(self.now.wall.0 + millis as i64);
     }
@@ -141,7 +141,7 @@ impl Host {
         loop {
             let mut step = client.step(challenge.as_deref(), self.now.mono)?;
             if let LoginStep::Wait(work) = step {
-                step = work.carry_out()?;
+                step = work.run()?;
             }
             match step {
                 LoginStep::Wait(_) => panic!("it has waited"),

@@ -20,7 +20,7 @@ pub struct Realm;
 struct Kinit {
     seconds: u64,
     /// Their remaining lifetime.
-    left: AtomicU64,
+    remaining: AtomicU64,
     renewed: AtomicU64,
 }
 
@@ -37,16 +37,16 @@ impl Kerberos for Kinit {
         Realm.default_realm()
     }
 
-    fn tickets(&self, _: &Identity, renews: bool) -> Result<Duration, KerberosError> {
-        if renews {
+    fn tickets(&self, _: &Identity, renew: bool) -> Result<Duration, KerberosError> {
+        if renew {
             self.renewed.fetch_add(1, Relaxed);
-            self.left.store(self.seconds, Relaxed);
+            self.remaining.store(self.seconds, Relaxed);
         }
-        Ok(Duration::from_secs(self.left.load(Relaxed)))
+        Ok(Duration::from_secs(self.remaining.load(Relaxed)))
     }
 
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError> {
-        Realm.accept(own)
+    fn accept(&self, identity: &Identity) -> Result<Box<dyn Context>, KerberosError> {
+        Realm.accept(identity)
     }
 
     fn connect(&self, _: &Identity, _: &str, _: &str) -> Result<Box<dyn Context>, KerberosError> {
@@ -58,7 +58,7 @@ struct SecurityContext {
     /// This side's principal, or the principal of the ticket that it has received.
     name: String,
     /// The number of messages that are still expected from the peer.
-    awaits: usize,
+    pending_messages: usize,
     accepts: bool,
 }
 
@@ -75,11 +75,11 @@ impl Kerberos for Realm {
         Err(failed("no ticket cache"))
     }
 
-    fn accept(&self, own: &Identity) -> Result<Box<dyn Context>, KerberosError> {
-        match own.keytab.as_deref() {
+    fn accept(&self, identity: &Identity) -> Result<Box<dyn Context>, KerberosError> {
+        match identity.keytab.as_deref() {
             Some("/etc/kafka.keytab") => Ok(Box::new(SecurityContext {
                 name: String::new(),
-                awaits: 1,
+                pending_messages: 1,
                 accepts: true,
             })),
             _ => Err(failed("no key")),
@@ -88,14 +88,14 @@ impl Kerberos for Realm {
 
     fn connect(
         &self,
-        own: &Identity,
+        identity: &Identity,
         service: &str,
         host: &str,
     ) -> Result<Box<dyn Context>, KerberosError> {
         assert_eq!((service, host), ("kafka", "n1"));
         Ok(Box::new(SecurityContext {
-            name: own.principal.clone().ok_or(failed("no principal"))?,
-            awaits: 2,
+            name: identity.principal.clone().ok_or(failed("no principal"))?,
+            pending_messages: 2,
             accepts: false,
         }))
     }
@@ -112,7 +112,7 @@ fn token(name: &str) -> Vec<u8> {
 
 impl Context for SecurityContext {
     fn step(&mut self, message: &[u8]) -> Result<Bytes, KerberosError> {
-        self.awaits -= 1;
+        self.pending_messages -= 1;
         if !self.accepts {
             return Ok(if message.is_empty() {
                 token(&self.name).into()
@@ -134,7 +134,7 @@ impl Context for SecurityContext {
     }
 
     fn is_established(&self) -> bool {
-        self.awaits == 0
+        self.pending_messages == 0
     }
 
     fn peer(&self) -> Result<String, KerberosError> {
@@ -223,7 +223,7 @@ fn startup_fails_without_a_key_for_tickets() {
 fn tickets_of_kinit_are_renewed_before_they_expire() {
     let kinit = Arc::new(Kinit {
         seconds: 1000,
-        left: 500.into(),
+        remaining: 500.into(),
         renewed: 0.into(),
     });
     let logins = |options: &str| {
@@ -242,19 +242,19 @@ fn tickets_of_kinit_are_renewed_before_they_expire() {
     };
     assert!(logins("useKeyTab=true").is_none(), "a keytab has its own");
     let refresher = logins("").expect("there is something to keep");
-    let look = |second: u64, left: u64| {
-        kinit.left.store(left, Relaxed);
+    let poll = |second: u64, remaining: u64| {
+        kinit.remaining.store(remaining, Relaxed);
         let work = refresher.clone().work(Now::from_millis(1000 * second, 0));
         let had_work = work.is_some();
         work.into_iter().for_each(|work| work());
         (had_work, kinit.renewed.load(Relaxed))
     };
-    assert_eq!(look(0, 500), (true, 0), "how long do they count?");
-    assert_eq!(look(399, 101), (false, 0));
-    assert_eq!(look(400, 100), (true, 1), "four fifths are over");
-    assert_eq!(look(1199, 201), (false, 1));
-    assert_eq!(look(1200, 900), (true, 1), "kinit was run externally");
-    assert_eq!(look(1920, 180), (true, 2));
+    assert_eq!(poll(0, 500), (true, 0), "how long do they count?");
+    assert_eq!(poll(399, 101), (false, 0));
+    assert_eq!(poll(400, 100), (true, 1), "four fifths are over");
+    assert_eq!(poll(1199, 201), (false, 1));
+    assert_eq!(poll(1200, 900), (true, 1), "kinit was run externally");
+    assert_eq!(poll(1920, 180), (true, 2));
 }
 
 #[test]
@@ -270,22 +270,22 @@ fn ticket_renewal_and_retry_times_are_configurable() {
         };
         Some(value.to_owned())
     };
-    let looks = |kerberos: Arc<dyn Kerberos>| {
+    let poll_times = |kerberos: Arc<dyn Kerberos>| {
         let logins = Logins::new(&keys, [0; 32], &kerberos).expect("whole");
         let refresher = logins
             .and_then(|logins| logins.refresher())
             .expect("tickets");
-        let works = |second: &u64| {
+        let has_work = |second: &u64| {
             let work = refresher.clone().work(Now::from_millis(1000 * second, 0));
             work.map(|work| work()).is_some()
         };
-        (0..1000).filter(works).take(2).collect::<Vec<u64>>()
+        (0..1000).filter(has_work).take(2).collect::<Vec<u64>>()
     };
     let kinit = Kinit {
         seconds: 1000,
-        left: 500.into(),
+        remaining: 500.into(),
         renewed: 0.into(),
     };
-    assert_eq!(looks(Arc::new(kinit)), [0, 250]);
-    assert_eq!(looks(realm()), [0, 7], "there are no tickets");
+    assert_eq!(poll_times(Arc::new(kinit)), [0, 250]);
+    assert_eq!(poll_times(realm()), [0, 7], "there are no tickets");
 }

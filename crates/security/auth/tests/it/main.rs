@@ -8,4 +8,4 @@ mod own_tokens;
 mod sessions;
 mod signed;
 mod start;
-mod strangers;
+mod arbitrary_input;

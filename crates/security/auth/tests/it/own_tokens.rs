@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 const MODULE: &str = "OAuthBearerLoginModule required";
 
 fn source(keys: &[(&str, &str)]) -> Result<TokenSource, SaslConfigError> {
-    lucky_source(keys, 0)
+    source_with_jitter(keys, 0)
 }
 
-/// `luck` scales the jitter.
-fn lucky_source(keys: &[(&str, &str)], luck: u8) -> Result<TokenSource, SaslConfigError> {
-    let more = [
+/// `jitter` scales the jitter.
+fn source_with_jitter(keys: &[(&str, &str)], jitter: u8) -> Result<TokenSource, SaslConfigError> {
+    let extra = [
         ("sasl.jaas.config", "OAuthBearerLoginModule required;"),
         (
             "sasl.oauthbearer.token.endpoint.url",
@@ -29,7 +29,7 @@ fn lucky_source(keys: &[(&str, &str)], luck: u8) -> Result<TokenSource, SaslConf
         ),
     ];
     let get = |key: &str| {
-        let found = keys.iter().chain(&more).find(|(name, _)| *name == key);
+        let found = keys.iter().chain(&extra).find(|(name, _)| *name == key);
         found.map(|(_, value)| (*value).to_owned())
     };
     let system = SystemProperties {
@@ -37,7 +37,7 @@ fn lucky_source(keys: &[(&str, &str)], luck: u8) -> Result<TokenSource, SaslConf
         oauth_files: vec!["/key".into(), "/template".into()],
         ..SystemProperties::default()
     };
-    TokenSource::new(&get, &system, [luck; 32])
+    TokenSource::new(&get, &system, [jitter; 32])
 }
 
 fn token(issued: i64, until: i64) -> String {
@@ -117,42 +117,42 @@ fn a_token_is_refreshed_before_it_expires() {
     let line = format!("{MODULE} clientId=bob clientSecret=b;");
     let source = source(&[("sasl.jaas.config", &line)]).unwrap();
     let mut now = Now::from_millis(0, 1_000_000);
-    let mut pass = |seconds: u64| {
+    let mut advance = |seconds: u64| {
         now.mono += Duration::from_secs(seconds);
         now.wall = Timestamp(now.wall.0 + 1000 * seconds as i64);
         now
     };
-    assert!(source.begin(pass(0), &no_file).is_some());
-    source.token(pass(0).wall).expect_err("there is none yet");
-    source.end(response(json!({"access_token": token(1000, 4600)})), pass(0));
-    assert_eq!(source.status(pass(0)), TokenStatus::Ready);
+    assert!(source.begin(advance(0), &no_file).is_some());
+    source.token(advance(0).wall).expect_err("there is none yet");
+    source.end(response(json!({"access_token": token(1000, 4600)})), advance(0));
+    assert_eq!(source.status(advance(0)), TokenStatus::Ready);
     // 80 % of an hour.
-    assert!(source.begin(pass(2879), &no_file).is_none());
-    assert!(source.begin(pass(1), &no_file).is_some());
-    source.end(Err(OAuthError::Transport("no connection".into())), pass(0));
+    assert!(source.begin(advance(2879), &no_file).is_none());
+    assert!(source.begin(advance(1), &no_file).is_some());
+    source.end(Err(OAuthError::Transport("no connection".into())), advance(0));
     assert_eq!(
-        source.token(pass(0).wall).unwrap(),
+        source.token(advance(0).wall).unwrap(),
         token(1000, 4600),
         "the old one still counts"
     );
     assert!(
-        source.begin(pass(1), &no_file).is_some(),
+        source.begin(advance(1), &no_file).is_some(),
         "it is tried again soon"
     );
-    source.end(response(json!({"id_token": token(3881, 3941)})), pass(0));
-    assert_eq!(source.token(pass(0).wall).unwrap(), token(3881, 3941));
+    source.end(response(json!({"id_token": token(3881, 3941)})), advance(0));
+    assert_eq!(source.token(advance(0).wall).unwrap(), token(3881, 3941));
     // A short one is renewed at 80 % of what is left.
-    assert!(source.begin(pass(47), &no_file).is_none());
-    assert!(source.begin(pass(1), &no_file).is_some());
+    assert!(source.begin(advance(47), &no_file).is_none());
+    assert!(source.begin(advance(1), &no_file).is_some());
     let refused = json!({"error": "invalid_client"}).to_string().into_bytes();
     source.end(
         Ok(HttpResponse {
             status: 401,
             body: refused,
         }),
-        pass(0),
+        advance(0),
     );
-    assert_eq!(source.status(pass(0)), TokenStatus::Ready);
+    assert_eq!(source.status(advance(0)), TokenStatus::Ready);
     let failed = NoToken::Failed {
         location: "http://issuer:81/token".into(),
         cause: OAuthError::Status {
@@ -160,7 +160,7 @@ fn a_token_is_refreshed_before_it_expires() {
             detail: " (invalid_client)".into(),
         },
     };
-    assert_eq!(source.status(pass(12)), TokenStatus::Failed(failed));
+    assert_eq!(source.status(advance(12)), TokenStatus::Failed(failed));
 }
 
 const SECRET: (&str, &str) = (
@@ -185,7 +185,7 @@ fn the_refresh_time_is_configurable() {
         ("sasl.login.refresh.buffer.seconds", "1000", 2600),
         ("sasl.login.refresh.min.period.seconds", "3100", 3100),
     ] {
-        let source = lucky_source(&[SECRET, (key, value)], u8::MAX).unwrap();
+        let source = source_with_jitter(&[SECRET, (key, value)], u8::MAX).unwrap();
         assert_eq!(next_request(&source, 0, 1000), 0);
         let token = response(json!({"access_token": token(1000, 4600)}));
         source.end(token, Now::from_millis(0, 1_000_000));

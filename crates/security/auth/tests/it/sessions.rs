@@ -22,7 +22,7 @@ fn execute(host: &mut Host, line: &str) -> String {
             String::new()
         }
         "pass" => {
-            host.pass(rest.parse().unwrap());
+            host.advance(rest.parse().unwrap());
             String::new()
         }
         "handshake" => {
@@ -57,7 +57,7 @@ fn execute(host: &mut Host, line: &str) -> String {
             ];
             let api = api.into_iter().find(|api| api.to_string() == rest);
             let now = host.now.mono;
-            host.session.takes(api.unwrap(), || now).to_string()
+            host.session.accepts(api.unwrap(), || now).to_string()
         }
         "expects" => format!("{:?}", host.session.expects()),
         "who" => host.session.principal().to_string(),
@@ -102,6 +102,6 @@ fn keys_limit_a_login_and_its_session() {
     assert_eq!(host.session.delay(), Duration::from_millis(250));
     let bob = "PlainLoginModule required username=bob password=bob-pw;";
     assert_eq!(host.log_in("PLAIN", bob).unwrap(), "User:bob, 7000 ms");
-    host.pass(7001);
-    assert!(!host.session.takes(ApiKey::Metadata, || host.now.mono));
+    host.advance(7001);
+    assert!(!host.session.accepts(ApiKey::Metadata, || host.now.mono));
 }

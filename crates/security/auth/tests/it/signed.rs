@@ -31,8 +31,8 @@ sasl.oauthbearer.expected.issuer=https://issuer
 sasl.oauthbearer.expected.audience=kafka,other
 ";
 
-fn logins(more: &str) -> Result<ServerLogins, SaslConfigError> {
-    let properties = Properties::parse(format!("{SERVER}{CHECKS}{more}").as_bytes()).unwrap();
+fn logins(extra: &str) -> Result<ServerLogins, SaslConfigError> {
+    let properties = Properties::parse(format!("{SERVER}{CHECKS}{extra}").as_bytes()).unwrap();
     let (config, _) = NodeConfig::from_properties(&properties).unwrap();
     let system = SystemProperties {
         oauth_urls: vec![URL.into(), "file:///keys".into()],
@@ -72,7 +72,7 @@ impl Issuer {
 }
 
 fn log_in(logins: &Arc<ServerLogins>, token: &str, now: Now) -> Result<String, String> {
-    let session = Session::closed(logins.clone(), PEER);
+    let session = Session::with_login(logins.clone(), PEER);
     session.handshake("OAUTHBEARER", 1, now.mono);
     let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
     match session.authenticate(message.as_bytes(), &Security::default(), now) {
@@ -97,7 +97,7 @@ fn respond(refresher: &dyn Refresher, body: Vec<u8>, now: Now) {
 
 #[test]
 fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
-    let (issuer, stranger) = (Issuer::new(), Issuer::new());
+    let (issuer, other_issuer) = (Issuer::new(), Issuer::new());
     let logins = Arc::new(logins(KNOWN).unwrap());
     let now = Now::from_millis(0, 1_000_000);
     let header = json!({"alg": "ES256", "kid": "k1"});
@@ -120,7 +120,7 @@ fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
     let signed = |header: Value| issuer.sign(&header, &good);
     let unsigned = signed(json!({"alg": "none"}));
     let unsigned = unsigned.rsplit_once('.').unwrap().0;
-    for (token, what) in [
+    for (token, case) in [
         (with("exp", 970.into()), "expired"),
         (with("iat", 2000.into()), "issued behind its end"),
         (with("iat", Value::Null), "without iat"),
@@ -130,7 +130,7 @@ fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
         (with("aud", Value::Null), "no audience"),
         (with("sub", " ".into()), "no name"),
         (with("scope", json!(["a", "a"])), "a scope twice"),
-        (stranger.sign(&header, &good), "signed with another key"),
+        (other_issuer.sign(&header, &good), "signed with another key"),
         (signed(json!({"alg": "none", "kid": "k1"})), "none"),
         (
             signed(json!({"alg": "HS256", "kid": "shared"})),
@@ -153,7 +153,7 @@ fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
         (unsigned.to_owned(), "two parts"),
         ("..".into(), "nothing"),
     ] {
-        log_in(&logins, &token, now).expect_err(what);
+        log_in(&logins, &token, now).expect_err(case);
     }
 }
 
@@ -194,10 +194,10 @@ fn unknown_keys_trigger_at_most_one_fetch_a_minute() {
 #[test]
 fn claim_names_and_clock_skew_are_configurable() {
     let issuer = Issuer::new();
-    let more = "sasl.oauthbearer.clock.skew.seconds=5\n\
+    let extra = "sasl.oauthbearer.clock.skew.seconds=5\n\
                 sasl.oauthbearer.sub.claim.name=email\n\
                 sasl.oauthbearer.scope.claim.name=roles\n";
-    let logins = Arc::new(logins(&format!("{KNOWN}{more}")).unwrap());
+    let logins = Arc::new(logins(&format!("{KNOWN}{extra}")).unwrap());
     let now = Now::from_millis(0, 1_000_000);
     respond(
         &*logins.refreshers().next().unwrap(),
@@ -221,10 +221,10 @@ fn claim_names_and_clock_skew_are_configurable() {
 
 #[test]
 fn the_refresh_interval_and_backoff_are_configurable() {
-    let more = "sasl.oauthbearer.jwks.endpoint.refresh.ms=2000\n\
+    let extra = "sasl.oauthbearer.jwks.endpoint.refresh.ms=2000\n\
                 sasl.oauthbearer.jwks.endpoint.retry.backoff.ms=30\n\
                 sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=100\n";
-    let logins = logins(&format!("{KNOWN}{more}")).unwrap();
+    let logins = logins(&format!("{KNOWN}{extra}")).unwrap();
     let (refresher, keys) = (
         logins.refreshers().next().unwrap(),
         Issuer::new().keys("k1"),
@@ -261,20 +261,20 @@ fn a_file_without_keys_refuses_the_start() {
 #[test]
 fn keys_of_a_file_follow_the_file() {
     let issuer = Issuer::new();
-    let more = KNOWN.replace(URL, "file:///keys");
-    let logins = Arc::new(logins(&more).unwrap());
+    let extra = KNOWN.replace(URL, "file:///keys");
+    let logins = Arc::new(logins(&extra).unwrap());
     let mut now = Now::from_millis(0, 1_000_000);
     let refresher = logins.refreshers().next().unwrap();
     let claims =
         json!({"sub": "a", "iss": "https://issuer", "aud": "kafka", "iat": 900, "exp": 9999});
     let token = issuer.sign(&json!({"alg": "ES256"}), &claims);
-    for (file, is_in) in [(&b""[..], false), (&issuer.keys("k1"), true), (b"{", true)] {
+    for (file, is_accepted) in [(&b""[..], false), (&issuer.keys("k1"), true), (b"{", true)] {
         let read = |path: &Path| {
             assert_eq!(path, Path::new("/keys"));
             Ok(file.to_vec())
         };
         assert!(refresher.begin(now, &read).is_none());
-        assert_eq!(log_in(&logins, &token, now).is_ok(), is_in);
+        assert_eq!(log_in(&logins, &token, now).is_ok(), is_accepted);
         now.mono += Duration::from_secs(1);
     }
 }
@@ -283,11 +283,11 @@ fn keys_of_a_file_follow_the_file() {
 fn accepting_any_issuer_or_audience_must_be_explicit() {
     for key in ["jwks.endpoint.url", "expected.issuer", "expected.audience"] {
         let key = format!("sasl.oauthbearer.{key}");
-        let kept: Vec<&str> = KNOWN
+        let lines: Vec<&str> = KNOWN
             .lines()
             .filter(|line| !line.starts_with(&key))
             .collect();
-        let error = logins(&kept.join("\n")).unwrap_err();
+        let error = logins(&lines.join("\n")).unwrap_err();
         assert!(
             matches!(error.root(), SaslConfigError::Missing { key: missing, .. } if *missing == key),
             "{error}"

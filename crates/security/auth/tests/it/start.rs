@@ -42,25 +42,25 @@ fn a_listener_without_users_does_not_start() {
             "{error}"
         );
     }
-    for more in [
+    for extra in [
         format!("{plain}{key}plain.sasl.server.callback.handler.class=a.B"),
         format!("{ALL}sasl.oauthbearer.jwt.validator.class=a.B"),
     ] {
-        assert!(matches!(error(&more), UnsupportedClass { class, .. } if class == "a.B"));
+        assert!(matches!(error(&extra), UnsupportedClass { class, .. } if class == "a.B"));
     }
-    let more = format!(
+    let extra = format!(
         "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n{key}plain.sasl.jaas.config=PlainLoginModule required user_a=b;"
     );
     assert!(matches!(
-        error(&more),
+        error(&extra),
         Jaas {
             cause: JaasError::MissingModule { .. },
             ..
         }
     ));
-    let more = format!("{ALL}sasl.oauthbearer.jwks.endpoint.url=https://example.com/keys");
+    let extra = format!("{ALL}sasl.oauthbearer.jwks.endpoint.url=https://example.com/keys");
     assert!(
-        matches!(error(&more), Missing { key, .. } if key == "sasl.oauthbearer.expected.issuer")
+        matches!(error(&extra), Missing { key, .. } if key == "sasl.oauthbearer.expected.issuer")
     );
     assert!(logins(ALL).is_ok());
     let kafkas = "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
@@ -87,8 +87,8 @@ fn users_and_mechanisms_change_while_the_node_runs() {
     };
     let before = with("PLAIN", "ann");
     let first = Arc::new(ServerLogins::new(&before, "SASL_PLAINTEXT", [1; 32], &realm()).unwrap());
-    let lets_in = |logins: &Arc<ServerLogins>, user: &str| {
-        let session = Session::closed(logins.clone(), PEER);
+    let accepts = |logins: &Arc<ServerLogins>, user: &str| {
+        let session = Session::with_login(logins.clone(), PEER);
         session.handshake("PLAIN", 1, Instant::ZERO);
         let message = format!("\0{user}\0pw");
         let response = session.authenticate(message.as_bytes(), &Security::default(), Now::default());
@@ -99,8 +99,8 @@ fn users_and_mechanisms_change_while_the_node_runs() {
     assert!(is_same(&before) && !is_same(&after));
     let second = Arc::new(first.renewed(&after).unwrap());
     let users = ["ann", "bob"];
-    assert_eq!(users.map(|user| lets_in(&first, user)), [true, false]);
-    assert_eq!(users.map(|user| lets_in(&second, user)), [false, true]);
+    assert_eq!(users.map(|user| accepts(&first, user)), [true, false]);
+    assert_eq!(users.map(|user| accepts(&second, user)), [false, true]);
     assert_eq!(
         second.mechanisms().collect::<Vec<_>>(),
         ["PLAIN", "SCRAM-SHA-512"]
@@ -123,7 +123,7 @@ fn users_and_mechanisms_change_while_the_node_runs() {
 #[test]
 fn kafka_opts_allow_and_disallow_login_modules() {
     const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-    let more = format!(
+    let extra = format!(
         "sasl.enabled.mechanisms=PLAIN\nlistener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} required user_a=b;"
     );
     for (option, modules, starts) in [
@@ -133,10 +133,10 @@ fn kafka_opts_allow_and_disallow_login_modules() {
         ("disallowed", "a.B", true),
     ] {
         let options = format!("-Dorg.apache.kafka.{option}.login.modules={modules}");
-        let system = SystemProperties::of_options(&options);
-        let config = config(&more).unwrap().with_system_properties(system);
-        let made = ServerLogins::new(&config, "SASL_PLAINTEXT", [1; 32], &realm());
-        let is_refused = made.err().map(|error| {
+        let system = SystemProperties::from_options(&options);
+        let config = config(&extra).unwrap().with_system_properties(system);
+        let result = ServerLogins::new(&config, "SASL_PLAINTEXT", [1; 32], &realm());
+        let is_refused = result.err().map(|error| {
             matches!(
                 error.root(),
                 Jaas {

@@ -53,7 +53,7 @@ fn a_token_is_fetched_with_the_proxy_and_trust_store_of_java() {
         (connect, respond(&mut identity.secure(stream), &response))
     });
     let url = format!("https://{REMOTE}/token");
-    let system = SystemProperties::of_options(&format!(
+    let system = SystemProperties::from_options(&format!(
         "{ALLOWED}={url} -Dhttps.proxyHost=127.0.0.1 -Dhttps.proxyPort={port} -Djavax.net.ssl.trustStore={}",
         store.path().display()
     ));
@@ -93,7 +93,7 @@ fn the_request_for_keys_accepts_key_sets_and_has_a_user_agent() {
     let (config, _) =
         NodeConfig::from_properties(&Properties::parse(properties.as_bytes()).unwrap()).unwrap();
     let config =
-        config.with_system_properties(SystemProperties::of_options(&format!("{ALLOWED}={url}")));
+        config.with_system_properties(SystemProperties::from_options(&format!("{ALLOWED}={url}")));
     let kerberos: Arc<dyn Kerberos> = Arc::new(NoKerberos);
     let logins = ServerLogins::new(&config, "OUT", [0; 32], &kerberos).unwrap();
     run(logins.refreshers().next().unwrap(), || server.is_finished());

@@ -76,7 +76,7 @@ fn subtrees(fields: &mut &[u8], tag: u8) -> Option<Vec<Name>> {
             else {
                 return None;
             };
-            bases.push(Name::of(&base));
+            bases.push(Name::from_general_name(&base));
         }
     }
     Some(bases)
@@ -95,11 +95,11 @@ enum Name {
 }
 
 impl Name {
-    fn of(name: &GeneralName<'_>) -> Name {
+    fn from_general_name(name: &GeneralName<'_>) -> Name {
         match name {
             GeneralName::RFC822Name(text) => Name::Email(text.to_ascii_lowercase()),
             GeneralName::DNSName(text) => Name::dns(text),
-            GeneralName::DirectoryName(name) => Name::Directory(CanonicalName::of(name)),
+            GeneralName::DirectoryName(name) => Name::Directory(CanonicalName::from_x509(name)),
             GeneralName::URI(text) => Name::Uri(text.to_ascii_lowercase()),
             GeneralName::IPAddress(bytes) => Name::Ip(bytes.to_vec()),
             GeneralName::OtherName(..) => Name::Unsupported(0),
@@ -181,7 +181,7 @@ fn is_host_name(text: &str) -> bool {
 
 /// The subject and the subject alternative names (SANs). Without SANs, email addresses in the subject are included.
 fn names(link: &Link<'_>) -> Vec<Name> {
-    let mut names: Vec<Name> = alternative_names(&link.certificate).map(Name::of).collect();
+    let mut names: Vec<Name> = alternative_names(&link.certificate).map(Name::from_general_name).collect();
     if names.is_empty() {
         let emails = link
             .certificate

@@ -50,8 +50,8 @@ impl<'a> Link<'a> {
     fn parse(der: &'a CertificateDer<'_>) -> Option<Link<'a>> {
         let certificate = parse(der).ok()?;
         Some(Link {
-            subject: CanonicalName::of(certificate.subject()),
-            issuer: CanonicalName::of(certificate.issuer()),
+            subject: CanonicalName::from_x509(certificate.subject()),
+            issuer: CanonicalName::from_x509(certificate.issuer()),
             certificate,
         })
     }

@@ -22,7 +22,7 @@ pub fn check(intermediates: &[&Link<'_>], leaf: &Link<'_>) -> Result<(), Rejecti
     // Each counter is the number of certificates that may follow before its restriction takes effect.
     let [mut until_required, mut until_no_mapping, mut until_no_any] = [u32::MAX; 3];
     for link in intermediates {
-        let extensions = Extensions::of(link);
+        let extensions = Extensions::from_link(link);
         let valid = extensions.valid(&expected, until_no_any > 0 || link.is_self_issued());
         expected = extensions.map(valid, until_no_mapping > 0)?;
         for (counter, limit) in [
@@ -30,11 +30,11 @@ pub fn check(intermediates: &[&Link<'_>], leaf: &Link<'_>) -> Result<(), Rejecti
             (&mut until_no_mapping, extensions.inhibit_mapping),
             (&mut until_no_any, extensions.inhibit_any),
         ] {
-            let left = counter.saturating_sub(u32::from(!link.is_self_issued()));
-            *counter = left.min(limit.unwrap_or(u32::MAX));
+            let remaining = counter.saturating_sub(u32::from(!link.is_self_issued()));
+            *counter = remaining.min(limit.unwrap_or(u32::MAX));
         }
     }
-    let extensions = Extensions::of(leaf);
+    let extensions = Extensions::from_link(leaf);
     let is_required = until_required <= 1 || extensions.require_explicit == Some(0);
     if is_required && extensions.valid(&expected, until_no_any > 0).is_empty() {
         return Err(Rejection::Policy);
@@ -54,7 +54,7 @@ struct Extensions<'a> {
 }
 
 impl<'a> Extensions<'a> {
-    fn of(link: &'a Link<'_>) -> Extensions<'a> {
+    fn from_link(link: &'a Link<'_>) -> Extensions<'a> {
         let mut found = Extensions::default();
         for extension in link.certificate.extensions() {
             match extension.parsed_extension() {

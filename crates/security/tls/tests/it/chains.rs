@@ -49,7 +49,7 @@ fn a_chain_has_at_most_ten_certificates() {
 
 #[test]
 fn path_building_has_a_budget_and_ignores_unauthenticated_keys() {
-    let (root, stranger) = (ca("CA", &[]), ca("CA", &[]));
+    let (root, unrelated) = (ca("CA", &[]), ca("CA", &[]));
     let chain = |issuer: &Template| {
         let mut chain = vec![leaf(&[]).signed_by(&ca("CA", &[]))];
         chain.extend((0..9).map(|_| ca("CA", &[]).signed_by(issuer)));
@@ -60,7 +60,7 @@ fn path_building_has_a_budget_and_ignores_unauthenticated_keys() {
         Err(Rejection::TooComplex)
     );
     assert_eq!(
-        verify_chain(&root, chain(&stranger)),
+        verify_chain(&root, chain(&unrelated)),
         Err(Rejection::BadSignature)
     );
 }
@@ -242,7 +242,7 @@ fn malformed_restrictions_are_not_ignored() {
 fn policy_constraints_are_enforced() {
     type List<'a> = &'a [&'a Extension];
     let require = || Extension::policy_constraints(Some(0), None);
-    let (any, own, other) = (
+    let (any, policy, other) = (
         Extension::policies(&[ANY_POLICY]),
         Extension::policies(&[POLICY]),
         Extension::policies(&[OTHER_POLICY]),
@@ -252,13 +252,13 @@ fn policy_constraints_are_enforced() {
     let no_any = Extension::inhibit_any_policy(0);
     let cases: [(List<'_>, List<'_>, List<'_>, bool); 9] = [
         (&[&no_any], &[], &[], true),
-        (&[&require(), &own], &[&own], &[&own], true),
-        (&[&require(), &own], &[&own], &[], false),
-        (&[&require(), &own], &[&any], &[&other], false),
-        (&[&require(), &own], &[&any], &[&own], true),
-        (&[&require(), &own, &no_any], &[&any], &[&own], false),
-        (&[&require(), &own], &[&own, &mapping], &[&other], true),
-        (&[&no_mapping, &own], &[&own, &mapping], &[&other], false),
+        (&[&require(), &policy], &[&policy], &[&policy], true),
+        (&[&require(), &policy], &[&policy], &[], false),
+        (&[&require(), &policy], &[&any], &[&other], false),
+        (&[&require(), &policy], &[&any], &[&policy], true),
+        (&[&require(), &policy, &no_any], &[&any], &[&policy], false),
+        (&[&require(), &policy], &[&policy, &mapping], &[&other], true),
+        (&[&no_mapping, &policy], &[&policy, &mapping], &[&other], false),
         (
             &[&Extension::policy_constraints(Some(3), None)],
             &[],

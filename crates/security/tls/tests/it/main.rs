@@ -185,20 +185,20 @@ fn keys_and_certificates_can_be_inline() {
 #[test]
 fn self_signed_and_version_1_certificates_are_accepted() {
     // Self-signed certificates: one is marked as a CA and two come from keytool. The host is only in the common name.
-    for own in [
+    for settings in [
         "keystore.location=@self.pem\ntruststore.location=@self.pem",
         "keystore.location=@keytool.jks\nkeystore.password=secret\ntruststore.location=@keytool.jks",
         "keystore.location=@keytool.p12\nkeystore.password=secret\ntruststore.location=@keytool.p12\ntruststore.password=secret",
     ] {
-        let own = keys(own);
-        let server = own.with("client.auth", "required");
-        let name = handshake(&server, &own, "localhost").expect("a handshake");
+        let settings = keys(settings);
+        let server = settings.with("client.auth", "required");
+        let name = handshake(&server, &settings, "localhost").expect("a handshake");
         assert!(name.is_some_and(|name| name.starts_with("CN=localhost")));
         assert!(
-            handshake(&server, &own, "127.0.0.1").is_err(),
+            handshake(&server, &settings, "127.0.0.1").is_err(),
             "an IP address never matches the common name"
         );
-        let anywhere = own.with("endpoint.identification.algorithm", "");
+        let anywhere = settings.with("endpoint.identification.algorithm", "");
         assert!(handshake(&server, &anywhere, "127.0.0.1").is_ok());
         assert!(
             handshake(&server, &plain_client(), "localhost").is_err(),
@@ -271,10 +271,10 @@ fn issued_by(
     root.distinguished_name.push(DnType::CommonName, "Root");
     let root_key = KeyPair::generate().expect("a key");
     let ca = root.self_signed(&root_key).expect("signed").pem();
-    let mut own = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
-    change(&mut own);
+    let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
+    change(&mut params);
     let key = KeyPair::generate().expect("a key");
-    let signed = own
+    let signed = params
         .signed_by(&key, &Issuer::new(root, root_key))
         .expect("signed");
     let server = Keys::default()
@@ -286,24 +286,24 @@ fn issued_by(
 #[test]
 fn dates_names_and_issuers_are_checked_for_every_kind_of_certificate() {
     type Change = fn(&mut CertificateParams);
-    let expired: Change = |own| own.not_after = date_time_ymd(2020, 1, 1);
-    let early: Change = |own| own.not_before = date_time_ymd(4000, 1, 1);
-    let misnamed: Change = |own| own.subject_alt_names.clear();
-    let fine: Change = |_| {};
+    let expired: Change = |params| params.not_after = date_time_ymd(2020, 1, 1);
+    let early: Change = |params| params.not_before = date_time_ymd(4000, 1, 1);
+    let misnamed: Change = |params| params.subject_alt_names.clear();
+    let unchanged: Change = |_| {};
     // Java accepts each of these certificates, although webpki does not.
-    let authority: Change = |own| own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let any_use: Change = |own| own.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
-    let policies: Change = |own| own.custom_extensions.push(critical(&POLICIES));
+    let authority: Change = |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let any_use: Change = |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+    let policies: Change = |params| params.custom_extensions.push(critical(&POLICIES));
     for (change, works) in [
-        (fine, true),
+        (unchanged, true),
         (expired, false),
         (early, false),
         (misnamed, false),
     ] {
-        for (number, kind) in [fine, authority, any_use, policies].iter().enumerate() {
-            let (server, client) = issued(|own| {
-                change(own);
-                kind(own);
+        for (number, kind) in [unchanged, authority, any_use, policies].iter().enumerate() {
+            let (server, client) = issued(|params| {
+                change(params);
+                kind(params);
             });
             let result = handshake(&server, &client, "localhost");
             assert_eq!(result.is_ok(), works, "kind {number}: {result:?}");
@@ -313,8 +313,8 @@ fn dates_names_and_issuers_are_checked_for_every_kind_of_certificate() {
                 &server.0["ssl.keystore.certificate.chain"],
             );
             assert_eq!(handshake(&server, &pinned, "localhost").is_ok(), works);
-            let (_, stranger) = issued(|_| {});
-            assert!(handshake(&server, &stranger, "localhost").is_err());
+            let (_, untrusting) = issued(|_| {});
+            assert!(handshake(&server, &untrusting, "localhost").is_err());
         }
     }
 }
@@ -332,22 +332,22 @@ fn critical(number: &[u64]) -> CustomExtension {
 #[test]
 fn critical_policies_are_accepted_and_unknown_critical_extensions_are_not() {
     for (number, works) in [(&POLICIES, true), (&[1, 2, 3, 4], false)] {
-        let (own, trust) = issued(|own| {
-            *own = CertificateParams::new(["127.0.0.1".into(), "::1".into()]).expect("names");
-            own.custom_extensions.push(critical(number));
+        let (subject, trust) = issued(|subject| {
+            *subject = CertificateParams::new(["127.0.0.1".into(), "::1".into()]).expect("names");
+            subject.custom_extensions.push(critical(number));
         });
-        let both = own.with(
+        let mutual = subject.with(
             "truststore.certificates",
             &trust.0["ssl.truststore.certificates"],
         );
         for version in ["TLSv1.2", "TLSv1.3"] {
-            let server = both.with("client.auth", "required");
+            let server = mutual.with("client.auth", "required");
             let server = server.with("enabled.protocols", version);
             for host in ["127.0.0.1", "::1"] {
-                let result = handshake(&server, &both, host);
+                let result = handshake(&server, &mutual, host);
                 assert_eq!(result.is_ok(), works, "{version} {host}: {result:?}");
             }
-            assert!(handshake(&server, &both, "127.0.0.2").is_err());
+            assert!(handshake(&server, &mutual, "127.0.0.2").is_err());
         }
     }
 }
@@ -359,7 +359,7 @@ fn a_handshake_enforces_the_name_constraints_of_a_root() {
         permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName("example.com".into())],
         excluded_subtrees: Vec::new(),
     });
-    let (server, client) = issued_by(root, |own| own.custom_extensions.push(critical(&POLICIES)));
+    let (server, client) = issued_by(root, |params| params.custom_extensions.push(critical(&POLICIES)));
     let result = handshake(&server, &client, "localhost");
     let Err(Failure::Client(rustls::Error::InvalidCertificate(CertificateError::Other(cause)))) =
         result
@@ -510,10 +510,10 @@ fn unusable_settings_are_rejected() {
 #[test]
 fn a_replacement_keeps_its_subject_and_its_hosts() {
     let stores = |names: &[&str], common: &str| {
-        let (keys, _) = issued(|own| {
+        let (keys, _) = issued(|params| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            *own = CertificateParams::new(names).expect("valid names");
-            own.distinguished_name.push(DnType::CommonName, common);
+            *params = CertificateParams::new(names).expect("valid names");
+            params.distinguished_name.push(DnType::CommonName, common);
         });
         Stores::new(&|key| keys.0.get(key).cloned(), &|path| std::fs::read(path))
             .expect("valid settings")
@@ -578,14 +578,14 @@ fn the_key_with_the_requested_issuer_and_the_right_purpose_is_presented() {
         private_keys += &key.serialize_pem();
         certificates += &leaf.signed_by(&key, issuer).expect("signed").pem();
     }
-    let both = keys("client.auth=required")
+    let mutual = keys("client.auth=required")
         .with("keystore.key", &private_keys)
         .with("keystore.certificate.chain", &certificates)
         .with("truststore.certificates", &trusted_pem);
     for version in ["TLSv1.2", "TLSv1.3"] {
-        let both = both.with("enabled.protocols", version);
+        let mutual = mutual.with("enabled.protocols", version);
         assert_eq!(
-            handshake(&both, &both, "localhost"),
+            handshake(&mutual, &mutual, "localhost"),
             Ok(Some("CN=client".into()))
         );
     }

@@ -7,7 +7,7 @@ use super::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -18,11 +18,11 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let id = Resource::TransactionalId(&request.transactional_id);
-    if let Err(code) = caller.need(Operation::Write, id) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::Write, id) {
+        return caller.reject(&request, code);
     }
-    if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        return caller.reject(&request, code);
     }
     to_coordinator(Action::Transactions, caller, request, ResponseFilters::default(), out)
 }

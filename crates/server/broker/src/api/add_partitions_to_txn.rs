@@ -14,7 +14,7 @@ use crate::view::View;
 use crate::view::topics::is_internal;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -24,19 +24,19 @@ pub(super) fn handle(
     request: AddPartitionsToTxnRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let refused = match caller.version() {
+    let result = match caller.version() {
         ..4 => authorize_client(caller, &broker.view, &request),
         _ => {
-            let needed = caller.need(Operation::ClusterAction, Resource::Cluster);
-            needed.map_err(|code| AddPartitionsToTxnResponse {
+            let authorized = caller.authorize(Operation::ClusterAction, Resource::Cluster);
+            authorized.map_err(|code| AddPartitionsToTxnResponse {
                 error_code: code.code(),
                 ..AddPartitionsToTxnResponse::default()
             })
         }
     };
-    match refused {
+    match result {
         Ok(()) => to_coordinator(Action::Transactions, caller, request, ResponseFilters::default(), out),
-        Err(refused) => caller.respond(&refused),
+        Err(result) => caller.respond(&result),
     }
 }
 
@@ -48,21 +48,21 @@ fn authorize_client(
 ) -> Result<(), AddPartitionsToTxnResponse> {
     let topics = &request.v3_and_below_topics;
     let id = Resource::TransactionalId(&request.v3_and_below_transactional_id);
-    if let Err(code) = caller.need(Operation::Write, id) {
+    if let Err(code) = caller.authorize(Operation::Write, id) {
         return Err(error_response(topics, |_| code));
     }
     // Only a coordinator may write to an internal topic, regardless of the client's ACLs.
-    let right = |name: &str| {
+    let authorize = |name: &str| {
         if is_internal(name) {
             Err(ErrorCode::TopicAuthorizationFailed)
         } else {
-            caller.need(Operation::Write, Resource::Topic(name))
+            caller.authorize(Operation::Write, Resource::Topic(name))
         }
     };
-    if topics.iter().all(|topic| right(&topic.name).is_ok()) {
+    if topics.iter().all(|topic| authorize(&topic.name).is_ok()) {
         return Ok(());
     }
-    Err(error_response(topics, |name| match right(name) {
+    Err(error_response(topics, |name| match authorize(name) {
         Err(code) => code,
         Ok(()) if view.topic_id(name).is_none() => ErrorCode::UnknownTopicOrPartition,
         Ok(()) => ErrorCode::OperationNotAttempted,

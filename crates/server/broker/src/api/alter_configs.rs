@@ -4,13 +4,13 @@ use milena_protocol::alter_configs_request::AlterConfigsResource;
 use milena_protocol::alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{AlterConfigsRequest, Str};
 
-use super::altering::{AlterConfigsApi, LocalResult, alter, check_replaced, common_parts};
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, own_keys};
+use super::config_changes::{AlterConfigsApi, LocalResult, alter, check_replacement, common_parts};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -20,8 +20,8 @@ pub(super) fn handle(
     mut request: AlterConfigsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let last = own_keys::leave_out(&broker.view, caller, &mut request);
-    alter(broker, caller, request, last, out)
+    let final_filters = milena_keys::strip_milena_keys(&broker.view, caller, &mut request);
+    alter(broker, caller, request, final_filters, out)
 }
 
 impl AlterConfigsApi for AlterConfigsRequest {
@@ -31,10 +31,10 @@ impl AlterConfigsApi for AlterConfigsRequest {
         &self,
         resource: &AlterConfigsResource,
         view: &View,
-        from: ListenerKind,
+        listener: ListenerKind,
     ) -> Option<LocalResult> {
-        match from {
-            ListenerKind::Broker => check_replaced(view, resource).err().map(Err),
+        match listener {
+            ListenerKind::Broker => check_replacement(view, resource).err().map(Err),
             ListenerKind::Controller => None,
         }
     }

@@ -3,11 +3,11 @@
 use milena_protocol::AlterReplicaLogDirsRequest;
 
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
-use crate::events::upkeep::MovesEvent;
-use crate::upkeep::moves::for_each;
+use crate::events::maintenance::MovesEvent;
+use crate::maintenance::moves::response_for_each;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -18,8 +18,8 @@ pub(super) fn handle(
     request: AlterReplicaLogDirsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Alter, Resource::Cluster) {
-        return caller.respond(&for_each(request, |_, _| code));
+    if let Err(code) = caller.authorize(Operation::Alter, Resource::Cluster) {
+        return caller.respond(&response_for_each(request, |_, _| code));
     }
     out.post(MovesEvent::Request(Box::new((caller.clone(), request))));
     Reply::Parked

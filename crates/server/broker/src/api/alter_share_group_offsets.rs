@@ -1,7 +1,7 @@
 //! AlterShareGroupOffsets (KIP-932): resets the offsets of an empty share group.
 
 use milena_base::ErrorCode;
-use milena_controller::named_of;
+use milena_controller::list_items;
 use milena_protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
@@ -12,7 +12,7 @@ use super::group_acls::authorize_offset_change;
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -22,42 +22,42 @@ pub(super) fn handle(
     mut request: AlterShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let (group, by) = (request.group_id.clone(), caller.named());
+    let (group, principal) = (request.group_id.clone(), caller.description());
     let authorized = authorize_offset_change(
         caller,
         (Operation::Read, &group),
         &mut request,
-        |q| &mut q.topics,
+        |request| &mut request.topics,
         |topic| &topic.topic_name,
-        |a| &mut a.responses,
-        refused,
+        |response| &mut response.responses,
+        error_response,
     );
     let mut filters = match authorized {
         Ok(filters) => filters,
-        Err(code) => return caller.refuse(&request, code),
+        Err(code) => return caller.reject(&request, code),
     };
-    filters.add(move |response: &mut AlterShareGroupOffsetsResponse| log_done(&group, response, &by));
+    filters.add(move |response: &mut AlterShareGroupOffsetsResponse| log_altered(&group, response, &principal));
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-fn log_done(group: &str, response: &AlterShareGroupOffsetsResponse, by: &str) {
-    let is_done = |topic: &&AlterShareGroupOffsetsResponseTopic| {
+fn log_altered(group: &str, response: &AlterShareGroupOffsetsResponse, principal: &str) {
+    let is_altered = |topic: &&AlterShareGroupOffsetsResponseTopic| {
         topic
             .partitions
             .iter()
             .any(|partition| partition.error_code == 0)
     };
-    let topics = response.responses.iter().filter(is_done);
+    let topics = response.responses.iter().filter(is_altered);
     let names: Vec<&str> = topics.map(|topic| &*topic.topic_name).collect();
     if response.error_code == 0 && !names.is_empty() {
         info!(
-            "offsets of share group {group} were altered: {} ({by})",
-            named_of(&names)
+            "offsets of share group {group} were altered: {} ({principal})",
+            list_items(&names)
         );
     }
 }
 
-fn refused(
+fn error_response(
     request: AlterShareGroupOffsetsRequest,
     code: ErrorCode,
 ) -> AlterShareGroupOffsetsResponse {

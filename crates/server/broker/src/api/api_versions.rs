@@ -18,7 +18,7 @@ use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -28,17 +28,17 @@ pub(super) fn handle(
     request: ApiVersionsRequest,
     _: &mut Outbox,
 ) -> Reply {
-    if caller.version() >= 3 && !names_software(&request) {
-        return caller.refuse(&request, ErrorCode::InvalidRequest);
+    if caller.version() >= 3 && !has_valid_software(&request) {
+        return caller.reject(&request, ErrorCode::InvalidRequest);
     }
     if let Some(session) = caller.session.as_ref().filter(|_| caller.version() >= 3) {
-        session.know_software(
+        session.set_software(
             &request.client_software_name,
             &request.client_software_version,
         );
     }
-    if let Some(code) = wrong_node(&broker.view, &request) {
-        return caller.refuse(&request, code);
+    if let Some(code) = misrouted_error(&broker.view, &request) {
+        return caller.reject(&request, code);
     }
     if let Some(claim) = &request.forwarded_client
         && let Err(reason) = forward(&broker.view, caller, claim)
@@ -48,10 +48,10 @@ pub(super) fn handle(
     }
     let image = broker.view.image();
     let response = ApiVersionsResponse {
-        api_keys: served(&broker.view, caller.listener),
-        supported_features: supported(caller.version()),
+        api_keys: served_versions(&broker.view, caller.listener),
+        supported_features: supported_features(caller.version()),
         finalized_features_epoch: image.provenance.offset.0,
-        finalized_features: finalised(&image.features, broker.view.kraft_version()),
+        finalized_features: finalized_features(&image.features, broker.view.kraft_version()),
         ..ApiVersionsResponse::default()
     };
     caller.respond(&response)
@@ -70,23 +70,23 @@ fn forward(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
 }
 
 /// The APIs that this listener serves, in ascending key order.
-fn served(view: &View, listener: usize) -> Vec<ApiVersion> {
+fn served_versions(view: &View, listener: usize) -> Vec<ApiVersion> {
     let kind = view.listener_kind(listener);
-    let all = super::all(kind).map(|api| row(api, view.settings.max_version(api)));
+    let all = super::served_keys(kind).map(|api| api_version(api, view.settings.max_version(api)));
     all.collect()
 }
 
 /// The enabled features, including `metadata.version` and `kraft.version`, which are stored separately.
-fn finalised(features: &Features, kraft_version: i16) -> Vec<FinalizedFeatureKey> {
+fn finalized_features(features: &Features, kraft_version: i16) -> Vec<FinalizedFeatureKey> {
     let others = features
         .finalized()
         .map(|(name, level)| (name.clone(), level));
     let metadata = features.metadata_version().map_or(0, |v| v.level());
-    let apart = [(METADATA_VERSION, metadata), (KRAFT_VERSION, kraft_version)];
-    let apart = apart.map(|(name, level)| (Str::from_static(name), level));
-    let all: BTreeMap<Str, i16> = others.chain(apart).collect();
-    let on = all.into_iter().filter(|(_, level)| *level > 0);
-    on.map(|(name, level)| FinalizedFeatureKey {
+    let separate = [(METADATA_VERSION, metadata), (KRAFT_VERSION, kraft_version)];
+    let separate = separate.map(|(name, level)| (Str::from_static(name), level));
+    let all: BTreeMap<Str, i16> = others.chain(separate).collect();
+    let enabled = all.into_iter().filter(|(_, level)| *level > 0);
+    enabled.map(|(name, level)| FinalizedFeatureKey {
         name,
         max_version_level: level,
         min_version_level: level,
@@ -96,8 +96,8 @@ fn finalised(features: &Features, kraft_version: i16) -> Vec<FinalizedFeatureKey
 
 /// Responds to an unsupported version with a version 0 response that lists the supported versions.
 pub(crate) fn unsupported(caller: &Caller) -> Reply {
-    let mut body = ApiVersionsRequest::default().refusal(ErrorCode::UnsupportedVersion);
-    body.api_keys = vec![row(ApiKey::ApiVersions, ApiKey::ApiVersions.max_version())];
+    let mut body = ApiVersionsRequest::default().error_response(ErrorCode::UnsupportedVersion);
+    body.api_keys = vec![api_version(ApiKey::ApiVersions, ApiKey::ApiVersions.max_version())];
     let frame = Frame::response(
         ApiKey::ApiVersions,
         0,
@@ -109,7 +109,7 @@ pub(crate) fn unsupported(caller: &Caller) -> Reply {
 }
 
 /// Checks the software name and version against Kafka's pattern: letters and digits, with dots and dashes only inside.
-fn names_software(request: &ApiVersionsRequest) -> bool {
+fn has_valid_software(request: &ApiVersionsRequest) -> bool {
     let valid = |text: &str| {
         let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
         let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
@@ -119,7 +119,7 @@ fn names_software(request: &ApiVersionsRequest) -> bool {
 }
 
 /// Detects a misrouted client, which names another cluster or node (KIP-1242).
-fn wrong_node(view: &View, request: &ApiVersionsRequest) -> Option<ErrorCode> {
+fn misrouted_error(view: &View, request: &ApiVersionsRequest) -> Option<ErrorCode> {
     let other_cluster = request
         .cluster_id
         .as_ref()
@@ -128,7 +128,7 @@ fn wrong_node(view: &View, request: &ApiVersionsRequest) -> Option<ErrorCode> {
     (other_cluster || other_node).then_some(ErrorCode::RebootstrapRequired)
 }
 
-fn row(api: ApiKey, max_version: i16) -> ApiVersion {
+fn api_version(api: ApiKey, max_version: i16) -> ApiVersion {
     ApiVersion {
         api_key: api.code(),
         // Old librdkafka requires Produce v0 to be advertised (KAFKA-18659). Requests below v3 are still rejected.
@@ -141,7 +141,7 @@ fn row(api: ApiKey, max_version: i16) -> ApiVersion {
     }
 }
 
-fn supported(version: i16) -> Vec<SupportedFeatureKey> {
+fn supported_features(version: i16) -> Vec<SupportedFeatureKey> {
     let all = milena_metadata::supported_features().into_iter();
     // Before version 4 a client can't read a lowest level of 0 (KAFKA-17011).
     all.filter(|(_, range)| version >= 4 || range.min > 0)

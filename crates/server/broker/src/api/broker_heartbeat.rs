@@ -5,7 +5,7 @@ use milena_protocol::BrokerHeartbeatRequest;
 use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, to_controller};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Controllers,
+    served_on: ServedOn::Controllers,
     quick: false,
 };
 

@@ -10,7 +10,7 @@ use super::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -23,15 +23,15 @@ pub(super) fn handle(
 ) -> Reply {
     let owner = owner(&request);
     let owner = owner.as_ref().unwrap_or(&caller.principal);
-    let right = match owner.as_str() == caller.principal() {
+    let authorized = match owner.as_str() == caller.principal() {
         _ if !may_request_tokens(&broker.view, caller) => {
             Err(ErrorCode::DelegationTokenRequestNotAllowed)
         }
         true => Ok(()),
-        false => caller.need(Operation::CreateTokens, Resource::User(owner.as_str())),
+        false => caller.authorize(Operation::CreateTokens, Resource::User(owner.as_str())),
     };
-    if let Err(code) = right {
-        return caller.respond(&refused(code, owner, caller));
+    if let Err(code) = authorized {
+        return caller.respond(&error_response(code, owner, caller));
     }
     let call = controller_call(&broker.view, caller, request, None, ResponseFilters::default());
     out.actions.push(broker.view.route(call));
@@ -44,7 +44,7 @@ fn owner(request: &CreateDelegationTokenRequest) -> Option<Principal> {
     Principal::parse(&format!("{kind}:{name}"))
 }
 
-fn refused(code: ErrorCode, owner: &Principal, caller: &Caller) -> CreateDelegationTokenResponse {
+fn error_response(code: ErrorCode, owner: &Principal, caller: &Caller) -> CreateDelegationTokenResponse {
     let mut response = CreateDelegationTokenResponse {
         error_code: code.code(),
         principal_type: Str::copy(owner.kind()),

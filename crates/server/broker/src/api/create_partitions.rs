@@ -5,10 +5,10 @@ use milena_metadata::Image;
 use milena_protocol::CreatePartitionsRequest;
 
 use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource};
-use super::{refuse_some_of, to_controller};
+use super::{remove_unauthorized_for_controller, to_controller};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -25,12 +25,12 @@ fn authorize(caller: &Caller, _: &Image, request: &mut ControllerRequest, filter
     let ControllerRequest::CreatePartitions(request) = request else {
         return;
     };
-    refuse_some_of(
+    remove_unauthorized_for_controller(
         caller,
         request,
-        |q| &mut q.topics,
-        |a| &mut a.results,
-        |topic| caller.need(Operation::Alter, Resource::Topic(&topic.name)),
+        |request| &mut request.topics,
+        |response| &mut response.results,
+        |topic| caller.authorize(Operation::Alter, Resource::Topic(&topic.name)),
         filters,
     );
 }

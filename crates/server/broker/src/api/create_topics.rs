@@ -9,14 +9,14 @@ use milena_metadata::Image;
 use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
-use super::own_keys::take_from_new_topics;
+use super::milena_keys::extract_from_new_topics;
 use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource};
-use super::{controller_call, refuse_some_of};
+use super::{controller_call, remove_unauthorized_for_controller};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -26,7 +26,7 @@ pub(super) fn handle(
     mut request: CreateTopicsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let filters = take_from_new_topics(broker, caller, &mut request);
+    let filters = extract_from_new_topics(broker, caller, &mut request);
     let required_acls = Some(RequiredAcls::PerResource(authorize));
     let call = controller_call(&broker.view, caller, request, required_acls, filters);
     out.actions.push(broker.view.route(call));
@@ -34,11 +34,11 @@ pub(super) fn handle(
 }
 
 /// Requires `CREATE` on the cluster or on this topic.
-pub(super) fn creation_right(caller: &Caller, topic: &str) -> Result<(), ErrorCode> {
+pub(super) fn authorize_creation(caller: &Caller, topic: &str) -> Result<(), ErrorCode> {
     if caller.may(Operation::Create, Resource::Cluster) {
         Ok(())
     } else {
-        caller.need(Operation::Create, Resource::Topic(topic))
+        caller.authorize(Operation::Create, Resource::Topic(topic))
     }
 }
 
@@ -55,12 +55,12 @@ fn authorize(caller: &Caller, _: &Image, request: &mut ControllerRequest, filter
                 .for_each(|topic| hide_configs(&caller, topic));
         });
     }
-    refuse_some_of(
+    remove_unauthorized_for_controller(
         caller,
         request,
-        |q| &mut q.topics,
-        |a| &mut a.topics,
-        |topic| creation_right(caller, &topic.name),
+        |request| &mut request.topics,
+        |response| &mut response.topics,
+        |topic| authorize_creation(caller, &topic.name),
         filters,
     );
     // Kafka uses a specific message here, which its tools print.
@@ -86,7 +86,7 @@ fn hide_configs(caller: &Caller, topic: &mut CreatableTopicResult) {
 
 /// Creates topics on behalf of a client (`auto.create.topics.enable`, Kafka Streams). The client discovers them with a
 /// later request.
-pub(super) fn make_for(
+pub(super) fn auto_create(
     view: &View,
     caller: &Caller,
     request: CreateTopicsRequest,

@@ -1,14 +1,14 @@
 //! DeleteGroups (KIP-229). v2: flexible. v3: messages.
 
-use milena_controller::named_of;
+use milena_controller::list_items;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use tracing::info;
 
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
-use super::{refuse_some, to_coordinator};
+use super::{remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -19,23 +19,23 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let mut filters = ResponseFilters::default();
-    refuse_some(
+    remove_unauthorized(
         caller,
         &mut request,
-        |q| &mut q.groups_names,
-        |a| &mut a.results,
-        |group| caller.need(Operation::Delete, Resource::Group(group)),
+        |request| &mut request.groups_names,
+        |response| &mut response.results,
+        |group| caller.authorize(Operation::Delete, Resource::Group(group)),
         &mut filters,
     );
-    let by = caller.named();
-    filters.add(move |response: &mut DeleteGroupsResponse| log_deleted(response, &by));
+    let principal = caller.description();
+    filters.add(move |response: &mut DeleteGroupsResponse| log_deleted(response, &principal));
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-fn log_deleted(response: &DeleteGroupsResponse, by: &str) {
+fn log_deleted(response: &DeleteGroupsResponse, principal: &str) {
     let deleted = response.results.iter().filter(|group| group.error_code == 0);
     let names: Vec<&str> = deleted.map(|group| &*group.group_id).collect();
     if !names.is_empty() {
-        info!("groups were deleted: {} ({by})", named_of(&names));
+        info!("groups were deleted: {} ({principal})", list_items(&names));
     }
 }

@@ -12,7 +12,7 @@ use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -25,14 +25,14 @@ pub(super) fn handle(
     // If a partition is listed twice, the last offset applies and the response lists it once.
     let mut offsets = BTreeMap::new();
     for topic in &request.topics {
-        let named = topic.partitions.iter();
-        offsets.extend(named.map(|p| ((&topic.name, p.partition_index), Offset(p.offset))));
+        let partitions = topic.partitions.iter();
+        offsets.extend(partitions.map(|p| ((&topic.name, p.partition_index), Offset(p.offset))));
     }
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let Some(before) = offsets.remove(&(&topic.name, partition.partition_index)) else {
+            let Some(before_offset) = offsets.remove(&(&topic.name, partition.partition_index)) else {
                 continue;
             };
             let result = delete(
@@ -40,7 +40,7 @@ pub(super) fn handle(
                 caller,
                 &topic.name,
                 partition.partition_index,
-                before,
+                before_offset,
                 out,
             );
             let (low_watermark, code) = match result {
@@ -71,10 +71,10 @@ fn delete(
     caller: &Caller,
     topic: &Str,
     index: i32,
-    before: Offset,
+    before_offset: Offset,
     out: &mut Outbox,
 ) -> Result<Offset, ErrorCode> {
-    caller.need(Operation::Delete, Resource::Topic(topic))?;
+    caller.authorize(Operation::Delete, Resource::Topic(topic))?;
     let (id, hosted) = broker.partitions.find_named(topic, index)?;
     if topics::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
@@ -82,8 +82,8 @@ fn delete(
     if !hosted.rules().deletes {
         return Err(ErrorCode::PolicyViolation);
     }
-    let deleted = hosted.partition.delete_records(before);
+    let deleted = hosted.partition.delete_records(before_offset);
     // Wake the followers' fetches so that they receive the new log start offset.
     broker.waiting.wake(id, out);
-    deleted.map_err(|refused| broker.partitions.refusal(refused, out).0)
+    deleted.map_err(|error| broker.partitions.append_error(error, out).0)
 }

@@ -1,7 +1,7 @@
 //! DeleteShareGroupOffsets (KIP-932): deletes a share group's offsets for the given topics.
 
 use milena_base::ErrorCode;
-use milena_controller::named_of;
+use milena_controller::list_items;
 use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use milena_protocol::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use tracing::info;
@@ -10,7 +10,7 @@ use super::group_acls::authorize_offset_change;
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -20,37 +20,37 @@ pub(super) fn handle(
     mut request: DeleteShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let (group, by) = (request.group_id.clone(), caller.named());
+    let (group, principal) = (request.group_id.clone(), caller.description());
     let authorized = authorize_offset_change(
         caller,
         (Operation::Delete, &group),
         &mut request,
-        |q| &mut q.topics,
+        |request| &mut request.topics,
         |topic| &topic.topic_name,
-        |a| &mut a.responses,
-        refused,
+        |response| &mut response.responses,
+        error_response,
     );
     let mut filters = match authorized {
         Ok(filters) => filters,
-        Err(code) => return caller.refuse(&request, code),
+        Err(code) => return caller.reject(&request, code),
     };
-    filters.add(move |response: &mut DeleteShareGroupOffsetsResponse| log_done(&group, response, &by));
+    filters.add(move |response: &mut DeleteShareGroupOffsetsResponse| log_deleted(&group, response, &principal));
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-fn log_done(group: &str, response: &DeleteShareGroupOffsetsResponse, by: &str) {
-    let is_done = |topic: &&DeleteShareGroupOffsetsResponseTopic| topic.error_code == 0;
-    let topics = response.responses.iter().filter(is_done);
+fn log_deleted(group: &str, response: &DeleteShareGroupOffsetsResponse, principal: &str) {
+    let is_deleted = |topic: &&DeleteShareGroupOffsetsResponseTopic| topic.error_code == 0;
+    let topics = response.responses.iter().filter(is_deleted);
     let names: Vec<&str> = topics.map(|topic| &*topic.topic_name).collect();
     if response.error_code == 0 && !names.is_empty() {
         info!(
-            "offsets of share group {group} were deleted: {} ({by})",
-            named_of(&names)
+            "offsets of share group {group} were deleted: {} ({principal})",
+            list_items(&names)
         );
     }
 }
 
-fn refused(
+fn error_response(
     request: DeleteShareGroupOffsetsRequest,
     code: ErrorCode,
 ) -> DeleteShareGroupOffsetsResponse {

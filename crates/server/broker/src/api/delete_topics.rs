@@ -6,10 +6,10 @@ use milena_metadata::Image;
 use milena_protocol::DeleteTopicsRequest;
 
 use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource};
-use super::{refuse_some_of, to_controller};
+use super::{remove_unauthorized_for_controller, to_controller};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -27,7 +27,7 @@ fn authorize(caller: &Caller, image: &Image, request: &mut ControllerRequest, fi
         return;
     };
     // Reporting an unknown topic name requires `DESCRIBE`. An unknown topic id is reported to any client.
-    let right = |name: &str| {
+    let authorize_topic = |name: &str| {
         let operation = match image.topics.named(name) {
             Some(_) => Operation::Delete,
             None => Operation::Describe,
@@ -35,30 +35,30 @@ fn authorize(caller: &Caller, image: &Image, request: &mut ControllerRequest, fi
         if caller.may(Operation::Delete, Resource::Cluster) {
             Ok(())
         } else {
-            caller.need(operation, Resource::Topic(name))
+            caller.authorize(operation, Resource::Topic(name))
         }
     };
-    refuse_some_of(
+    remove_unauthorized_for_controller(
         caller,
         request,
-        |q| &mut q.topics,
-        |a| &mut a.responses,
+        |request| &mut request.topics,
+        |response| &mut response.responses,
         |topic| {
             let by_id = image.topics.get(topic.topic_id).map(|topic| &topic.name);
             topic
                 .name
                 .as_ref()
                 .or(by_id)
-                .map_or(Ok(()), |name| right(name))
+                .map_or(Ok(()), |name| authorize_topic(name))
         },
         filters,
     );
-    refuse_some_of(
+    remove_unauthorized_for_controller(
         caller,
         request,
-        |q| &mut q.topic_names,
-        |a| &mut a.responses,
-        |name| right(name),
+        |request| &mut request.topic_names,
+        |response| &mut response.responses,
+        |name| authorize_topic(name),
         filters,
     );
 }

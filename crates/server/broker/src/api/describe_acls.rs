@@ -10,7 +10,7 @@ use milena_protocol::{DescribeAclsRequest, DescribeAclsResponse, Str};
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -20,10 +20,10 @@ pub(super) fn handle(
     request: DescribeAclsRequest,
     _: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::Describe, Resource::Cluster) {
+        return caller.reject(&request, code);
     }
-    let refuse = |code: ErrorCode, reason: &'static str| {
+    let reject = |code: ErrorCode, reason: &'static str| {
         caller.respond(&DescribeAclsResponse {
             error_code: code.code(),
             error_message: Some(reason.into()),
@@ -32,19 +32,19 @@ pub(super) fn handle(
     };
     if broker.view.authorizer(caller.to.connection).is_none() {
         let reason = "No Authorizer is configured on the broker";
-        return refuse(ErrorCode::SecurityDisabled, reason);
+        return reject(ErrorCode::SecurityDisabled, reason);
     }
     match AclFilter::try_from(&request) {
         Ok(filter) => caller.respond(&DescribeAclsResponse {
-            resources: found(&broker.view.image(), &filter),
+            resources: matching_acls(&broker.view.image(), &filter),
             ..DescribeAclsResponse::default()
         }),
-        Err(reason) => refuse(ErrorCode::InvalidRequest, reason),
+        Err(reason) => reject(ErrorCode::InvalidRequest, reason),
     }
 }
 
 /// The matching ACLs grouped by resource pattern, sorted by resource type and name.
-fn found(image: &Image, filter: &AclFilter<'_>) -> Vec<DescribeAclsResource> {
+fn matching_acls(image: &Image, filter: &AclFilter<'_>) -> Vec<DescribeAclsResource> {
     let mut patterns: BTreeMap<(i8, &Str, i8), Vec<AclDescription>> = BTreeMap::new();
     let all = image.security.acls.values();
     for acl in all.filter(|acl| filter.matches(acl)) {

@@ -6,7 +6,7 @@ use milena_base::ErrorCode;
 use milena_metadata::{Image, QuotaEntity};
 use milena_protocol::describe_client_quotas_request::ComponentData;
 use milena_protocol::describe_client_quotas_response::{EntityData, EntryData, ValueData};
-use milena_protocol::{DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, denial};
+use milena_protocol::{DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, authorization_message};
 
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 
@@ -27,7 +27,7 @@ enum NameMatch {
 }
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -37,9 +37,9 @@ pub(super) fn handle(
     request: DescribeClientQuotasRequest,
     _: &mut Outbox,
 ) -> Reply {
-    let needed = caller.need(Operation::DescribeConfigs, Resource::Cluster);
-    let needed = needed.map_err(|code| (code, denial(code).unwrap_or_default().into()));
-    let response = match needed.and_then(|()| filter(&request.components)) {
+    let authorized = caller.authorize(Operation::DescribeConfigs, Resource::Cluster);
+    let authorized = authorized.map_err(|code| (code, authorization_message(code).unwrap_or_default().into()));
+    let response = match authorized.and_then(|()| filter(&request.components)) {
         Ok(filter) => DescribeClientQuotasResponse {
             entries: Some(matching(&broker.view.image(), &filter, request.strict)),
             ..DescribeClientQuotasResponse::default()
@@ -70,7 +70,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
             let reason = format!("Unsupported entity type {kind}");
             return Err((ErrorCode::UnsupportedVersion, reason));
         }
-        let needless = |name: &str| {
+        let unexpected_match = |name: &str| {
             invalid(format!(
                 "Request specified {name}, but also specified a match string."
             ))
@@ -82,9 +82,9 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
                 return Err(invalid(reason.into()));
             }
             (MATCH_DEFAULT, None) => NameMatch::Named(None),
-            (MATCH_DEFAULT, Some(_)) => return Err(needless("MATCH_TYPE_DEFAULT")),
+            (MATCH_DEFAULT, Some(_)) => return Err(unexpected_match("MATCH_TYPE_DEFAULT")),
             (MATCH_SPECIFIED, None) => NameMatch::Any,
-            (MATCH_SPECIFIED, Some(_)) => return Err(needless("MATCH_TYPE_SPECIFIED")),
+            (MATCH_SPECIFIED, Some(_)) => return Err(unexpected_match("MATCH_TYPE_SPECIFIED")),
             (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
         };
         filter.insert(kind, name_match);
@@ -97,18 +97,18 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
 }
 
 fn matching(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
-    let fits = |entity: &QuotaEntity| {
-        let each = filter.iter().all(|(kind, name_match)| {
-            let part = entity.iter().find(|(known, _)| known.as_str() == *kind);
+    let is_match = |entity: &QuotaEntity| {
+        let all_match = filter.iter().all(|(kind, name_match)| {
+            let part = entity.iter().find(|(entity_type, _)| entity_type.as_str() == *kind);
             part.is_some_and(|(_, name)| match name_match {
                 NameMatch::Any => true,
                 NameMatch::Named(name_match) => name == name_match,
             })
         });
         // A strict filter without components matches nothing.
-        each && (!strict || (entity.len() == filter.len()))
+        all_match && (!strict || (entity.len() == filter.len()))
     };
-    let entries = image.quotas.iter().filter(|(entity, _)| fits(entity));
+    let entries = image.quotas.iter().filter(|(entity, _)| is_match(entity));
     entries
         .map(|(entity, values)| EntryData {
             entity: entity

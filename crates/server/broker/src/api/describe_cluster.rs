@@ -13,7 +13,7 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -26,20 +26,20 @@ pub(super) fn handle(
     let kind = broker.view.listener_kind(caller.listener);
     // As in Kafka, a controller requires `ALTER` on the cluster.
     if kind == ListenerKind::Controller
-        && let Err(code) = caller.need(Operation::Alter, Resource::Cluster)
+        && let Err(code) = caller.authorize(Operation::Alter, Resource::Cluster)
     {
-        return refuse(caller, code, "Cluster authorization failed.".into());
+        return reject(caller, code, "Cluster authorization failed.".into());
     }
     let requested_kind = match request.endpoint_type {
         BROKERS => ListenerKind::Broker,
         CONTROLLERS => ListenerKind::Controller,
         other => {
             let reason = format!("Unsupported endpoint type {other}");
-            return refuse(caller, ErrorCode::UnsupportedEndpointType, reason);
+            return reject(caller, ErrorCode::UnsupportedEndpointType, reason);
         }
     };
     if requested_kind != kind {
-        let [here, requested] = [kind, requested_kind].map(|kind| match kind {
+        let [actual, requested] = [kind, requested_kind].map(|kind| match kind {
             ListenerKind::Broker => "BROKER",
             ListenerKind::Controller => "CONTROLLER",
         });
@@ -49,9 +49,9 @@ pub(super) fn handle(
             _ => ErrorCode::MismatchedEndpointType,
         };
         let reason = format!(
-            "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {requested}"
+            "The request was sent to an endpoint of type {actual}, but we wanted an endpoint of type {requested}"
         );
-        return refuse(caller, code, reason);
+        return reject(caller, code, reason);
     }
     let mut response = DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
@@ -62,7 +62,7 @@ pub(super) fn handle(
         match load_history(broker, caller, &request.load_history_topic) {
             Ok(samples) => response.load_history = samples,
             Err(code) => {
-                return refuse(caller, code, "Not authorized to describe the load.".into());
+                return reject(caller, code, "Not authorized to describe the load.".into());
             }
         }
         out.post(SurveyEvent::HistoryRequested);
@@ -95,15 +95,15 @@ fn load_history(
     topic: &str,
 ) -> Result<Vec<LoadSample>, ErrorCode> {
     if topic.is_empty() {
-        caller.need(Operation::Describe, Resource::Cluster)?;
-        Ok(broker.surveyed.load().of_broker(caller.now.mono))
+        caller.authorize(Operation::Describe, Resource::Cluster)?;
+        Ok(broker.samples.load().broker_samples(caller.now.mono))
     } else {
-        caller.need(Operation::Describe, Resource::Topic(topic))?;
-        Ok(broker.surveyed.load().of_topic(topic, caller.now.mono))
+        caller.authorize(Operation::Describe, Resource::Topic(topic))?;
+        Ok(broker.samples.load().topic_samples(topic, caller.now.mono))
     }
 }
 
-fn refuse(caller: &Caller, code: ErrorCode, reason: String) -> Reply {
+fn reject(caller: &Caller, code: ErrorCode, reason: String) -> Reply {
     caller.respond(&DescribeClusterResponse {
         error_code: code.code(),
         error_message: Some(reason.into()),
@@ -111,14 +111,14 @@ fn refuse(caller: &Caller, code: ErrorCode, reason: String) -> Reply {
     })
 }
 
-fn brokers(view: &View, caller: &Caller, fenced: bool, response: &mut DescribeClusterResponse) {
+fn brokers(view: &View, caller: &Caller, include_fenced: bool, response: &mut DescribeClusterResponse) {
     let image = view.image();
     response.controller_id = view.any_alive_broker(&image);
     let included = image
         .cluster
         .brokers
         .values()
-        .filter(|b| fenced || !b.fenced);
+        .filter(|b| include_fenced || !b.fenced);
     let rows = included.filter_map(|node| {
         let (host, port) = view.endpoint(node, caller)?;
         Some(DescribeClusterBroker {

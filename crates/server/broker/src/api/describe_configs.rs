@@ -9,17 +9,17 @@ use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use milena_protocol::{DescribeConfigsRequest, DescribeConfigsResponse, Str, denial};
+use milena_protocol::{DescribeConfigsRequest, DescribeConfigsResponse, Str, authorization_message};
 
-use super::altering::right;
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, own_keys};
+use super::config_changes::authorize_resource;
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, milena_keys};
 use crate::view::View;
-use crate::view::configs::own;
+use crate::view::configs::overrides;
 use crate::view::loggers::Refusal;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -41,8 +41,8 @@ pub(super) fn handle(
                 let keys = resource.configuration_keys.iter().flatten();
                 let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
                 let is_requested = |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
-                let shown = entries.into_iter().filter(is_requested);
-                result.configs = shown.map(|entry| row(entry, &request)).collect();
+                let selected = entries.into_iter().filter(is_requested);
+                result.configs = selected.map(|entry| config_result(entry, &request)).collect();
             }
             Err((code, reason)) => {
                 result.error_code = code.code();
@@ -63,22 +63,22 @@ fn describe(
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigEntry>, Refusal> {
     let (kind, name) = (resource.resource_type, &resource.resource_name);
-    right(caller, Operation::DescribeConfigs, kind, name)
-        .map_err(|code| (code, denial(code).unwrap_or_default().into()))?;
+    authorize_resource(caller, Operation::DescribeConfigs, kind, name)
+        .map_err(|code| (code, authorization_message(code).unwrap_or_default().into()))?;
     let image = view.image();
     let layers = view.layers();
     let invalid = |reason: milena_config::Invalid| (ErrorCode::InvalidRequest, reason.0);
     match kind {
         ConfigResource::TOPIC => {
             if !topics::is_legal(name) {
-                return Err((ErrorCode::InvalidTopicException, topics::illegal(name)));
+                return Err((ErrorCode::InvalidTopicException, topics::illegal_name_message(name)));
             }
             if image.topics.named(name).is_none() {
                 return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
             }
-            let own = own(&image, &ConfigResource::topic(name));
-            let mut entries = layers.describe_topic(&own);
-            entries.extend(own_keys::entries(&image, Owner::Topic, name));
+            let overrides = overrides(&image, &ConfigResource::topic(name));
+            let mut entries = layers.describe_topic(&overrides);
+            entries.extend(milena_keys::entries(&image, Owner::Topic, name));
             Ok(entries)
         }
         ConfigResource::BROKER if name.is_empty() => Ok(layers.describe_broker_defaults()),
@@ -88,9 +88,9 @@ fn describe(
                 (ErrorCode::InvalidRequest, reason)
             })?;
             if id != view.node().0 {
-                let me = view.node();
+                let node_id = view.node();
                 let reason = format!(
-                    "Unexpected broker id, expected {me} or empty string, but received {name}"
+                    "Unexpected broker id, expected {node_id} or empty string, but received {name}"
                 );
                 return Err((ErrorCode::InvalidRequest, reason));
             }
@@ -102,9 +102,9 @@ fn describe(
                 let reason = "Group name must not be empty".to_owned();
                 return Err((ErrorCode::InvalidRequest, reason));
             }
-            let own = own(&image, &ConfigResource::group(name));
-            let mut entries = layers.describe_group(&own).map_err(invalid)?;
-            entries.extend(own_keys::entries(&image, Owner::Group, name));
+            let overrides = overrides(&image, &ConfigResource::group(name));
+            let mut entries = layers.describe_group(&overrides).map_err(invalid)?;
+            entries.extend(milena_keys::entries(&image, Owner::Group, name));
             Ok(entries)
         }
         ConfigResource::CLIENT_METRICS => {
@@ -114,7 +114,7 @@ fn describe(
             }
             let resource = ConfigResource::new(ConfigResource::CLIENT_METRICS, name.clone());
             layers
-                .describe_client_metrics(&own(&image, &resource))
+                .describe_client_metrics(&overrides(&image, &resource))
                 .map_err(invalid)
         }
         other => Err((
@@ -126,9 +126,9 @@ fn describe(
 
 /// The log levels of this node.
 fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
-    let me = view.node().0;
+    let node_id = view.node().0;
     let reason = match name.parse::<i32>() {
-        Ok(id) if id == me => {
+        Ok(id) if id == node_id => {
             let levels = view.loggers().map(|loggers| loggers.all());
             let entry = |(name, level)| ConfigEntry {
                 name,
@@ -142,14 +142,14 @@ fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
             };
             return Ok(levels.unwrap_or_default().into_iter().map(entry).collect());
         }
-        Ok(_) => format!("Unexpected broker id, expected {me} but received {name}"),
+        Ok(_) => format!("Unexpected broker id, expected {node_id} but received {name}"),
         Err(_) if name.is_empty() => "Broker id must not be empty".to_owned(),
         Err(_) => format!("Broker id must be an integer, but it is: {name}"),
     };
     Err((ErrorCode::InvalidRequest, reason))
 }
 
-fn row(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn config_result(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
     let synonyms = if request.include_synonyms {
         entry
             .synonyms

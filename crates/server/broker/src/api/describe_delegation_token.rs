@@ -16,7 +16,7 @@ use milena_protocol::{
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, may_request_tokens};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -26,17 +26,17 @@ pub(super) fn handle(
     request: DescribeDelegationTokenRequest,
     _: &mut Outbox,
 ) -> Reply {
-    let refuse = |code: ErrorCode| {
+    let reject = |code: ErrorCode| {
         caller.respond(&DescribeDelegationTokenResponse {
             error_code: code.code(),
             ..DescribeDelegationTokenResponse::default()
         })
     };
     if !may_request_tokens(&broker.view, caller) {
-        return refuse(ErrorCode::DelegationTokenRequestNotAllowed);
+        return reject(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let Some(secret) = broker.view.layers().fixed().token_secret() else {
-        return refuse(ErrorCode::DelegationTokenAuthDisabled);
+        return reject(ErrorCode::DelegationTokenAuthDisabled);
     };
     let image = broker.view.image();
     let tokens = image.security.tokens.values();
@@ -45,10 +45,10 @@ pub(super) fn handle(
         let owners = owners.as_ref();
         owners.is_none_or(|owners| principals(token).any(|name| owners.contains(name)))
     };
-    let shown = tokens.filter(|token| is_requested(token) && is_visible(token, caller));
+    let visible = tokens.filter(|token| is_requested(token) && is_visible(token, caller));
     caller.respond(&DescribeDelegationTokenResponse {
-        tokens: shown
-            .map(|token| described(token, &secret, caller.version()))
+        tokens: visible
+            .map(|token| describe_token(token, &secret, caller.version()))
             .collect(),
         ..DescribeDelegationTokenResponse::default()
     })
@@ -77,7 +77,7 @@ fn is_visible(token: &DelegationTokenRecord, caller: &Caller) -> bool {
         || caller.may(Operation::DescribeTokens, Resource::User(&token.owner))
 }
 
-fn described(
+fn describe_token(
     token: &DelegationTokenRecord,
     secret: &TokenSecret,
     version: i16,

@@ -7,7 +7,7 @@ use super::group_acls::{GroupDescription, authorize_describe};
 use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -22,8 +22,8 @@ pub(super) fn handle(
         caller,
         with_operations,
         &mut request,
-        |q| &mut q.groups,
-        |a| &mut a.groups,
+        |request| &mut request.groups,
+        |response| &mut response.groups,
     );
     to_coordinator(Action::Groups, caller, request, filters, out)
 }

@@ -19,7 +19,7 @@ use crate::partitions::hosted::Hosted;
 type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -29,7 +29,7 @@ pub(super) fn handle(
     request: DescribeLogDirsRequest,
     _: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
+    if let Err(code) = caller.authorize(Operation::Describe, Resource::Cluster) {
         return caller.respond(&DescribeLogDirsResponse {
             // The top-level error code exists only since version 3.
             error_code: if caller.version() < 3 { 0 } else { code.code() },
@@ -61,7 +61,7 @@ pub(super) fn handle(
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
-            stray_directories: filter.as_ref().map_or_else(|| strays(&dir.log_dir), |_| 0),
+            stray_directories: filter.as_ref().map_or_else(|| count_strays(&dir.log_dir), |_| 0),
             ..DescribeLogDirsResult::default()
         }
     });
@@ -75,7 +75,7 @@ pub(super) fn handle(
 }
 
 /// An operator can remove these at any time, so the directory is listed.
-fn strays(dir: &LogDir) -> i32 {
+fn count_strays(dir: &LogDir) -> i32 {
     let found = dir.partitions().unwrap_or_default();
     let strays = found.iter().filter(|it| it.kind == DirectoryKind::Stray);
     strays.count() as i32
@@ -119,16 +119,16 @@ fn topics(
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (_, hosted) in hosted {
         let name = &hosted.partition.name;
-        let is_requested = |w: &BTreeMap<String, BTreeSet<i32>>| {
-            w.get(&name.topic)
+        let is_requested = |filter: &BTreeMap<String, BTreeSet<i32>>| {
+            filter.get(&name.topic)
                 .is_some_and(|p| p.contains(&name.partition))
         };
         if !filter.as_ref().is_none_or(is_requested) {
             continue;
         }
-        let current = (hosted.dir() == dir).then(|| current(broker, hosted));
+        let current = (hosted.dir() == dir).then(|| current_replica(broker, hosted));
         let future = hosted.future().filter(|future| future.dir == dir);
-        let future = future.map(|future| copy(hosted, &future.reader));
+        let future = future.map(|future| future_replica(hosted, &future.reader));
         for partition in current.into_iter().chain(future) {
             let partitions = topics.entry(name.topic.clone()).or_default();
             partitions.push(partition);
@@ -143,7 +143,7 @@ fn topics(
         .collect()
 }
 
-fn current(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition {
+fn current_replica(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition {
     let tiers = broker.view.counts.tiering.partition(hosted.partition.id);
     DescribeLogDirsPartition {
         partition_index: hosted.partition.name.partition,
@@ -154,11 +154,11 @@ fn current(broker: &Broker, hosted: &Hosted) -> DescribeLogDirsPartition {
     }
 }
 
-fn copy(hosted: &Hosted, copy: &LogReader) -> DescribeLogDirsPartition {
+fn future_replica(hosted: &Hosted, future: &LogReader) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition {
         partition_index: hosted.partition.name.partition,
-        partition_size: copy.size_bytes() as i64,
-        offset_lag: hosted.partition.reader().log_end() - copy.log_end(),
+        partition_size: future.size_bytes() as i64,
+        offset_lag: hosted.partition.reader().log_end() - future.log_end(),
         is_future_key: true,
         ..DescribeLogDirsPartition::default()
     }

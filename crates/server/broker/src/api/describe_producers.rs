@@ -12,7 +12,7 @@ use crate::partitions::Partitions;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -38,7 +38,7 @@ pub(super) fn handle(
                     response.error_code = code.code();
                     let is_illegal = code == ErrorCode::InvalidTopicException;
                     response.error_message =
-                        is_illegal.then(|| topics::illegal(&topic.name).into());
+                        is_illegal.then(|| topics::illegal_name_message(&topic.name).into());
                 }
             }
             response
@@ -60,7 +60,7 @@ fn producers(
     topic: &Str,
     index: i32,
 ) -> Result<Vec<ProducerState>, ErrorCode> {
-    caller.need(Operation::Read, Resource::Topic(topic))?;
+    caller.authorize(Operation::Read, Resource::Topic(topic))?;
     if !topics::is_legal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }

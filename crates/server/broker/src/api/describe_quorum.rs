@@ -7,7 +7,7 @@ use milena_raft::RaftRequest;
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, to_quorum};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 

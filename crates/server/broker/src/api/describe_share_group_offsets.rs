@@ -13,10 +13,10 @@ use milena_protocol::{
 };
 
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
-use super::{refuse_some, to_coordinator};
+use super::{remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -28,43 +28,43 @@ pub(super) fn handle(
 ) -> Reply {
     let mut filters = ResponseFilters::default();
     // An unauthorized topic gets an error if the request names it. Otherwise it is omitted.
-    let mut refused: BTreeMap<Str, Vec<ResponseTopic>> = BTreeMap::new();
+    let mut unauthorized: BTreeMap<Str, Vec<ResponseTopic>> = BTreeMap::new();
     for group in &mut request.groups {
         let Some(topics) = &mut group.topics else {
             continue;
         };
-        let is_denied = |topic: &mut RequestTopic| caller.need_describe(&topic.topic_name).is_err();
-        let denied = topics.extract_if(.., is_denied).map(unseen);
-        refused
+        let is_denied = |topic: &mut RequestTopic| caller.authorize_describe(&topic.topic_name).is_err();
+        let denied = topics.extract_if(.., is_denied).map(unauthorized_topic);
+        unauthorized
             .entry(group.group_id.clone())
             .or_default()
             .extend(denied);
     }
-    let describing = caller.clone();
+    let client = caller.clone();
     filters.add(move |response: &mut DescribeShareGroupOffsetsResponse| {
         let groups = response.groups.iter_mut();
         for group in groups.filter(|group| group.error_code == 0) {
             // Every entry is filtered: a request can name a group twice, with and without topics.
             group
                 .topics
-                .retain(|topic| describing.may_describe(&topic.topic_name));
+                .retain(|topic| client.may_describe(&topic.topic_name));
             group
                 .topics
-                .extend(refused.remove(&group.group_id).unwrap_or_default());
+                .extend(unauthorized.remove(&group.group_id).unwrap_or_default());
         }
     });
-    refuse_some(
+    remove_unauthorized(
         caller,
         &mut request,
-        |q| &mut q.groups,
-        |a| &mut a.groups,
-        |group| caller.need(Operation::Describe, Resource::Group(&group.group_id)),
+        |request| &mut request.groups,
+        |response| &mut response.groups,
+        |group| caller.authorize(Operation::Describe, Resource::Group(&group.group_id)),
         &mut filters,
     );
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-fn unseen(topic: RequestTopic) -> ResponseTopic {
+fn unauthorized_topic(topic: RequestTopic) -> ResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition_index| {
         let partition = DescribeShareGroupOffsetsResponsePartition {
             partition_index,

@@ -16,7 +16,7 @@ use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -26,10 +26,10 @@ pub(super) fn handle(
     request: DescribeTopicPartitionsRequest,
     _: &mut Outbox,
 ) -> Reply {
-    if !is_cursor_good(&request) {
-        let refused = |topic: &TopicRequest| failed(&topic.name, ErrorCode::InvalidRequest);
+    if !is_cursor_valid(&request) {
+        let reject = |topic: &TopicRequest| error_topic(&topic.name, ErrorCode::InvalidRequest);
         return caller.respond(&DescribeTopicPartitionsResponse {
-            topics: request.topics.iter().map(refused).collect(),
+            topics: request.topics.iter().map(reject).collect(),
             ..DescribeTopicPartitionsResponse::default()
         });
     }
@@ -41,7 +41,7 @@ pub(super) fn handle(
         caller,
         image: &image,
         listener: broker.view.listener_name(caller.listener),
-        left: limit as usize,
+        remaining: limit as usize,
         topics: Vec::new(),
         next: None,
     };
@@ -49,19 +49,19 @@ pub(super) fn handle(
         Some(cursor) => (cursor.topic_name, cursor.partition_index),
         None => (Str::default(), 0),
     };
-    for name in names(&image, &request.topics, &first) {
+    for name in topic_names(&image, &request.topics, &first) {
         if request.topics.is_empty() {
             // A client does not learn of topics that it may not describe.
             if !caller.may_describe(&name) {
                 continue;
             }
-        } else if let Err(code) = caller.need_describe(&name) {
-            page.topics.push(failed(&name, code));
+        } else if let Err(code) = caller.authorize_describe(&name) {
+            page.topics.push(error_topic(&name, code));
             continue;
         }
-        let from = if name == first { start } else { 0 };
+        let first_partition = if name == first { start } else { 0 };
         start = 0;
-        if !page.add(&name, from) {
+        if !page.add(&name, first_partition) {
             break;
         }
     }
@@ -73,16 +73,16 @@ pub(super) fn handle(
 }
 
 /// If the request names topics, the cursor must point to one of them.
-fn is_cursor_good(request: &DescribeTopicPartitionsRequest) -> bool {
+fn is_cursor_valid(request: &DescribeTopicPartitionsRequest) -> bool {
     let Some(cursor) = &request.cursor else {
         return true;
     };
-    let mut named = request.topics.iter();
-    let is_named = named.any(|topic| topic.name == cursor.topic_name);
+    let mut topics = request.topics.iter();
+    let is_named = topics.any(|topic| topic.name == cursor.topic_name);
     cursor.partition_index >= 0 && (is_named || request.topics.is_empty())
 }
 
-fn names(image: &Image, requested: &[TopicRequest], first: &Str) -> Vec<Str> {
+fn topic_names(image: &Image, requested: &[TopicRequest], first: &Str) -> Vec<Str> {
     let mut names: Vec<Str> = if requested.is_empty() {
         image
             .topics
@@ -102,14 +102,14 @@ struct Page<'a> {
     caller: &'a Caller,
     image: &'a Image,
     listener: &'a str,
-    left: usize,
+    remaining: usize,
     topics: Vec<TopicRow>,
     next: Option<Cursor>,
 }
 
 impl Page<'_> {
     /// Returns false if the page is full.
-    fn add(&mut self, name: &Str, from: i32) -> bool {
+    fn add(&mut self, name: &Str, first_partition: i32) -> bool {
         let Some(topic) = self.image.topics.named(name) else {
             let code = if topics::is_legal(name) {
                 ErrorCode::UnknownTopicOrPartition
@@ -118,21 +118,21 @@ impl Page<'_> {
             };
             self.topics.push(TopicRow {
                 topic_authorized_operations: self.caller.operations(Resource::Topic(name)),
-                ..failed(name, code)
+                ..error_topic(name, code)
             });
             return true;
         };
-        if self.left == 0 {
-            self.next = Some(cursor(name, from));
+        if self.remaining == 0 {
+            self.next = Some(cursor(name, first_partition));
             return false;
         }
-        let all = topic.partitions.range(from..);
+        let all = topic.partitions.range(first_partition..);
         let rows: Vec<PartitionRow> = all
-            .take(self.left)
+            .take(self.remaining)
             .map(|(index, partition)| self.row(*index, partition))
             .collect();
-        let end = rows.last().map_or(from, |row| row.partition_index + 1);
-        self.left -= rows.len();
+        let end = rows.last().map_or(first_partition, |row| row.partition_index + 1);
+        self.remaining -= rows.len();
         self.push(topic, rows);
         if topic.partitions.range(end..).next().is_some() {
             self.next = Some(cursor(name, end));
@@ -168,7 +168,7 @@ impl Page<'_> {
     }
 }
 
-fn failed(name: &Str, code: ErrorCode) -> TopicRow {
+fn error_topic(name: &Str, code: ErrorCode) -> TopicRow {
     TopicRow {
         error_code: code.code(),
         name: Some(name.clone()),

@@ -4,10 +4,10 @@ use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
-use super::{refuse_some, to_coordinator};
+use super::{remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -18,20 +18,20 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let mut filters = ResponseFilters::default();
-    let describing = caller.clone();
+    let client = caller.clone();
     filters.add(move |response: &mut DescribeTransactionsResponse| {
         for transaction in &mut response.transaction_states {
             transaction
                 .topics
-                .retain(|topic| describing.may_describe(&topic.topic));
+                .retain(|topic| client.may_describe(&topic.topic));
         }
     });
-    refuse_some(
+    remove_unauthorized(
         caller,
         &mut request,
-        |q| &mut q.transactional_ids,
-        |a| &mut a.transaction_states,
-        |id| caller.need(Operation::Describe, Resource::TransactionalId(id)),
+        |request| &mut request.transactional_ids,
+        |response| &mut response.transaction_states,
+        |id| caller.authorize(Operation::Describe, Resource::TransactionalId(id)),
         &mut filters,
     );
     to_coordinator(Action::Transactions, caller, request, filters, out)

@@ -15,7 +15,7 @@ use milena_protocol::{
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -31,38 +31,38 @@ pub(super) fn handle(
     for user in request.users.into_iter().flatten() {
         users
             .entry(user.name)
-            .and_modify(|twice| *twice = true)
+            .and_modify(|is_duplicate| *is_duplicate = true)
             .or_insert(false);
     }
-    let names_users = !users.is_empty();
-    if !names_users {
+    let has_named_users = !users.is_empty();
+    if !has_named_users {
         let all = image.security.scram.keys();
         users = all.map(|(_, user)| (user.clone(), false)).collect();
     }
-    if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
-        let refused = |_| DescribeUserScramCredentialsResult {
+    if let Err(code) = caller.authorize(Operation::Describe, Resource::Cluster) {
+        let error_result = |_| DescribeUserScramCredentialsResult {
             error_message: None,
             error_code: code.code(),
             ..DescribeUserScramCredentialsResult::default()
         };
-        let users = users.into_iter().filter(|_| names_users);
+        let users = users.into_iter().filter(|_| has_named_users);
         return caller.respond(&DescribeUserScramCredentialsResponse {
             error_code: code.code(),
             error_message: None,
-            results: users.map(refused).collect(),
+            results: users.map(error_result).collect(),
             ..DescribeUserScramCredentialsResponse::default()
         });
     }
     let results = users
         .into_iter()
-        .map(|(user, twice)| describe(&image, user, twice));
+        .map(|(user, is_duplicate)| describe(&image, user, is_duplicate));
     caller.respond(&DescribeUserScramCredentialsResponse {
         results: results.collect(),
         ..DescribeUserScramCredentialsResponse::default()
     })
 }
 
-fn describe(image: &Image, user: Str, twice: bool) -> DescribeUserScramCredentialsResult {
+fn describe(image: &Image, user: Str, is_duplicate: bool) -> DescribeUserScramCredentialsResult {
     let info = |mechanism: ScramMechanism| {
         let credential = image.security.scram.get(&(mechanism.id(), user.clone()))?;
         Some(CredentialInfo {
@@ -71,7 +71,7 @@ fn describe(image: &Image, user: Str, twice: bool) -> DescribeUserScramCredentia
         })
     };
     let infos: Vec<CredentialInfo> = ScramMechanism::ALL.into_iter().filter_map(info).collect();
-    let (code, reason) = match (twice, infos.is_empty()) {
+    let (code, reason) = match (is_duplicate, infos.is_empty()) {
         (true, _) => (
             ErrorCode::DuplicateResource,
             Some("Cannot describe SCRAM credentials for the same user twice in a single request: "),

@@ -5,7 +5,7 @@ use milena_protocol::ElectLeadersRequest;
 use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, to_controller};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 

@@ -13,7 +13,7 @@ use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::reply::EnvelopeHeader;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Controllers,
+    served_on: ServedOn::Controllers,
     quick: false,
 };
 
@@ -23,31 +23,31 @@ pub(super) fn handle(
     request: EnvelopeRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let refuse = |code: ErrorCode| {
+    let reject = |code: ErrorCode| {
         caller.respond(&EnvelopeResponse {
             error_code: code.code(),
             ..EnvelopeResponse::default()
         })
     };
-    if let Err(code) = caller.need(Operation::ClusterAction, Resource::Cluster) {
-        return refuse(code);
+    if let Err(code) = caller.authorize(Operation::ClusterAction, Resource::Cluster) {
+        return reject(code);
     }
     let principal = request.request_principal.and_then(Principal::from_bytes);
     let Some(principal) = principal else {
-        return refuse(ErrorCode::PrincipalDeserializationFailure);
+        return reject(ErrorCode::PrincipalDeserializationFailure);
     };
     let Some(host) = address(&request.client_host_address) else {
-        return refuse(ErrorCode::InvalidRequest);
+        return reject(ErrorCode::InvalidRequest);
     };
     let (api, header, body) = match call::request(request.request_data) {
         Ok(Some(found)) => found,
-        Ok(None) => return refuse(ErrorCode::UnsupportedVersion),
+        Ok(None) => return reject(ErrorCode::UnsupportedVersion),
         Err(error) => return Reply::Close(format!("a request in an envelope: {error}")),
     };
     let version = header.request_api_version;
     let served = super::serves(&broker.view, caller.listener, api, version);
     if !is_forwardable(api) || !served {
-        return refuse(ErrorCode::InvalidRequest);
+        return reject(ErrorCode::InvalidRequest);
     }
     let mut to = caller.to;
     to.envelope = Some(EnvelopeHeader {

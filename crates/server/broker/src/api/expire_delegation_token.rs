@@ -6,7 +6,7 @@ use milena_protocol::{ExpireDelegationTokenRequest, ExpireDelegationTokenRespons
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Outbox, Reply, controller_call, may_request_tokens};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 

@@ -41,7 +41,7 @@ use crate::waiting::sessions::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -67,31 +67,31 @@ pub(super) fn handle(
             });
         }
     };
-    let reader = Reader::of(&broker.view.settings, caller, &request);
+    let reader = Reader::new(&broker.view.settings, caller, &request);
     if let Some(authorizer) = &caller.authorizer {
-        context.authorize_by(FetchAuthState {
+        context.set_auth_state(FetchAuthState {
             host: caller.host,
             is_follower: out.is_follower_fetch,
             revision: authorizer.revision(),
         });
     }
-    let share = match &reader {
-        Reader::Consumer { .. } => broker.view.quotas.share(Kind::Fetched, caller),
+    let quota = match &reader {
+        Reader::Consumer { .. } => broker.view.quotas.find(Kind::Fetched, caller),
         Reader::Follower(..) => None,
     };
-    let all_windows = share
+    let quota_bytes_max = quota
         .as_ref()
         .map(|s| broker.view.quotas.fetch_bytes_max(s));
     let max_bytes = bounded(request.max_bytes, broker.view.settings.fetch_bytes_max);
-    let max_bytes = max_bytes.min(all_windows.unwrap_or(usize::MAX));
-    let remote = broker.striped_remote_reads.of(caller.to.connection.0);
+    let max_bytes = max_bytes.min(quota_bytes_max.unwrap_or(usize::MAX));
+    let remote = broker.striped_remote_reads.get(caller.to.connection.0);
     let fetch = Fetch {
         caller: caller.for_parking(),
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
         expedited_at: reader.expedited_at(&broker.waiting),
         reader,
-        share,
+        quota,
         context,
         remote: remote.clone(),
     };
@@ -104,8 +104,8 @@ pub(super) fn handle(
         return fetch.respond(&broker.waiting, attempt);
     }
     let deadline = caller.now.mono + wait;
-    let (of, causes) = (Some(caller.to.connection), fetch.causes(&broker.view));
-    broker.waiting.park(fetch, of, causes, deadline, out);
+    let (connection, watch_keys) = (Some(caller.to.connection), fetch.watch_keys(&broker.view));
+    broker.waiting.park(fetch, connection, watch_keys, deadline, out);
     Reply::Parked
 }
 
@@ -137,7 +137,7 @@ enum Reader {
 }
 
 impl Reader {
-    fn of(settings: &Settings, caller: &Caller, request: &FetchRequest) -> Reader {
+    fn new(settings: &Settings, caller: &Caller, request: &FetchRequest) -> Reader {
         let state = &request.replica_state;
         let replica = request.replica_id.max(state.replica_id);
         if replica >= 0 {
@@ -212,25 +212,25 @@ struct Fetch {
     /// When the follower was last expedited before this fetch arrived.
     expedited_at: Option<Instant>,
     /// The consumer's quota, if it has one.
-    share: Option<ClientQuota>,
+    quota: Option<ClientQuota>,
     context: FetchContext,
     remote: StripedArc<RemoteReads>,
 }
 
 impl Parked for Fetch {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        let attempt = self.attempt(place.waiting, ReadPass::Retry, out);
-        let is_expedited = self.reader.expedited_at(place.waiting) != self.expedited_at;
-        if (place.expired || is_expedited || self.is_satisfied_by(&attempt)) && place.leave() {
-            if place.expired {
-                let waits = &place.waiting.partitions.view.counts.waits;
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        let attempt = self.attempt(slot.waiting, ReadPass::Retry, out);
+        let is_expedited = self.reader.expedited_at(slot.waiting) != self.expedited_at;
+        if (slot.expired || is_expedited || self.is_satisfied_by(&attempt)) && slot.unpark() {
+            if slot.expired {
+                let waits = &slot.waiting.partitions.view.counts.waits;
                 match self.reader {
-                    _ if attempt.waits_for_remote => waits.expired_remote_fetches.one(),
-                    Reader::Consumer { .. } => waits.expired_consumer_fetches.one(),
-                    Reader::Follower(..) => waits.expired_follower_fetches.one(),
+                    _ if attempt.waits_for_remote => waits.expired_remote_fetches.increment(),
+                    Reader::Consumer { .. } => waits.expired_consumer_fetches.increment(),
+                    Reader::Follower(..) => waits.expired_follower_fetches.increment(),
                 }
             }
-            let reply = self.respond(place.waiting, attempt);
+            let reply = self.respond(slot.waiting, attempt);
             out.replies.push((self.caller.to, reply));
         }
     }
@@ -246,7 +246,7 @@ struct Attempt {
     results: Vec<PartitionResult>,
     slices: Vec<FileSlice>,
     /// The partition of each slice.
-    read: Vec<Arc<Hosted>>,
+    slice_partitions: Vec<Arc<Hosted>>,
     bytes: usize,
     /// An error or a diverging epoch is returned immediately.
     must_respond: bool,
@@ -262,7 +262,7 @@ struct Attempt {
 
 impl Fetch {
     /// The events that can complete this fetch: a change of its session, its partitions or its follower.
-    fn causes(&self, view: &View) -> Vec<WatchKey> {
+    fn watch_keys(&self, view: &View) -> Vec<WatchKey> {
         let follower = match self.reader {
             Reader::Follower(follower, _) => Some(WatchKey::Follower(follower)),
             Reader::Consumer { .. } => None,
@@ -295,16 +295,16 @@ impl Fetch {
         }
     }
 
-    fn attempt(&self, waiting: &Waiting, look: ReadPass, out: &mut Outbox) -> Attempt {
+    fn attempt(&self, waiting: &Waiting, pass: ReadPass, out: &mut Outbox) -> Attempt {
         let (mut attempt, mut cursor) = (Attempt::default(), Cursor::default());
         loop {
             let is_full = attempt.has_backlog && attempt.bytes >= self.min_bytes;
             let Some(page) = self.context.page(&mut cursor, is_full) else {
                 break;
             };
-            self.read_page(page, &mut attempt, waiting, look, out);
+            self.read_page(page, &mut attempt, waiting, pass, out);
         }
-        self.context.looked(&attempt.results);
+        self.context.record_reads(&attempt.results);
         attempt
     }
 
@@ -313,7 +313,7 @@ impl Fetch {
         requested: Vec<RequestedPartition>,
         attempt: &mut Attempt,
         waiting: &Waiting,
-        look: ReadPass,
+        pass: ReadPass,
         out: &mut Outbox,
     ) {
         let image = waiting.partitions.view.borrow_image();
@@ -323,34 +323,34 @@ impl Fetch {
             Ok(HostedPartition { id, hosted, permit })
         };
         let found: Vec<Result<HostedPartition<'_>, ErrorCode>> = requested.iter().map(find).collect();
-        let here = requested.iter().zip(&found);
-        let here = here.filter_map(|(requested, found)| Some((requested, found.as_ref().ok()?.id)));
-        waiting.sessions.watch(&self.context, here);
+        let hosted_partitions = requested.iter().zip(&found);
+        let hosted_partitions = hosted_partitions.filter_map(|(requested, found)| Some((requested, found.as_ref().ok()?.id)));
+        waiting.sessions.watch(&self.context, hosted_partitions);
         attempt.results.reserve(requested.len());
         for (requested, found) in requested.into_iter().zip(found) {
-            let one = PartitionReader {
+            let reader = PartitionReader {
                 fetch: self,
                 waiting,
                 parameters: &requested.parameters,
-                taken: attempt.bytes,
+                bytes_read: attempt.bytes,
                 pending_bytes: attempt.pending_bytes,
-                look,
+                pass,
             };
             let partition = requested.key.partition;
             let mut next_read = NextRead::Always;
-            let read = found.and_then(|found| Ok((one.read(&found, out)?, found.hosted)));
+            let read = found.and_then(|found| Ok((reader.read(&found, out)?, found.hosted)));
             let data = match read {
                 Ok((Read::Local(result, next), hosted)) => {
                     next_read = next;
                     attempt.has_backlog |= next == NextRead::Backlog;
-                    attempt.take(partition, result, hosted)
+                    attempt.add_result(partition, result, hosted)
                 }
                 Ok((Read::Remote(result, read), hosted)) => {
                     let bytes_max = requested.parameters.max_bytes.max(0) as usize;
-                    attempt.take_remote(partition, result, read, bytes_max, hosted)
+                    attempt.add_remote_result(partition, result, read, bytes_max, hosted)
                 }
-                Ok((Read::MovedToRemote(log_start), _)) => attempt.moved(partition, log_start),
-                Ok((Read::PreferredReplica(replica, offsets), _)) => attempt.send_to(partition, replica, offsets),
+                Ok((Read::MovedToRemote(log_start), _)) => attempt.moved_to_remote(partition, log_start),
+                Ok((Read::PreferredReplica(replica, offsets), _)) => attempt.redirect(partition, replica, offsets),
                 Err(code) => {
                     attempt.must_respond = true;
                     error_data(partition, code)
@@ -367,18 +367,18 @@ impl Fetch {
     /// Builds the response. It is empty if the data would exceed the consumer's quota.
     fn respond(&self, waiting: &Waiting, attempt: Attempt) -> Reply {
         let quotas = &waiting.partitions.view.quotas;
-        let counted = self.share.as_ref().map(|share| {
+        let throttle = self.quota.as_ref().map(|quota| {
             let bytes = attempt.bytes;
-            quotas.fetch(share, bytes, self.caller.now.mono)
+            quotas.record_fetch(quota, bytes, self.caller.now.mono)
         });
-        let held_back = |throttle_time_ms| ReplyTo {
+        let throttled = |throttle_time_ms| ReplyTo {
             throttle_time_ms,
             ..self.caller.to
         };
-        match counted {
+        match throttle {
             None => self.full_response(self.caller.to, attempt),
-            Some(Ok(ms)) => self.full_response(held_back(ms), attempt),
-            Some(Err(ms)) => self.empty_response(waiting, held_back(ms)),
+            Some(Ok(ms)) => self.full_response(throttled(ms), attempt),
+            Some(Err(ms)) => self.empty_response(waiting, throttled(ms)),
         }
     }
 
@@ -392,11 +392,11 @@ impl Fetch {
     }
 
     /// Updates the metrics for outgoing bytes.
-    fn count(&self, attempt: &Attempt) {
+    fn record_metrics(&self, attempt: &Attempt) {
         for (hosted, key, bytes) in &attempt.remote {
-            self.remote.sent(hosted, *key, *bytes, self.caller.now);
+            self.remote.record_sent(hosted, *key, *bytes, self.caller.now);
         }
-        for (slice, hosted) in attempt.slices.iter().zip(&attempt.read) {
+        for (slice, hosted) in attempt.slices.iter().zip(&attempt.slice_partitions) {
             match self.reader {
                 Reader::Consumer { .. } => hosted.traffic.bytes_out.add(slice.length.into()),
                 Reader::Follower(..) => hosted.traffic.replicated_out.add(slice.length.into()),
@@ -405,16 +405,16 @@ impl Fetch {
     }
 
     fn full_response(&self, to: ReplyTo, attempt: Attempt) -> Reply {
-        self.count(&attempt);
+        self.record_metrics(&attempt);
         let mut results = attempt.results;
         self.context.record_sent(&mut results);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
         for PartitionResult { requested, data, .. } in results {
             let key = &*requested.key;
-            let same = |topic: &FetchableTopicResponse| {
+            let is_same_topic = |topic: &FetchableTopicResponse| {
                 topic.topic_id == key.topic_id && topic.topic == key.topic
             };
-            match responses.last_mut().filter(|topic| same(topic)) {
+            match responses.last_mut().filter(|topic| is_same_topic(topic)) {
                 Some(topic) => topic.partitions.push(data),
                 None => responses.push(FetchableTopicResponse {
                     topic: key.topic.clone(),
@@ -445,9 +445,9 @@ struct PartitionReader<'a> {
     waiting: &'a Waiting,
     parameters: &'a FetchParameters,
     /// The bytes already read from earlier partitions.
-    taken: usize,
+    bytes_read: usize,
     pending_bytes: usize,
-    look: ReadPass,
+    pass: ReadPass,
 }
 
 /// The result of reading one partition.
@@ -463,19 +463,19 @@ enum Read {
 impl PartitionReader<'_> {
     fn read(&self, found: &HostedPartition<'_>, out: &mut Outbox) -> Result<Read, ErrorCode> {
         let (id, hosted) = (found.id, &*found.hosted);
-        if matches!(self.look, ReadPass::First) {
-            hosted.traffic.fetches.one();
+        if matches!(self.pass, ReadPass::First) {
+            hosted.traffic.fetches.increment();
         }
         let partitions = &self.waiting.partitions;
         let read = match &self.fetch.reader {
             Reader::Follower(follower, epoch) => {
-                let note = FollowerFetch {
+                let state = FollowerFetch {
                     follower: *follower,
                     offset: Offset(self.parameters.offset),
                     log_start: Offset(self.parameters.log_start),
                     broker_epoch: *epoch,
                 };
-                match self.replicate(found, &note, out) {
+                match self.replicate(found, &state, out) {
                     Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
                         Ok(Read::MovedToRemote(hosted.partition.offsets().log_start))
                     }
@@ -487,11 +487,11 @@ impl PartitionReader<'_> {
                 rack,
                 listener,
             } => {
-                let near = rack.as_ref().and_then(|rack| {
+                let preferred = rack.as_ref().and_then(|rack| {
                     let offset = Offset(self.parameters.offset);
-                    replica_near(&partitions.view, id, hosted, rack, *listener, offset)
+                    preferred_replica(&partitions.view, id, hosted, rack, *listener, offset)
                 });
-                if let Some(replica) = near {
+                if let Some(replica) = preferred {
                     hosted
                         .partition
                         .leader_for(self.parameters.current_leader_epoch)?;
@@ -500,9 +500,9 @@ impl PartitionReader<'_> {
                 self.consume(found, *from, out)
             }
         };
-        read.map_err(|refused| match refused {
+        read.map_err(|error| match error {
             ReadFailure::Code(code) => {
-                hosted.traffic.not_fetched(code);
+                hosted.traffic.record_failed_fetch(code);
                 code
             }
             ReadFailure::Fault(fault) => {
@@ -518,15 +518,15 @@ impl PartitionReader<'_> {
         from: ReadFrom,
         out: &mut Outbox,
     ) -> Result<Read, ReadFailure> {
-        let left = self
+        let remaining = self
             .fetch
             .max_bytes
-            .saturating_sub(self.taken + self.pending_bytes);
-        let is_first = self.taken + self.pending_bytes == 0;
+            .saturating_sub(self.bytes_read + self.pending_bytes);
+        let is_first = self.bytes_read + self.pending_bytes == 0;
         let read = ConsumerRead {
             hosted: &found.hosted,
-            request: self.whole(from),
-            remote_bytes_max: left.max(usize::from(is_first)) as u32,
+            request: self.partition_read(from),
+            remote_bytes_max: remaining.max(usize::from(is_first)) as u32,
             now: self.fetch.caller.now,
         };
         let local = |request| found.permit.read(&found.hosted.partition, request);
@@ -542,19 +542,19 @@ impl PartitionReader<'_> {
     fn next_read(&self, result: &ReadResult) -> NextRead {
         if result.at_bound {
             NextRead::OnChange
-        } else if result.slice.is_none() && result.divergence.is_none() && self.taken > 0 {
+        } else if result.slice.is_none() && result.divergence.is_none() && self.bytes_read > 0 {
             NextRead::Backlog
         } else {
             NextRead::Always
         }
     }
 
-    fn whole(&self, from: ReadFrom) -> PartitionRead {
-        let left = self.fetch.max_bytes.saturating_sub(self.taken);
+    fn partition_read(&self, from: ReadFrom) -> PartitionRead {
+        let remaining = self.fetch.max_bytes.saturating_sub(self.bytes_read);
         PartitionRead {
             offset: Offset(self.parameters.offset),
-            bytes_max: (self.parameters.max_bytes.max(0) as usize).min(left) as u32,
-            at_least_one: self.taken == 0,
+            bytes_max: (self.parameters.max_bytes.max(0) as usize).min(remaining) as u32,
+            at_least_one: self.bytes_read == 0,
             current_leader_epoch: self.parameters.current_leader_epoch,
             last_fetched_epoch: self.parameters.last_fetched_epoch,
             from,
@@ -564,11 +564,11 @@ impl PartitionReader<'_> {
     fn replicate(
         &self,
         found: &HostedPartition<'_>,
-        note: &FollowerFetch,
+        state: &FollowerFetch,
         out: &mut Outbox,
     ) -> Result<(ReadResult, NextRead), ReadFailure> {
         let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
-        let mut read = self.whole(ReadFrom::Replica);
+        let mut read = self.partition_read(ReadFrom::Replica);
         let partitions = &self.waiting.partitions;
         let throttles = &partitions.throttles;
         let partition = &hosted.partition;
@@ -577,18 +577,18 @@ impl PartitionReader<'_> {
             (read.bytes_max, read.at_least_one) = (0, false);
             return Ok((permit.read(partition, read)?, NextRead::Always));
         }
-        let allowance = throttles.leader_allowance(hosted, note.follower, self.fetch.caller.now);
+        let allowance = throttles.leader_allowance(hosted, state.follower, self.fetch.caller.now);
         read.bytes_max = allowance.min(read.bytes_max as usize) as u32;
         read.at_least_one &= allowance > 0;
-        let result = match self.look {
+        let result = match self.pass {
             ReadPass::Retry => permit.read(partition, read)?,
             ReadPass::First => {
-                let (result, noted) =
-                    permit.read_for_replication(partition, read, note, self.fetch.caller.now)?;
-                if noted.high_watermark_moved {
-                    self.waiting.high_watermark_moved(id, hosted, out);
+                let (result, update) =
+                    permit.read_for_replication(partition, read, state, self.fetch.caller.now)?;
+                if update.high_watermark_moved {
+                    self.waiting.on_high_watermark_moved(id, hosted, out);
                 }
-                if noted.may_join {
+                if update.may_join {
                     out.post(InSyncEvent::Check(id));
                 }
                 result
@@ -598,10 +598,10 @@ impl PartitionReader<'_> {
             .slice
             .as_ref()
             .map_or(0, |slice| slice.length as usize);
-        throttles.note_read(hosted, bytes, self.fetch.caller.now);
+        throttles.record_read(hosted, bytes, self.fetch.caller.now);
         let next = match self.next_read(&result) {
             // An out-of-sync follower may become eligible for the ISR without a change of the partition.
-            NextRead::OnChange if !partition.is_in_sync(note.follower) => NextRead::NextRequest,
+            NextRead::OnChange if !partition.is_in_sync(state.follower) => NextRead::NextRequest,
             NextRead::Always | NextRead::Backlog if allowance == 0 => NextRead::AfterThrottle,
             next => next,
         };
@@ -611,7 +611,7 @@ impl PartitionReader<'_> {
 
 /// Selects the preferred read replica: one that is in sync, alive, in the reader's rack, and has the offset. If several
 /// qualify, the most caught-up one wins (Kafka's `RackAwareReplicaSelector`).
-fn replica_near(
+fn preferred_replica(
     view: &View,
     id: TopicIdPartition,
     hosted: &Hosted,
@@ -623,20 +623,20 @@ fn replica_near(
     let in_rack = |id: BrokerId| {
         let broker = image.cluster.broker(id.0)?;
         let reachable = broker.listeners.contains_key(view.listener_name(listener));
-        let there = broker.rack.as_ref() == Some(rack);
-        (!broker.fenced && reachable && there).then_some(id)
+        let is_in_rack = broker.rack.as_ref() == Some(rack);
+        (!broker.fenced && reachable && is_in_rack).then_some(id)
     };
     in_rack(view.node()).is_none().then_some(())?;
     image.topics.partition(id.topic_id, id.partition)?;
     let readable = hosted.partition.readable_at(offset).into_iter();
-    let near = readable.filter(|(id, _)| in_rack(*id).is_some());
-    near.max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
+    let candidates = readable.filter(|(id, _)| in_rack(*id).is_some());
+    candidates.max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
         .map(|(id, _)| id)
 }
 
 impl Attempt {
     /// Returns the preferred read replica without any records.
-    fn send_to(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
+    fn redirect(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
         self.must_respond = true;
         PartitionData {
             partition_index: partition,
@@ -649,7 +649,7 @@ impl Attempt {
         }
     }
 
-    fn moved(&mut self, partition: i32, log_start: Offset) -> PartitionData {
+    fn moved_to_remote(&mut self, partition: i32, log_start: Offset) -> PartitionData {
         self.must_respond = true;
         PartitionData {
             log_start_offset: log_start.0,
@@ -657,7 +657,7 @@ impl Attempt {
         }
     }
 
-    fn take_remote(
+    fn add_remote_result(
         &mut self,
         partition: i32,
         result: ReadResult,
@@ -665,7 +665,7 @@ impl Attempt {
         bytes_max: usize,
         hosted: Arc<Hosted>,
     ) -> PartitionData {
-        let mut data = self.take(partition, result, hosted.clone());
+        let mut data = self.add_result(partition, result, hosted.clone());
         match read {
             RemoteRead::Records(batches) => {
                 // More records follow, but no append would wake a fetch that waits for `min_bytes`.
@@ -688,7 +688,7 @@ impl Attempt {
         data
     }
 
-    fn take(&mut self, partition: i32, result: ReadResult, hosted: Arc<Hosted>) -> PartitionData {
+    fn add_result(&mut self, partition: i32, result: ReadResult, hosted: Arc<Hosted>) -> PartitionData {
         let mut data = PartitionData {
             partition_index: partition,
             high_watermark: result.high_watermark.0,
@@ -726,7 +726,7 @@ impl Attempt {
             length: slice.length,
         });
         self.slices.push(slice);
-        self.read.push(hosted);
+        self.slice_partitions.push(hosted);
     }
 }
 

@@ -6,7 +6,7 @@ use milena_raft::RaftRequest;
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, to_quorum};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Controllers,
+    served_on: ServedOn::Controllers,
     quick: false,
 };
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use milena_base::ErrorCode;
 use milena_protocol::find_coordinator_response::Coordinator;
-use milena_protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str, denial};
+use milena_protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str, authorization_message};
 use milena_share::SharePartition;
 
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
@@ -17,7 +17,7 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -36,14 +36,14 @@ pub(super) fn handle(
     };
     // The broker creates the topic on its own behalf, so the client needs no ACL for it.
     create_internal(&broker.view, missing, caller.now, out);
-    let search = DelayedFindCoordinator {
+    let delayed = DelayedFindCoordinator {
         caller: caller.clone(),
         request,
         missing,
     };
     let deadline = caller.now.mono + TIMEOUT;
-    let (of, causes) = (Some(caller.to.connection), vec![WatchKey::InternalTopic]);
-    broker.waiting.park(search, of, causes, deadline, out);
+    let (connection, watch_keys) = (Some(caller.to.connection), vec![WatchKey::InternalTopic]);
+    broker.waiting.park(delayed, connection, watch_keys, deadline, out);
     Reply::Parked
 }
 
@@ -55,9 +55,9 @@ fn missing_topic(
 ) -> Option<&'static str> {
     let keys = keys(caller, request);
     let kind = request.key_type;
-    let name = log_of(kind)?;
-    let may = |key: &Str| fits(caller, kind, key) && right(caller, kind, key).is_ok();
-    (view.topic_id(name).is_none() && keys.iter().any(may)).then_some(name)
+    let name = internal_topic(kind)?;
+    let is_allowed = |key: &Str| is_valid_key(caller, kind, key) && authorize(caller, kind, key).is_ok();
+    (view.topic_id(name).is_none() && keys.iter().any(is_allowed)).then_some(name)
 }
 
 /// A request that waits for the internal topic to be created.
@@ -68,10 +68,10 @@ struct DelayedFindCoordinator {
 }
 
 impl Parked for DelayedFindCoordinator {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        let view = &place.waiting.partitions.view;
-        let is_over = place.expired || view.topic_id(self.missing).is_some();
-        if is_over && place.leave() {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        let view = &slot.waiting.partitions.view;
+        let is_complete = slot.expired || view.topic_id(self.missing).is_some();
+        if is_complete && slot.unpark() {
             out.reply(self.caller.to, &build_response(view, &self.caller, &self.request));
         }
     }
@@ -98,29 +98,29 @@ fn build_response(
             ..FindCoordinatorResponse::default()
         };
     }
-    let only = found.next().expect("one key was asked for");
+    let coordinator = found.next().expect("one key was asked for");
     FindCoordinatorResponse {
-        error_code: only.error_code,
-        error_message: only.error_message,
-        node_id: only.node_id,
-        host: only.host,
-        port: only.port,
+        error_code: coordinator.error_code,
+        error_message: coordinator.error_message,
+        node_id: coordinator.node_id,
+        host: coordinator.host,
+        port: coordinator.port,
         ..FindCoordinatorResponse::default()
     }
 }
 
-fn right(caller: &Caller, kind: i8, key: &Str) -> Result<(), ErrorCode> {
+fn authorize(caller: &Caller, kind: i8, key: &Str) -> Result<(), ErrorCode> {
     match kind {
-        GROUP => caller.need(Operation::Describe, Resource::Group(key)),
-        TRANSACTION => caller.need(Operation::Describe, Resource::TransactionalId(key)),
-        SHARE => caller.need(Operation::ClusterAction, Resource::Cluster),
+        GROUP => caller.authorize(Operation::Describe, Resource::Group(key)),
+        TRANSACTION => caller.authorize(Operation::Describe, Resource::TransactionalId(key)),
+        SHARE => caller.authorize(Operation::ClusterAction, Resource::Cluster),
         _ => Ok(()),
     }
 }
 
 fn find(view: &View, caller: &Caller, kind: i8, key: Str) -> Coordinator {
-    let located = right(caller, kind, &key).and_then(|()| match log_of(kind) {
-        Some(log) if fits(caller, kind, &key) => locate(view, caller, log, &key),
+    let located = authorize(caller, kind, &key).and_then(|()| match internal_topic(kind) {
+        Some(log) if is_valid_key(caller, kind, &key) => locate(view, caller, log, &key),
         _ => Err(ErrorCode::InvalidRequest),
     });
     match located {
@@ -137,14 +137,14 @@ fn find(view: &View, caller: &Caller, kind: i8, key: Str) -> Coordinator {
             node_id: -1,
             port: -1,
             error_code: code.code(),
-            error_message: Some(message(view, kind, code)),
+            error_message: Some(error_message(view, kind, code)),
             ..Coordinator::default()
         },
     }
 }
 
 /// The internal topic whose partitions' leaders are the coordinators of this type.
-fn log_of(kind: i8) -> Option<&'static str> {
+fn internal_topic(kind: i8) -> Option<&'static str> {
     match kind {
         GROUP => Some(topics::CONSUMER_OFFSETS),
         TRANSACTION => Some(topics::TRANSACTION_STATE),
@@ -154,13 +154,13 @@ fn log_of(kind: i8) -> Option<&'static str> {
 }
 
 /// Whether the key is valid for its type, and the request version supports the type.
-fn fits(caller: &Caller, kind: i8, key: &str) -> bool {
+fn is_valid_key(caller: &Caller, kind: i8, key: &str) -> bool {
     kind != SHARE || (caller.version() >= 6 && key.parse::<SharePartition>().is_ok())
 }
 
-fn message(view: &View, kind: i8, code: ErrorCode) -> Str {
-    let log = log_of(kind).filter(|_| code == ErrorCode::CoordinatorNotAvailable);
-    let refusal = log.and_then(|log| view.creations.refusal(log));
+fn error_message(view: &View, kind: i8, code: ErrorCode) -> Str {
+    let log = internal_topic(kind).filter(|_| code == ErrorCode::CoordinatorNotAvailable);
+    let refusal = log.and_then(|log| view.creations.error(log));
     match code {
         _ if refusal.is_some() => refusal.unwrap_or_default().into(),
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.".into(),
@@ -170,7 +170,7 @@ fn message(view: &View, kind: i8, code: ErrorCode) -> Str {
         ErrorCode::GroupAuthorizationFailed | ErrorCode::TransactionalIdAuthorizationFailed => {
             Str::EMPTY
         }
-        _ => denial(code).unwrap_or_default().into(),
+        _ => authorization_message(code).unwrap_or_default().into(),
     }
 }
 

@@ -9,7 +9,7 @@ use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::telemetry::client;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -28,23 +28,23 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let Some(session) = &caller.session else {
-        return caller.refuse(&request, ErrorCode::InvalidRequest);
+        return caller.reject(&request, ErrorCode::InvalidRequest);
     };
     let telemetry = &broker.telemetry;
-    telemetry.follow(&broker.view.image());
+    telemetry.update_subscriptions(&broker.view.image());
     let (client, now) = (client(caller, session), caller.now.mono);
-    let interest = match { &telemetry.clients }.interest(request.client_instance_id, &client, now) {
-        Ok(interest) => interest,
-        Err(code) => return caller.refuse(&request, code),
+    let subscription = match { &telemetry.clients }.subscription(request.client_instance_id, &client, now) {
+        Ok(subscription) => subscription,
+        Err(code) => return caller.reject(&request, code),
     };
     caller.respond(&GetTelemetrySubscriptionsResponse {
-        client_instance_id: interest.instance,
-        subscription_id: interest.subscription,
+        client_instance_id: subscription.instance,
+        subscription_id: subscription.subscription,
         accepted_compression_types: CODECS.map(|codec| codec.id() as i8).into(),
-        push_interval_ms: interest.interval_ms,
+        push_interval_ms: subscription.interval_ms,
         telemetry_max_bytes: i32::try_from(telemetry.clients.bytes_max()).unwrap_or(i32::MAX),
         delta_temporality: true,
-        requested_metrics: interest.metrics.into_iter().map(Str::from).collect(),
+        requested_metrics: subscription.metrics.into_iter().map(Str::from).collect(),
         ..GetTelemetrySubscriptionsResponse::default()
     })
 }

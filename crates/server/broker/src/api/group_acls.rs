@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{ErrorResponse, Str};
 
-use super::{ResponseFilters, Caller, Operation, Resource, refuse_some, refuse_some_by};
+use super::{ResponseFilters, Caller, Operation, Resource, remove_unauthorized, remove_unauthorized_with};
 
 /// Kafka's message for a group that is hidden because of its topics.
 pub(super) const UNAUTHORIZED_TOPICS_MESSAGE: &str =
@@ -34,18 +34,18 @@ pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
     groups: fn(&mut Q::Response) -> &mut Vec<G>,
 ) -> ResponseFilters {
     let mut filters = ResponseFilters::default();
-    let describing = caller.clone();
+    let client = caller.clone();
     filters.add(move |response: &mut Q::Response| {
         for group in groups(response) {
-            if !group.topics().all(|topic| describing.may_describe(topic)) {
+            if !group.topics().all(|topic| client.may_describe(topic)) {
                 group.hide();
             } else if with_operations && let Some((id, operations)) = group.id_and_operations() {
-                *operations = describing.operations(Resource::Group(id));
+                *operations = client.operations(Resource::Group(id));
             }
         }
     });
-    let allowed = |id: &Str| caller.need(Operation::Describe, Resource::Group(id));
-    refuse_some(caller, request, ids, groups, allowed, &mut filters);
+    let authorize = |id: &Str| caller.authorize(Operation::Describe, Resource::Group(id));
+    remove_unauthorized(caller, request, ids, groups, authorize, &mut filters);
     filters
 }
 
@@ -60,16 +60,16 @@ pub(super) fn authorize_offset_change<Q: ErrorResponse, T, A: Send + Sync + 'sta
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     refusal: fn(Q, ErrorCode) -> Q::Response,
 ) -> Result<ResponseFilters, ErrorCode> {
-    caller.need(operation, Resource::Group(group))?;
+    caller.authorize(operation, Resource::Group(group))?;
     let mut filters = ResponseFilters::default();
-    let allowed = |topic: &T| caller.need(Operation::Read, Resource::Topic(name(topic)));
-    refuse_some_by(
+    let authorize = |topic: &T| caller.authorize(Operation::Read, Resource::Topic(name(topic)));
+    remove_unauthorized_with(
         caller,
         request,
         topics,
         results,
         refusal,
-        allowed,
+        authorize,
         &mut filters,
     );
     Ok(filters)

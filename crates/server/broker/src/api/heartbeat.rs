@@ -7,7 +7,7 @@ use super::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -17,8 +17,8 @@ pub(super) fn handle(
     request: HeartbeatRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        return caller.reject(&request, code);
     }
     to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
 }

@@ -7,15 +7,15 @@ use milena_protocol::incremental_alter_configs_response::AlterConfigsResourceRes
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::storage::MARKER_ID;
 
-use super::altering::{
-    AlterConfigsApi, LocalResult, alter, alter_loggers, check_altered, check_altered_entries, common_parts,
+use super::config_changes::{
+    AlterConfigsApi, LocalResult, alter, alter_loggers, check_incremental, check_incremental_entries, common_parts,
 };
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, own_keys};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -25,8 +25,8 @@ pub(super) fn handle(
     mut request: IncrementalAlterConfigsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let last = own_keys::redirect(&broker.view, caller, &mut request);
-    alter(broker, caller, request, last, out)
+    let final_filters = milena_keys::redirect(&broker.view, caller, &mut request);
+    alter(broker, caller, request, final_filters, out)
 }
 
 /// Whether these changes begin a generation of backups. They may also disable deletions, but not enable them.
@@ -42,7 +42,7 @@ fn begins_generation(configs: &[AlterableConfig]) -> bool {
 impl AlterConfigsApi for IncrementalAlterConfigsRequest {
     common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
 
-    fn is_made_by_brokers(resource: &AlterConfigsResource) -> bool {
+    fn is_broker_initiated(resource: &AlterConfigsResource) -> bool {
         let is_marker = matches!(&resource.configs[..], [only] if only.name == MARKER_ID);
         resource.resource_type == ConfigResource::BROKER
             && resource.resource_name.is_empty()
@@ -53,18 +53,18 @@ impl AlterConfigsApi for IncrementalAlterConfigsRequest {
         &self,
         resource: &AlterConfigsResource,
         view: &View,
-        from: ListenerKind,
+        listener: ListenerKind,
     ) -> Option<LocalResult> {
         let is_logger = resource.resource_type == ConfigResource::BROKER_LOGGER;
-        let checked = match from {
-            ListenerKind::Broker => check_altered_entries(resource),
+        let checked = match listener {
+            ListenerKind::Broker => check_incremental_entries(resource),
             // Controllers do not validate the entries here.
             ListenerKind::Controller => Ok(()),
         };
-        match (checked, from) {
+        match (checked, listener) {
             (Err(refusal), _) => Some(Err(refusal)),
             (Ok(()), _) if is_logger => Some(alter_loggers(view, resource, self.validate_only)),
-            (Ok(()), ListenerKind::Broker) => check_altered(view, resource).err().map(Err),
+            (Ok(()), ListenerKind::Broker) => check_incremental(view, resource).err().map(Err),
             (Ok(()), ListenerKind::Controller) => None,
         }
     }

@@ -3,13 +3,13 @@
 use milena_base::ErrorCode;
 use milena_protocol::InitProducerIdRequest;
 
-use super::ways::client_request;
+use super::routing::client_request;
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::TxnEvent;
 use crate::waiting::producer_ids;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -20,26 +20,26 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let both_or_none = (request.producer_id == -1) == (request.producer_epoch == -1);
-    let named = request.transactional_id.as_deref();
-    let refuse = |code| caller.respond(&producer_ids::refused(code));
-    if let Some(id) = named
-        && let Err(code) = caller.need(Operation::Write, Resource::TransactionalId(id))
+    let transactional_id = request.transactional_id.as_deref();
+    let reject = |code| caller.respond(&producer_ids::error_response(code));
+    if let Some(id) = transactional_id
+        && let Err(code) = caller.authorize(Operation::Write, Resource::TransactionalId(id))
     {
-        return refuse(code);
+        return reject(code);
     }
-    if !both_or_none || named == Some("") {
-        return refuse(ErrorCode::InvalidRequest);
+    if !both_or_none || transactional_id == Some("") {
+        return reject(ErrorCode::InvalidRequest);
     }
-    if named.is_none() {
+    if transactional_id.is_none() {
         let may_write = caller.may(Operation::IdempotentWrite, Resource::Cluster)
-            || caller.need(Operation::Write, Resource::SomeTopic).is_ok();
+            || caller.authorize(Operation::Write, Resource::SomeTopic).is_ok();
         if may_write {
             broker
                 .waiting
                 .producer_ids
                 .respond_with_new_id(caller.to, out);
         } else {
-            return refuse(ErrorCode::ClusterAuthorizationFailed);
+            return reject(ErrorCode::ClusterAuthorizationFailed);
         }
         return Reply::Parked;
     }

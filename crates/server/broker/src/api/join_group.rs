@@ -1,7 +1,7 @@
 //! JoinGroup. v1: a separate rebalance timeout. v4: a new member first obtains a member id, then joins again (KIP-394).
 //! v5: static members (KIP-345). v8: the reason. v9: the leader may skip the assignment.
 
-use milena_group::join_refusal;
+use milena_group::join_error_response;
 use milena_protocol::JoinGroupRequest;
 
 use super::{
@@ -9,7 +9,7 @@ use super::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -19,8 +19,8 @@ pub(super) fn handle(
     request: JoinGroupRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.respond(&join_refusal(code, caller.version()));
+    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        return caller.respond(&join_error_response(code, caller.version()));
     }
     to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
 }

@@ -7,7 +7,7 @@ use milena_metadata::{ConfigResource, Image};
 use milena_protocol::list_config_resources_response::ConfigResource as Row;
 use milena_protocol::{ListConfigResourcesRequest, ListConfigResourcesResponse, Str};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, own_keys};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, milena_keys};
 
 const SUPPORTED: [i8; 5] = [
     ConfigResource::TOPIC,
@@ -18,7 +18,7 @@ const SUPPORTED: [i8; 5] = [
 ];
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -28,8 +28,8 @@ pub(super) fn handle(
     request: ListConfigResourcesRequest,
     _: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::DescribeConfigs, Resource::Cluster) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::DescribeConfigs, Resource::Cluster) {
+        return caller.reject(&request, code);
     }
     let requested: BTreeSet<i8> = match (caller.version(), request.resource_types.is_empty()) {
         (0, _) => [ConfigResource::CLIENT_METRICS].into(),
@@ -37,7 +37,7 @@ pub(super) fn handle(
         (_, false) => request.resource_types.iter().copied().collect(),
     };
     if requested.iter().any(|kind| !SUPPORTED.contains(kind)) {
-        return caller.refuse(&request, ErrorCode::UnsupportedVersion);
+        return caller.reject(&request, ErrorCode::UnsupportedVersion);
     }
     let image = broker.view.image();
     let rows = requested.into_iter().flat_map(|kind| {
@@ -65,11 +65,11 @@ fn names(image: &Image, kind: i8) -> Vec<Str> {
         ConfigResource::BROKER | ConfigResource::BROKER_LOGGER => brokers().collect(),
         _ => {
             let all = image.configs.iter();
-            let mine = all.filter(|(resource, _)| resource.kind == kind);
+            let matching = all.filter(|(resource, _)| resource.kind == kind);
             let mut names: BTreeSet<Str> =
-                mine.map(|(resource, _)| resource.name.clone()).collect();
+                matching.map(|(resource, _)| resource.name.clone()).collect();
             if kind == ConfigResource::GROUP {
-                names.extend(own_keys::groups(image));
+                names.extend(milena_keys::groups(image));
             }
             names.into_iter().collect()
         }

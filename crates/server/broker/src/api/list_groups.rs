@@ -7,7 +7,7 @@ use super::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -22,8 +22,8 @@ pub(super) fn handle(
     if !caller.may(Operation::Describe, Resource::Cluster) {
         let caller = caller.clone();
         filters.add(move |response: &mut ListGroupsResponse| {
-            let sees = |group: &str| caller.may(Operation::Describe, Resource::Group(group));
-            response.groups.retain(|group| sees(&group.group_id));
+            let may_describe = |group: &str| caller.may(Operation::Describe, Resource::Group(group));
+            response.groups.retain(|group| may_describe(&group.group_id));
         });
     }
     to_coordinator(Action::Groups, caller, request, filters, out)

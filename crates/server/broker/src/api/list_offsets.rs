@@ -23,7 +23,7 @@ use crate::remote::lookups::{LookupOutcome, RemoteLookup};
 use crate::waiting::parked::{Parked, ParkedSlot};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -33,14 +33,14 @@ pub(super) fn handle(
     request: ListOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let by = match (request.replica_id, request.isolation_level) {
+    let requester = match (request.replica_id, request.isolation_level) {
         (0.., _) => LookupRequester::Follower,
         (DEBUGGING_REPLICA, _) => LookupRequester::Debugger,
         (_, 1) => LookupRequester::Consumer(Isolation::ReadCommitted),
         (_, _) => LookupRequester::Consumer(Isolation::ReadUncommitted),
     };
-    let twice = named_twice(&request);
-    let mut refused_once = BTreeSet::new();
+    let duplicates = duplicate_partitions(&request);
+    let mut rejected_duplicates = BTreeSet::new();
     let mut searches = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -48,18 +48,18 @@ pub(super) fn handle(
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let key = (topic.name.clone(), index);
-            let found = match twice.contains(&key) {
-                true if !refused_once.insert(key) => continue,
+            let found = match duplicates.contains(&key) {
+                true if !rejected_duplicates.insert(key) => continue,
                 true => Err(ErrorCode::InvalidRequest),
-                false => look_up(&broker.partitions, caller, &topic.name, partition, by, out),
+                false => look_up(&broker.partitions, caller, &topic.name, partition, requester, out),
             };
             let response = match found {
                 Ok(PartitionLookup::Local(response)) => response,
                 Ok(PartitionLookup::Remote(search)) => {
                     searches.push(((topics.len(), partitions.len()), search));
-                    refused(index, ErrorCode::RequestTimedOut)
+                    error_response(index, ErrorCode::RequestTimedOut)
                 }
-                Err(code) => refused(index, code),
+                Err(code) => error_response(index, code),
             };
             partitions.push(response);
         }
@@ -100,19 +100,19 @@ impl DelayedRemoteListOffsets {
     /// Adds a search's result to the response. Returns whether it was the last one.
     fn finish(
         &self,
-        at: Position,
+        position: Position,
         outcome: LookupOutcome,
         partitions: &Partitions,
         out: &mut Outbox,
     ) -> bool {
         let (response, unfinished) = &mut *self.state.lock().expect("no panic while held");
-        let topic = &mut response.topics[at.0];
-        let index = topic.partitions[at.1].partition_index;
+        let topic = &mut response.topics[position.0];
+        let index = topic.partitions[position.1].partition_index;
         // The ACL may have been removed during the search.
-        let allowed = self.caller.need_describe(&topic.name);
+        let allowed = self.caller.authorize_describe(&topic.name);
         let found =
-            allowed.and_then(|()| response_of(index, outcome, &self.caller, partitions, out));
-        topic.partitions[at.1] = found.unwrap_or_else(|code| refused(index, code));
+            allowed.and_then(|()| partition_response(index, outcome, &self.caller, partitions, out));
+        topic.partitions[position.1] = found.unwrap_or_else(|code| error_response(index, code));
         *unfinished -= 1;
         *unfinished == 0
     }
@@ -124,16 +124,16 @@ impl DelayedRemoteListOffsets {
 }
 
 impl Parked for DelayedRemoteListOffsets {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        if place.expired && place.leave() {
-            place
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        if slot.expired && slot.unpark() {
+            slot
                 .waiting
                 .partitions
                 .view
                 .counts
                 .waits
                 .expired_remote_lookups
-                .one();
+                .increment();
             self.respond(out);
         }
     }
@@ -157,40 +157,40 @@ fn park(
             .long("remote.list.offsets.request.timeout.ms")
     };
     let deadline = caller.now.mono + Duration::from_millis(timeout_ms.min(i32::MAX.into()) as u64);
-    let searching = Arc::new(DelayedRemoteListOffsets {
+    let delayed = Arc::new(DelayedRemoteListOffsets {
         caller: caller.for_parking(),
         state: Mutex::new((response, searches.len())),
     });
-    let of = Some(caller.to.connection);
+    let connection = Some(caller.to.connection);
     let id = broker
         .waiting
-        .leave(searching.clone(), of, Vec::new(), deadline, out);
-    for (at, search) in searches {
-        let (searching, waiting) = (searching.clone(), broker.waiting.clone());
+        .park_unchecked(delayed.clone(), connection, Vec::new(), deadline, out);
+    for (position, search) in searches {
+        let (delayed, waiting) = (delayed.clone(), broker.waiting.clone());
         let callback = move |outcome: LookupOutcome, _: Now, out: &mut Outbox| {
-            if searching.finish(at, outcome, &waiting.partitions, out) && waiting.take(id) {
-                searching.respond(out);
+            if delayed.finish(position, outcome, &waiting.partitions, out) && waiting.unpark(id) {
+                delayed.respond(out);
             }
         };
         broker.remote_reads.look_up(search, callback, out);
     }
 }
 
-fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(Str, i32)> {
-    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
+fn duplicate_partitions(request: &ListOffsetsRequest) -> BTreeSet<(Str, i32)> {
+    let (mut seen, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
     for topic in &request.topics {
         for partition in &topic.partitions {
             let key = (topic.name.clone(), partition.partition_index);
             if !seen.insert(key.clone()) {
-                twice.insert(key);
+                duplicates.insert(key);
             }
         }
     }
-    twice
+    duplicates
 }
 
-fn lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
-    let (lookup, since) = match timestamp {
+fn parse_lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
+    let (lookup, min_version) = match timestamp {
         -1 => (Lookup::Latest, 1),
         -2 => (Lookup::Earliest, 1),
         -3 => (Lookup::MaxTimestamp, 7),
@@ -200,7 +200,7 @@ fn lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
         0.. => (Lookup::Timestamp(milena_base::Timestamp(timestamp)), 0),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
-    if version >= since {
+    if version >= min_version {
         Ok(lookup)
     } else {
         Err(ErrorCode::UnsupportedVersion)
@@ -212,31 +212,31 @@ fn look_up(
     caller: &Caller,
     topic: &Str,
     requested: &ListOffsetsPartition,
-    by: LookupRequester,
+    requester: LookupRequester,
     out: &mut Outbox,
 ) -> Result<PartitionLookup, ErrorCode> {
-    caller.need_describe(topic)?;
-    let lookup = lookup(requested.timestamp, caller.version())?;
+    caller.authorize_describe(topic)?;
+    let lookup = parse_lookup(requested.timestamp, caller.version())?;
     let (_, hosted) = partitions.find_named(topic, requested.partition_index)?;
     let epoch = requested.current_leader_epoch;
     // The local lookup comes first, so that a segment that is deleted meanwhile leads to a remote search.
-    let found = hosted.partition.look_up(lookup, by, epoch);
-    match RemoteLookup::of(&hosted, lookup, by, epoch) {
+    let found = hosted.partition.look_up(lookup, requester, epoch);
+    match RemoteLookup::if_needed(&hosted, lookup, requester, epoch) {
         Some(search) => Ok(PartitionLookup::Remote(search)),
         None => {
-            response_of(requested.partition_index, found, caller, partitions, out).map(PartitionLookup::Local)
+            partition_response(requested.partition_index, found, caller, partitions, out).map(PartitionLookup::Local)
         }
     }
 }
 
-fn response_of(
+fn partition_response(
     partition_index: i32,
     found: LookupOutcome,
     caller: &Caller,
     partitions: &Partitions,
     out: &mut Outbox,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
-    let found = found.map_err(|refused| match refused {
+    let found = found.map_err(|error| match error {
         ReadFailure::Code(ErrorCode::OffsetNotAvailable) if caller.version() < 5 => {
             ErrorCode::LeaderNotAvailable
         }
@@ -260,7 +260,7 @@ fn response_of(
     Ok(response)
 }
 
-fn refused(index: i32, code: ErrorCode) -> ListOffsetsPartitionResponse {
+fn error_response(index: i32, code: ErrorCode) -> ListOffsetsPartitionResponse {
     ListOffsetsPartitionResponse {
         partition_index: index,
         error_code: code.code(),

@@ -7,7 +7,7 @@ use super::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -22,10 +22,10 @@ pub(super) fn handle(
     if caller.authorizer.is_some() {
         let caller = caller.clone();
         filters.add(move |response: &mut ListTransactionsResponse| {
-            let sees = |id: &str| caller.may(Operation::Describe, Resource::TransactionalId(id));
+            let may_describe = |id: &str| caller.may(Operation::Describe, Resource::TransactionalId(id));
             response
                 .transaction_states
-                .retain(|state| sees(&state.transactional_id));
+                .retain(|state| may_describe(&state.transactional_id));
         });
     }
     to_coordinator(Action::Transactions, caller, request, filters, out)

@@ -14,14 +14,14 @@ use milena_protocol::metadata_response::{
 };
 use milena_protocol::{MetadataRequest, MetadataResponse, Str};
 
-use super::create_topics::{IgnoreResult, creation_right, make_for};
+use super::create_topics::{IgnoreResult, authorize_creation, auto_create};
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
-use crate::view::auto_create::creation;
+use crate::view::auto_create::creation_request;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -37,24 +37,24 @@ pub(super) fn handle(
         image: &image,
         listener: broker.view.listener_name(caller.listener),
         caller,
-        operations: request.include_topic_authorized_operations,
-        creates: request.allow_auto_topic_creation && broker.view.settings.auto_create_topics,
+        include_operations: request.include_topic_authorized_operations,
+        auto_create: request.allow_auto_topic_creation && broker.view.settings.auto_create_topics,
     };
     let requested = match &request.topics {
         Some(topics) if caller.version() > 0 || !topics.is_empty() => Some(topics),
         _ => None,
     };
-    if let Some(refused) = requested.and_then(|requested| refuse_ids(caller, requested)) {
-        return refused;
+    if let Some(rejection) = requested.and_then(|requested| reject_topic_ids(caller, requested)) {
+        return rejection;
     }
     let mut missing = Vec::new();
     let topics = match requested {
         None => {
-            let seen = image
+            let visible = image
                 .topics
                 .by_name()
                 .filter(|topic| caller.may_describe(&topic.name));
-            seen.map(|topic| view.topic(topic)).collect()
+            visible.map(|topic| view.topic(topic)).collect()
         }
         Some(requested) => {
             let mut returned = BTreeSet::new();
@@ -62,7 +62,7 @@ pub(super) fn handle(
             let mut seen = BTreeSet::new();
             let distinct = requested
                 .iter()
-                .filter(|&topic| seen.insert(identity(&image, topic)));
+                .filter(|&topic| seen.insert(dedup_key(&image, topic)));
             let rows = distinct.map(|topic| view.requested_topic(topic));
             rows.filter(|row| returned.insert((row.name.clone(), row.topic_id)))
                 .inspect(|row| missing.extend(missing_name(row)))
@@ -70,9 +70,9 @@ pub(super) fn handle(
         }
     };
     if request.allow_auto_topic_creation
-        && let Some(request) = creation(&broker.view, &missing, caller.now)
+        && let Some(request) = creation_request(&broker.view, &missing, caller.now)
     {
-        make_for(&broker.view, caller, request, Arc::new(IgnoreResult), out);
+        auto_create(&broker.view, caller, request, Arc::new(IgnoreResult), out);
     }
     let include_cluster_operations = request.include_cluster_authorized_operations;
     caller.respond(&MetadataResponse {
@@ -92,7 +92,7 @@ pub(super) fn handle(
 }
 
 /// The key for deduplicating requested topics. The name is ignored if the id belongs to an existing topic.
-fn identity<'a>(image: &Image, topic: &'a MetadataRequestTopic) -> (Uuid, Option<&'a Str>) {
+fn dedup_key<'a>(image: &Image, topic: &'a MetadataRequestTopic) -> (Uuid, Option<&'a Str>) {
     let is_known_id = image.topics.get(topic.topic_id).is_some();
     (topic.topic_id, topic.name.as_ref().filter(|_| !is_known_id))
 }
@@ -105,19 +105,19 @@ fn missing_name(row: &MetadataResponseTopic) -> Option<Str> {
 
 /// Responses have topic ids since v10, but requests may use them only since v12. Earlier requests that do are rejected
 /// entirely.
-fn refuse_ids(caller: &Caller, requested: &[MetadataRequestTopic]) -> Option<Reply> {
+fn reject_topic_ids(caller: &Caller, requested: &[MetadataRequestTopic]) -> Option<Reply> {
     let by_id = |topic: &MetadataRequestTopic| topic.name.is_none() || !topic.topic_id.is_zero();
     if caller.version() >= 12 || !requested.iter().any(by_id) {
         return None;
     }
-    let refused = |topic: &MetadataRequestTopic| MetadataResponseTopic {
+    let error_topic = |topic: &MetadataRequestTopic| MetadataResponseTopic {
         error_code: ErrorCode::InvalidRequest.code(),
         name: Some(topic.name.clone().unwrap_or_default()),
         topic_id: topic.topic_id,
         ..MetadataResponseTopic::default()
     };
     Some(caller.respond(&MetadataResponse {
-        topics: requested.iter().map(refused).collect(),
+        topics: requested.iter().map(error_topic).collect(),
         ..MetadataResponse::default()
     }))
 }
@@ -128,9 +128,9 @@ struct MetadataView<'a> {
     image: &'a Image,
     listener: &'a str,
     caller: &'a Caller,
-    operations: bool,
+    include_operations: bool,
     /// Whether missing topics are auto-created.
-    creates: bool,
+    auto_create: bool,
 }
 
 impl MetadataView<'_> {
@@ -158,16 +158,16 @@ impl MetadataView<'_> {
         // The name is ignored if an id is given. Reporting an unknown id requires no ACL.
         let requested_name = topic.name.as_ref().filter(|_| !by_id);
         let name = found.map(|found| &found.name).or(requested_name);
-        let right = name.map_or(Ok(()), |name| self.caller.need_describe(name));
-        if let (Some(found), Ok(())) = (found, right) {
+        let authorized = name.map_or(Ok(()), |name| self.caller.authorize_describe(name));
+        if let (Some(found), Ok(())) = (found, authorized) {
             return self.topic(found);
         }
-        let code = match (right, &topic.name) {
+        let code = match (authorized, &topic.name) {
             (Err(code), _) => code,
             (_, None) => ErrorCode::UnknownTopicId,
             _ if by_id => ErrorCode::UnknownTopicId,
             (_, Some(name)) if !topics::is_legal(name) => ErrorCode::InvalidTopicException,
-            (_, Some(name)) if self.creates && creation_right(self.caller, name).is_err() => {
+            (_, Some(name)) if self.auto_create && authorize_creation(self.caller, name).is_err() => {
                 ErrorCode::TopicAuthorizationFailed
             }
             _ => ErrorCode::UnknownTopicOrPartition,
@@ -207,7 +207,7 @@ impl MetadataView<'_> {
     }
 
     fn operations_on(&self, topic: &str) -> i32 {
-        if self.operations {
+        if self.include_operations {
             self.caller.operations(Resource::Topic(topic))
         } else {
             AUTHORIZED_OPERATIONS_OMITTED

@@ -1,7 +1,7 @@
 //! The API table, with one row for each supported API and one file for each handler.
 //!
 //! Every file has the same structure: what each version added, the listeners that serve the API, authorization, and
-//! then either the handling itself or the routing to the responsible mailbox (`ways.rs`).
+//! then either the handling itself or the routing to the responsible mailbox (`routing.rs`).
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -14,7 +14,7 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
-mod altering;
+mod config_changes;
 mod api_versions;
 mod assign_replicas_to_dirs;
 mod begin_quorum_epoch;
@@ -61,7 +61,7 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod initialize_share_group_state;
 mod join_group;
-mod kept_back;
+mod disabled_protocols;
 mod leave_group;
 mod list_config_resources;
 mod list_groups;
@@ -73,7 +73,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
-mod own_keys;
+mod milena_keys;
 mod produce;
 mod push_telemetry;
 mod read_share_group_state;
@@ -97,7 +97,7 @@ mod unregister_controller;
 mod update_features;
 mod update_raft_voter;
 mod vote;
-mod ways;
+mod routing;
 mod write_share_group_state;
 mod write_txn_markers;
 
@@ -111,14 +111,14 @@ use crate::events::mailbox::Action;
 use crate::events::reply::{Outbox, Reply};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
-use ways::{
-    controller_call, may_request_tokens, refuse_some, refuse_some_by, refuse_some_of, to_controller,
-    to_coordinator, to_quorum, to_share_state, topic_right,
+use routing::{
+    controller_call, may_request_tokens, remove_unauthorized, remove_unauthorized_with, remove_unauthorized_for_controller, to_controller,
+    to_coordinator, to_quorum, to_share_state, authorize_topic,
 };
 
 /// An API's listeners and handler.
 struct Api {
-    on: ServedOn,
+    served_on: ServedOn,
     /// Whether handling the request takes about as long as an append. If so, the network thread may step the mailbox
     /// itself.
     quick: bool,
@@ -261,9 +261,9 @@ pub fn handle(broker: &Broker, caller: &Caller, incoming: Incoming, out: &mut Ou
     if incoming.unsupported_version {
         return api_versions::unsupported(caller);
     }
-    match broker.view.quotas.hold_back(caller, &incoming) {
+    match broker.view.quotas.throttle_time_ms(caller, &incoming) {
         0 => dispatch(broker, caller, incoming, out),
-        ms => dispatch(broker, &caller.held_back(ms), incoming, out),
+        ms => dispatch(broker, &caller.throttled(ms), incoming, out),
     }
 }
 
@@ -273,7 +273,7 @@ fn is_quick(key: ApiKey) -> bool {
 
 /// Whether an API is served on a kind of listener.
 fn is_served(kind: ListenerKind, key: ApiKey) -> bool {
-    match api(key).on {
+    match api(key).served_on {
         ServedOn::Both => true,
         ServedOn::Brokers => kind == ListenerKind::Broker,
         ServedOn::Controllers => kind == ListenerKind::Controller,
@@ -281,9 +281,9 @@ fn is_served(kind: ListenerKind, key: ApiKey) -> bool {
 }
 
 /// Every API that is served on a kind of listener, ascending by key.
-fn all(kind: ListenerKind) -> impl Iterator<Item = ApiKey> {
-    let every = (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_code);
-    every.filter(move |key| is_served(kind, *key))
+fn served_keys(kind: ListenerKind) -> impl Iterator<Item = ApiKey> {
+    let keys = (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_code);
+    keys.filter(move |key| is_served(kind, *key))
 }
 
 /// Whether a listener serves an API at a version.
@@ -294,6 +294,6 @@ pub fn serves(view: &View, listener: usize, key: ApiKey, version: i16) -> bool {
 
 /// The APIs served on a kind of listener, with their minimum and maximum versions, in ascending key order.
 pub fn served_apis(kind: ListenerKind) -> Vec<(ApiKey, i16, i16)> {
-    let all = all(kind).map(|key| (key, key.min_version(), key.max_version()));
+    let all = served_keys(kind).map(|key| (key, key.min_version(), key.max_version()));
     all.collect()
 }

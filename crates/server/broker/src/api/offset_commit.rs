@@ -4,10 +4,10 @@
 use milena_protocol::OffsetCommitRequest;
 
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
-use super::{refuse_some, to_coordinator, topic_right};
+use super::{remove_unauthorized, to_coordinator, authorize_topic};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -17,18 +17,18 @@ pub(super) fn handle(
     mut request: OffsetCommitRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        return caller.reject(&request, code);
     }
     let mut filters = ResponseFilters::default();
-    refuse_some(
+    remove_unauthorized(
         caller,
         &mut request,
-        |q| &mut q.topics,
-        |a| &mut a.topics,
+        |request| &mut request.topics,
+        |response| &mut response.topics,
         |topic| {
-            let named = (&topic.name, topic.topic_id);
-            topic_right(caller, &broker.view, Operation::Read, named)
+            let name_or_id = (&topic.name, topic.topic_id);
+            authorize_topic(caller, &broker.view, Operation::Read, name_or_id)
         },
         &mut filters,
     );

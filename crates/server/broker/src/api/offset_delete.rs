@@ -1,7 +1,7 @@
 //! OffsetDelete (KIP-496).
 
 use milena_base::ErrorCode;
-use milena_controller::named_of;
+use milena_controller::list_items;
 use milena_protocol::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
@@ -12,7 +12,7 @@ use super::group_acls::authorize_offset_change;
 use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -22,25 +22,25 @@ pub(super) fn handle(
     mut request: OffsetDeleteRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let (group, by) = (request.group_id.clone(), caller.named());
+    let (group, principal) = (request.group_id.clone(), caller.description());
     let authorized = authorize_offset_change(
         caller,
         (Operation::Delete, &group),
         &mut request,
-        |q| &mut q.topics,
+        |request| &mut request.topics,
         |topic| &topic.name,
-        |a| &mut a.topics,
-        refused,
+        |response| &mut response.topics,
+        error_response,
     );
     let mut filters = match authorized {
         Ok(filters) => filters,
-        Err(code) => return caller.refuse(&request, code),
+        Err(code) => return caller.reject(&request, code),
     };
-    filters.add(move |response: &mut OffsetDeleteResponse| log_deleted(&group, response, &by));
+    filters.add(move |response: &mut OffsetDeleteResponse| log_deleted(&group, response, &principal));
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-fn log_deleted(group: &str, response: &OffsetDeleteResponse, by: &str) {
+fn log_deleted(group: &str, response: &OffsetDeleteResponse, principal: &str) {
     let is_deleted = |topic: &&OffsetDeleteResponseTopic| {
         topic
             .partitions
@@ -51,13 +51,13 @@ fn log_deleted(group: &str, response: &OffsetDeleteResponse, by: &str) {
     let names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
     if response.error_code == 0 && !names.is_empty() {
         info!(
-            "offsets of group {group} were deleted: {} ({by})",
-            named_of(&names)
+            "offsets of group {group} were deleted: {} ({principal})",
+            list_items(&names)
         );
     }
 }
 
-fn refused(request: OffsetDeleteRequest, code: ErrorCode) -> OffsetDeleteResponse {
+fn error_response(request: OffsetDeleteRequest, code: ErrorCode) -> OffsetDeleteResponse {
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter();
         OffsetDeleteResponseTopic {

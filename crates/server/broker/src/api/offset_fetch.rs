@@ -12,12 +12,12 @@ use milena_protocol::offset_fetch_response::{
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
-use super::{to_coordinator, topic_right};
+use super::{to_coordinator, authorize_topic};
 use crate::events::survey::SurveyEvent;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -29,27 +29,27 @@ pub(super) fn handle(
 ) -> Reply {
     let mut filters = ResponseFilters::default();
     if caller.authorizer.is_some() {
-        let need = |group: &str| caller.need(Operation::Describe, Resource::Group(group));
+        let authorize = |group: &str| caller.authorize(Operation::Describe, Resource::Group(group));
         if caller.version() < 8
-            && let Err(code) = need(&request.group_id)
+            && let Err(code) = authorize(&request.group_id)
         {
-            return caller.respond(&refused(&request, caller.version(), code));
+            return caller.respond(&error_response(&request, caller.version(), code));
         }
         let hidden = request
             .groups
-            .extract_if(.., |group| need(&group.group_id).is_err());
+            .extract_if(.., |group| authorize(&group.group_id).is_err());
         let hidden = hidden.map(|group| OffsetFetchResponseGroup {
             group_id: group.group_id,
             error_code: ErrorCode::GroupAuthorizationFailed.code(),
             ..OffsetFetchResponseGroup::default()
         });
         let hidden: Vec<OffsetFetchResponseGroup> = hidden.collect();
-        let whole = request.groups.iter().filter(|group| group.topics.is_none());
-        let whole: BTreeSet<Str> = whole.map(|group| group.group_id.clone()).collect();
+        let all_topics_groups = request.groups.iter().filter(|group| group.topics.is_none());
+        let all_topics_groups: BTreeSet<Str> = all_topics_groups.map(|group| group.group_id.clone()).collect();
         let requests_all = request.topics.is_none();
         let (view, caller) = (broker.view.clone(), caller.clone());
         filters.add(move |response: &mut OffsetFetchResponse| {
-            hide_topics(&view, &caller, response, requests_all, &whole);
+            hide_topics(&view, &caller, response, requests_all, &all_topics_groups);
             response.groups.extend(hidden);
         });
     }
@@ -68,9 +68,9 @@ fn add_lag_history(broker: &Broker, response: &mut OffsetFetchResponse, now: Now
         for topic in &mut group.topics {
             let name = broker.view.topic_name(topic.topic_id);
             let name = name.unwrap_or_else(|| topic.name.clone());
-            let is_seen = topic.partitions.iter().any(|p| p.committed_offset >= 0);
-            if is_seen && included.insert((group.group_id.clone(), name.clone())) {
-                topic.lag_history = broker.surveyed.lag_history(&group.group_id, &name, now);
+            let has_offset = topic.partitions.iter().any(|p| p.committed_offset >= 0);
+            if has_offset && included.insert((group.group_id.clone(), name.clone())) {
+                topic.lag_history = broker.samples.lag_history(&group.group_id, &name, now);
             }
         }
     }
@@ -80,7 +80,7 @@ fn add_lag_history(broker: &Broker, response: &mut OffsetFetchResponse, now: Now
 }
 
 /// Before version 2, errors can only be returned per partition.
-fn refused(request: &OffsetFetchRequest, version: i16, code: ErrorCode) -> OffsetFetchResponse {
+fn error_response(request: &OffsetFetchRequest, version: i16, code: ErrorCode) -> OffsetFetchResponse {
     let partition = |&partition_index: &i32| OffsetFetchResponsePartition {
         partition_index,
         committed_offset: -1,
@@ -99,20 +99,20 @@ fn refused(request: &OffsetFetchRequest, version: i16, code: ErrorCode) -> Offse
     }
 }
 
-/// Removes the offsets of unauthorized topics. For the groups in `whole`, which requested all topics, it removes the
+/// Removes the offsets of unauthorized topics. For the groups in `all_topics_groups`, which requested all topics, it removes the
 /// topics themselves.
 fn hide_topics(
     view: &View,
     caller: &Caller,
     response: &mut OffsetFetchResponse,
     requests_all: bool,
-    whole: &BTreeSet<Str>,
+    all_topics_groups: &BTreeSet<Str>,
 ) {
     macro_rules! hide {
         ($topics:expr, $fetches_all:expr, $id:expr) => {
             $topics.retain_mut(|topic| {
                 let named = (&topic.name, $id(topic));
-                let Err(code) = topic_right(caller, view, Operation::Describe, named) else {
+                let Err(code) = authorize_topic(caller, view, Operation::Describe, named) else {
                     return true;
                 };
                 for partition in &mut topic.partitions {
@@ -128,7 +128,7 @@ fn hide_topics(
         Uuid::ZERO
     });
     for group in &mut response.groups {
-        let requests_all = whole.contains(&group.group_id);
+        let requests_all = all_topics_groups.contains(&group.group_id);
         hide!(
             group.topics,
             requests_all,

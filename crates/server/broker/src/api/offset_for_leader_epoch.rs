@@ -11,7 +11,7 @@ use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::partitions::Partitions;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -23,7 +23,7 @@ pub(super) fn handle(
 ) -> Reply {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|requested| {
-            let found = end_of(&broker.partitions, caller, &topic.topic, requested);
+            let found = epoch_end_offset(&broker.partitions, caller, &topic.topic, requested);
             let (code, epoch, end) = match found {
                 Ok((epoch, end)) => (ErrorCode::None, epoch, end),
                 Err(code) => (code, -1, -1),
@@ -46,14 +46,14 @@ pub(super) fn handle(
     })
 }
 
-fn end_of(
+fn epoch_end_offset(
     partitions: &Partitions,
     caller: &Caller,
     topic: &Str,
     requested: &OffsetForLeaderPartition,
 ) -> Result<(i32, i64), ErrorCode> {
     if !caller.may(Operation::ClusterAction, Resource::Cluster) {
-        caller.need_describe(topic)?;
+        caller.authorize_describe(topic)?;
     }
     let (_, hosted) = partitions.find_named(topic, requested.partition)?;
     let epoch = Epoch(requested.leader_epoch);

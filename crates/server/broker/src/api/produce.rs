@@ -37,7 +37,7 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 const TOPIC_IDS_FROM: i16 = 13;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -52,37 +52,37 @@ pub(super) fn handle(
         caller,
         now: caller.now,
         acks: request.acks,
-        right: authorize_transaction(caller, request.transactional_id.as_deref()),
+        txn_authorization: authorize_transaction(caller, request.transactional_id.as_deref()),
         transactional_id: request.transactional_id,
         pending: Vec::new(),
-        held: Vec::new(),
-        failed: false,
+        held_batches: Vec::new(),
+        has_failed: false,
     };
     let topics = request.topic_data.into_iter().enumerate();
     let responses = topics
-        .map(|(place, topic)| produce.topic(place, topic, out))
+        .map(|(position, topic)| produce.topic(position, topic, out))
         .collect();
     let response = ProduceResponse {
         responses,
         ..ProduceResponse::default()
     };
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    if produce.held.is_empty() {
+    if produce.held_batches.is_empty() {
         produce.finish(response, timeout, out)
     } else {
-        produce.hold(response, timeout, out)
+        produce.await_verification(response, timeout, out)
     }
 }
 
 fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorCode> {
     id.map_or(Ok(()), |id| {
-        caller.need(Operation::Write, Resource::TransactionalId(id))
+        caller.authorize(Operation::Write, Resource::TransactionalId(id))
     })
 }
 
 /// Older producers do not retry some coordinator errors, so those are mapped to a retriable one.
-fn unverified(error: ErrorCode, version: i16) -> Refusal {
-    let adds_implicitly = TxnSupport::of_produce(version) == TxnSupport::AddsImplicitly;
+fn verification_error(error: ErrorCode, version: i16) -> Refusal {
+    let adds_implicitly = TxnSupport::for_produce(version) == TxnSupport::AddsImplicitly;
     match error {
         ErrorCode::ConcurrentTransactions if adds_implicitly => error.into(),
         ErrorCode::InvalidTxnState => {
@@ -114,10 +114,10 @@ struct HeldProduce {
     /// Holds the results of the partitions that did not have to wait.
     response: ProduceResponse,
     pending: Vec<PendingAppend>,
-    failed: bool,
+    has_failed: bool,
     batches: Vec<HeldBatch>,
     /// The coordinator's results, once it has responded.
-    verdicts: VerificationResults,
+    verification_results: VerificationResults,
 }
 
 impl fmt::Debug for HeldProduce {
@@ -125,14 +125,14 @@ impl fmt::Debug for HeldProduce {
         write!(
             f,
             "{:?}: {:?}, {:?}",
-            self.caller.to, self.batches, self.verdicts
+            self.caller.to, self.batches, self.verification_results
         )
     }
 }
 
 impl AwaitsVerification for HeldProduce {
-    fn go_on(mut self: Box<Self>, verdicts: VerificationResults, out: &mut Outbox) {
-        self.verdicts = verdicts;
+    fn resume(mut self: Box<Self>, verification_results: VerificationResults, out: &mut Outbox) {
+        self.verification_results = verification_results;
         out.actions.push(Action::Deferred(self));
     }
 }
@@ -140,11 +140,11 @@ impl AwaitsVerification for HeldProduce {
 impl Deferred for HeldProduce {
     /// The directory of the first batch. Other batches may go to other directories.
     fn dir(&self) -> Option<usize> {
-        self.batches.first().map(|held| held.hosted.dir())
+        self.batches.first().map(|pending| pending.hosted.dir())
     }
 
     /// Appends the batches that the coordinator verified and completes the request.
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         let HeldProduce {
             broker,
             caller,
@@ -153,9 +153,9 @@ impl Deferred for HeldProduce {
             timeout,
             mut response,
             pending,
-            failed,
+            has_failed: failed,
             batches,
-            verdicts,
+            verification_results,
         } = *self;
         let mut produce = Produce {
             broker: &broker,
@@ -164,18 +164,18 @@ impl Deferred for HeldProduce {
             acks,
             transactional_id: None,
             pending,
-            right: authorize_transaction(&caller, Some(&transactional_id)),
-            held: Vec::new(),
-            failed,
+            txn_authorization: authorize_transaction(&caller, Some(&transactional_id)),
+            held_batches: Vec::new(),
+            has_failed: failed,
         };
-        for held in batches {
-            let (topic, partition) = held.place;
-            let index = held.id.partition;
-            let result = match verdicts.get(&held.hosted.partition.name) {
-                Some(ErrorCode::None) => produce.append_verified(held, out),
+        for pending in batches {
+            let (topic, partition) = pending.position;
+            let index = pending.id.partition;
+            let result = match verification_results.get(&pending.hosted.partition.name) {
+                Some(ErrorCode::None) => produce.append_verified(pending, out),
                 Some(error) => {
                     reached("a transaction's coordinator refused a batch");
-                    Err(unverified(*error, caller.version()))
+                    Err(verification_error(*error, caller.version()))
                 }
                 None => Err(ErrorCode::UnknownServerError.into()),
             };
@@ -186,13 +186,13 @@ impl Deferred for HeldProduce {
             Reply::Parked => {}
             reply => out.replies.push((caller.to, reply)),
         }
-        broker.waiting.go_on(caller.to.connection);
+        broker.waiting.release(caller.to.connection);
     }
 }
 
 struct HeldBatch {
     /// Topic and partition in the response.
-    place: (usize, usize),
+    position: (usize, usize),
     id: TopicIdPartition,
     hosted: Arc<Hosted>,
     batch: ValidBatch,
@@ -217,10 +217,10 @@ struct Produce<'a> {
     acks: i16,
     transactional_id: Option<Str>,
     /// The result of authorizing the transactional id.
-    right: Result<(), ErrorCode>,
+    txn_authorization: Result<(), ErrorCode>,
     pending: Vec<PendingAppend>,
-    held: Vec<HeldBatch>,
-    failed: bool,
+    held_batches: Vec<HeldBatch>,
+    has_failed: bool,
 }
 
 /// A partition's result, which is either known immediately or waits for the transaction coordinator.
@@ -238,41 +238,41 @@ impl From<Refusal> for Outcome {
 impl<'a> Produce<'a> {
     fn finish(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
         if self.acks == 0 {
-            return if self.failed {
+            return if self.has_failed {
                 Reply::Close("a produce with acks=0 failed".into())
             } else {
-                Reply::Silent(self.caller.to.mutes())
+                Reply::Silent(self.caller.to.mute_duration())
             };
         }
         if self.pending.is_empty() {
             return self.caller.respond(&response);
         }
-        let causes = self.pending.iter().map(|p| WatchKey::Partition(p.partition));
-        let causes = causes.collect();
+        let watch_keys = self.pending.iter().map(|p| WatchKey::Partition(p.partition));
+        let watch_keys = watch_keys.collect();
         let parked = ParkedProduce {
             to: self.caller.to,
             state: Mutex::new((response, self.pending)),
         };
-        let (of, deadline) = (Some(self.caller.to.connection), self.now.mono + timeout);
-        self.broker.waiting.park(parked, of, causes, deadline, out);
+        let (connection, deadline) = (Some(self.caller.to.connection), self.now.mono + timeout);
+        self.broker.waiting.park(parked, connection, watch_keys, deadline, out);
         Reply::Parked
     }
 
     /// Sends one verification request to the transaction coordinator for all held batches.
-    fn hold(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
-        let first = *self.held[0].batch.header();
+    fn await_verification(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
+        let first = *self.held_batches[0].batch.header();
         let names = self
-            .held
+            .held_batches
             .iter()
-            .map(|held| held.hosted.partition.name.clone());
+            .map(|pending| pending.hosted.partition.name.clone());
         let transactional_id = self.transactional_id.unwrap_or_default().detached();
         let verification = VerificationRequest {
             transactional_id: transactional_id.clone(),
             producer_id: first.producer_id(),
             producer_epoch: first.producer_epoch(),
             partitions: names.collect(),
-            support: TxnSupport::of_produce(self.caller.version()),
-            held: Box::new(HeldProduce {
+            support: TxnSupport::for_produce(self.caller.version()),
+            waiter: Box::new(HeldProduce {
                 broker: self.broker.clone(),
                 caller: self.caller.clone(),
                 transactional_id,
@@ -280,9 +280,9 @@ impl<'a> Produce<'a> {
                 timeout,
                 response,
                 pending: self.pending,
-                failed: self.failed,
-                batches: self.held,
-                verdicts: VerificationResults::new(),
+                has_failed: self.has_failed,
+                batches: self.held_batches,
+                verification_results: VerificationResults::new(),
             }),
         };
         self.broker.waiting.hold(self.caller.to.connection);
@@ -292,7 +292,7 @@ impl<'a> Produce<'a> {
 
     fn topic(
         &mut self,
-        place: usize,
+        position: usize,
         topic: TopicProduceData,
         out: &mut Outbox,
     ) -> TopicProduceResponse {
@@ -303,11 +303,11 @@ impl<'a> Produce<'a> {
         let partition_responses = partitions
             .map(|(partition, data)| {
                 let index = data.index;
-                match self.partition((place, partition), found, data, out) {
+                match self.partition((position, partition), found, data, out) {
                     Outcome::Done(result) => self.partition_response(index, result),
                     Outcome::AwaitsVerification(hosted, id, batch, guard) => {
-                        self.held.push(HeldBatch {
-                            place: (place, partition),
+                        self.held_batches.push(HeldBatch {
+                            position: (position, partition),
                             id,
                             hosted,
                             batch,
@@ -339,7 +339,7 @@ impl<'a> Produce<'a> {
         'a: 't,
     {
         let caller = self.caller;
-        self.right?;
+        self.txn_authorization?;
         let by_id = caller.version() >= TOPIC_IDS_FROM;
         let name = if by_id {
             let topic = image.topics.get(id).ok_or(ErrorCode::UnknownTopicId)?;
@@ -363,7 +363,7 @@ impl<'a> Produce<'a> {
 
     fn partition(
         &mut self,
-        place: (usize, usize),
+        position: (usize, usize),
         topic: Result<(Uuid, WritePermit<'_>), ErrorCode>,
         data: PartitionProduceData,
         out: &mut Outbox,
@@ -382,16 +382,16 @@ impl<'a> Produce<'a> {
         };
         let bytes = data.records.as_ref().map_or(0, Records::len);
         let checked = self.check(&hosted, data.records);
-        match checked.and_then(|batch| self.vouch(&hosted, &batch).map(|by| (batch, by))) {
+        match checked.and_then(|batch| self.plan_verification(&hosted, &batch).map(|plan| (batch, plan))) {
             Err(refusal) => {
-                hosted.traffic.not_appended(refusal.code, bytes);
+                hosted.traffic.record_failed_append(refusal.code, bytes);
                 refusal.into()
             }
             Ok((batch, VerificationPlan::Coordinator(guard))) => {
                 Outcome::AwaitsVerification(hosted, id, batch, guard)
             }
             Ok((batch, VerificationPlan::Known(txn_check))) => {
-                Outcome::Done(self.append_batch(permit, &hosted, place, batch, txn_check, out))
+                Outcome::Done(self.append_batch(permit, &hosted, position, batch, txn_check, out))
             }
         }
     }
@@ -406,7 +406,7 @@ impl<'a> Produce<'a> {
     }
 
     /// Determines how to verify that a transactional batch belongs to an open transaction.
-    fn vouch(&self, hosted: &Hosted, batch: &ValidBatch) -> Result<VerificationPlan, Refusal> {
+    fn plan_verification(&self, hosted: &Hosted, batch: &ValidBatch) -> Result<VerificationPlan, Refusal> {
         let header = batch.header();
         if !header.is_transactional() {
             return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
@@ -417,12 +417,12 @@ impl<'a> Produce<'a> {
         if !self
             .broker
             .view
-            .verifies(TxnSupport::of_produce(self.caller.version()))
+            .verifies(TxnSupport::for_produce(self.caller.version()))
         {
             return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
         }
         let (id, epoch) = (header.producer_id(), header.producer_epoch());
-        let first = self.held.first().map(|held| *held.batch.header());
+        let first = self.held_batches.first().map(|pending| *pending.batch.header());
         if first.is_some_and(|f| (f.producer_id(), f.producer_epoch()) != (id, epoch)) {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
@@ -435,42 +435,42 @@ impl<'a> Produce<'a> {
     }
 
     /// Appends a batch that the coordinator has accepted. The ACLs may have changed while the batch waited.
-    fn append_verified(&mut self, held: HeldBatch, out: &mut Outbox) -> Result<Appended, Refusal> {
-        self.right?;
-        let permit = WritePermit::for_producer(self.caller, &held.hosted.partition.name.topic)?;
-        let txn_check = TransactionCheck::Verified(held.guard);
-        self.append_batch(permit, &held.hosted, held.place, held.batch, txn_check, out)
+    fn append_verified(&mut self, pending: HeldBatch, out: &mut Outbox) -> Result<Appended, Refusal> {
+        self.txn_authorization?;
+        let permit = WritePermit::for_producer(self.caller, &pending.hosted.partition.name.topic)?;
+        let txn_check = TransactionCheck::Verified(pending.guard);
+        self.append_batch(permit, &pending.hosted, pending.position, pending.batch, txn_check, out)
     }
 
     fn append_batch(
         &mut self,
         permit: WritePermit<'_>,
         hosted: &Hosted,
-        place: (usize, usize),
+        position: (usize, usize),
         batch: ValidBatch,
         txn_check: TransactionCheck,
         out: &mut Outbox,
     ) -> Result<Appended, Refusal> {
-        let (id, all) = (hosted.partition.id, self.acks == -1);
+        let (id, acks_all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
-        let begun = partitions.begin_in(hosted);
+        let io_guard = partitions.begin_io(hosted);
         let appended = partitions.append_or_reclaim(id, hosted, self.now, || {
             let (batch, txn_check) = (batch.clone(), txn_check.clone());
-            permit.append(&hosted.partition, batch, all, txn_check, self.now)
+            permit.append(&hosted.partition, batch, acks_all, txn_check, self.now)
         });
-        drop(begun);
+        drop(io_guard);
         let dir = self.broker.partitions.dirs.get(hosted.dir());
         if appended.is_ok() && dir.is_offline() {
             // The directory was given up while the request waited, and leadership has moved.
             return Err(ErrorCode::KafkaStorageError.into());
         }
-        let appended = self.broker.waiting.appended(hosted, appended, out)?;
-        if all && !hosted.partition.is_committed(&appended) {
+        let appended = self.broker.waiting.on_appended(hosted, appended, out)?;
+        if acks_all && !hosted.partition.is_committed(&appended) {
             self.pending.push(PendingAppend {
                 partition: id,
-                place,
+                position,
                 epoch: appended.leader_epoch,
-                until: appended.end,
+                required_offset: appended.end,
             });
         }
         Ok(appended)
@@ -497,7 +497,7 @@ impl<'a> Produce<'a> {
                 ..PartitionProduceResponse::default()
             },
             Err(refusal) => {
-                self.failed = true;
+                self.has_failed = true;
                 PartitionProduceResponse {
                     index,
                     error_code: refusal.code.code(),
@@ -568,7 +568,7 @@ mod tests {
 
     #[test]
     fn only_new_producers_get_concurrent_transactions() {
-        let codes = |error| [11, 12].map(|version| unverified(error, version).code);
+        let codes = |error| [11, 12].map(|version| verification_error(error, version).code);
         let (concurrent, retriable) = (
             ErrorCode::ConcurrentTransactions,
             ErrorCode::NotEnoughReplicas,

@@ -9,7 +9,7 @@ use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::telemetry::client;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -20,10 +20,10 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let Some(session) = &caller.session else {
-        return caller.refuse(&request, ErrorCode::InvalidRequest);
+        return caller.reject(&request, ErrorCode::InvalidRequest);
     };
     let telemetry = &broker.telemetry;
-    telemetry.follow(&broker.view.image());
+    telemetry.update_subscriptions(&broker.view.image());
     let (client, now) = (client(caller, session), caller.now.mono);
     let push = Push {
         instance: request.client_instance_id,
@@ -33,16 +33,16 @@ pub(super) fn handle(
         metrics: &request.metrics,
     };
     match telemetry.clients.push(&push, &client, now) {
-        Err(code) => caller.refuse(&request, code),
+        Err(code) => caller.reject(&request, code),
         Ok(pushed) => {
             if pushed.refused > 0
-                && let Some(clients) = telemetry.refusals.count((), now)
+                && let Some(clients) = telemetry.rejection_log.count((), now)
             {
                 warn!(
                     refused = pushed.refused,
                     clients,
                     "dropping metrics of {}: the client or this node has too many series",
-                    caller.named()
+                    caller.description()
                 );
             }
             caller.respond(&PushTelemetryResponse::default())

@@ -5,7 +5,7 @@ use milena_protocol::ReadShareGroupStateSummaryRequest;
 use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, to_share_state};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 

@@ -10,7 +10,7 @@ use milena_protocol::{Message, SaslAuthenticateRequest, SaslAuthenticateResponse
 use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -21,13 +21,13 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let Some(session) = &caller.session else {
-        return refuse_state(caller);
+        return illegal_state(caller);
     };
     let (is_raw, image) = (session.is_raw(), broker.view.image());
-    let early = broker.view.early_users(caller.listener);
-    let security = early.unwrap_or(&image.security);
+    let bootstrap_users = broker.view.bootstrap_users(caller.listener);
+    let security = bootstrap_users.unwrap_or(&image.security);
     match session.authenticate(&request.auth_bytes, security, caller.now) {
-        AuthResult::Illegal => refuse_state(caller),
+        AuthResult::Illegal => illegal_state(caller),
         AuthResult::Next(message, _) if is_raw => Reply::Now(Frame::raw(&message)),
         AuthResult::Next(auth_bytes, session_lifetime_ms) => caller.respond(&SaslAuthenticateResponse {
             auth_bytes,
@@ -46,12 +46,12 @@ pub(super) fn handle(
                 auth_bytes: Bytes::new(),
                 ..SaslAuthenticateResponse::default()
             };
-            refuse_late(broker, caller, &body, out)
+            reject_after_delay(broker, caller, &body, out)
         }
     }
 }
 
-fn refuse_state(caller: &Caller) -> Reply {
+fn illegal_state(caller: &Caller) -> Reply {
     let reason = if caller
         .session
         .as_ref()
@@ -70,7 +70,7 @@ fn refuse_state(caller: &Caller) -> Reply {
 
 /// Responds after `connection.failed.authentication.delay.ms` and closes the connection. The delay slows down password
 /// guessing.
-pub(super) fn refuse_late<M: Message>(
+pub(super) fn reject_after_delay<M: Message>(
     broker: &Broker,
     caller: &Caller,
     body: &M,
@@ -90,6 +90,6 @@ fn delay_reply(broker: &Broker, caller: &Caller, reply: Reply, out: &mut Outbox)
         return reply;
     }
     let until = caller.now.mono + delay;
-    broker.waiting.hold_back(caller.to, reply, until, out);
+    broker.waiting.delay_reply(caller.to, reply, until, out);
     Reply::Parked
 }

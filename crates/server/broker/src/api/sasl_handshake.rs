@@ -5,11 +5,11 @@ use milena_auth::Handshake;
 use milena_base::ErrorCode;
 use milena_protocol::{SaslHandshakeRequest, SaslHandshakeResponse, Str};
 
-use super::sasl_authenticate::refuse_late;
+use super::sasl_authenticate::reject_after_delay;
 use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -32,7 +32,7 @@ pub(super) fn handle(
         Handshake::Illegal => caller.respond(&response(ErrorCode::IllegalSaslState, Vec::new())),
         Handshake::Unsupported => {
             let body = response(ErrorCode::UnsupportedSaslMechanism, mechanisms());
-            refuse_late(broker, caller, &body, out)
+            reject_after_delay(broker, caller, &body, out)
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::shares::sessions::{FINAL_EPOCH, Member};
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -58,12 +58,12 @@ pub(super) fn handle(
             (id, batches.collect())
         })
     });
-    let (acks, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
+    let (acks, errors) = validate_batches(caller, broker, batches.collect(), request.is_renew_ack);
     let (callback_broker, to, listener) = (broker.clone(), caller.to, caller.listener);
-    let leaves = (epoch == FINAL_EPOCH).then(|| member.clone());
+    let leaving_member = (epoch == FINAL_EPOCH).then(|| member.clone());
     let lock_ms = broker.shares.rules(&member.group).lock_ms();
     let callback = move |results: PartitionErrors, now: Now, out: &mut Outbox| {
-        if let Some(member) = leaves {
+        if let Some(member) = leaving_member {
             callback_broker.shares.leave(&member, now, out);
         }
         let mut response = build_response(&callback_broker.view, listener, &results);
@@ -71,13 +71,13 @@ pub(super) fn handle(
         out.reply(to, &response);
     };
     let shares = &broker.shares;
-    shares.acknowledge(&member, acks, known, Box::new(callback), caller.now, out);
+    shares.acknowledge(&member, acks, errors, Box::new(callback), caller.now, out);
     Reply::Parked
 }
 
 fn build_response(view: &View, listener: usize, results: &PartitionErrors) -> ShareAcknowledgeResponse {
     let mut response = ShareAcknowledgeResponse::default();
-    let mut places = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     for (id, code) in results {
         let (leader, endpoint) = current_leader(view, listener, *id, *code);
         let mut data = PartitionData {
@@ -103,7 +103,7 @@ fn build_response(view: &View, listener: usize, results: &PartitionErrors) -> Sh
             }
         }
         let topics = &mut response.responses;
-        let topic = *places.entry(id.topic_id).or_insert_with(|| {
+        let topic = *positions.entry(id.topic_id).or_insert_with(|| {
             topics.push(ShareAcknowledgeTopicResponse {
                 topic_id: id.topic_id,
                 partitions: Vec::new(),
@@ -130,8 +130,8 @@ pub(super) fn check_caller(
     let group = group
         .as_ref()
         .ok_or(invalid("The request names no group."))?;
-    let right = caller.need(Operation::Read, Resource::Group(group));
-    right.map_err(|code| (code, None))?;
+    let authorized = caller.authorize(Operation::Read, Resource::Group(group));
+    authorized.map_err(|code| (code, None))?;
     let is_id = |id: &&Str| !id.is_empty() && id.chars().count() <= MEMBER_ID_CHARS_MAX;
     let member = member.as_ref().filter(is_id);
     let member = member.ok_or(invalid("The request names no member."))?;
@@ -143,25 +143,25 @@ pub(super) fn check_caller(
 }
 
 /// Removes the partitions of unknown or unauthorized topics.
-pub(super) fn right_on_topics(
+pub(super) fn authorize_partitions(
     caller: &Caller,
     broker: &Broker,
     ids: Vec<TopicIdPartition>,
 ) -> (Vec<TopicIdPartition>, PartitionErrors) {
-    let (mut may, mut refused) = (Vec::new(), Vec::new());
+    let (mut allowed, mut denied) = (Vec::new(), Vec::new());
     for id in ids {
-        match right_on_topic(caller, broker, id) {
-            Ok(()) => may.push(id),
-            Err(code) => refused.push((id, code)),
+        match authorize_partition(caller, broker, id) {
+            Ok(()) => allowed.push(id),
+            Err(code) => denied.push((id, code)),
         }
     }
-    (may, refused)
+    (allowed, denied)
 }
 
-fn right_on_topic(caller: &Caller, broker: &Broker, id: TopicIdPartition) -> Result<(), ErrorCode> {
+fn authorize_partition(caller: &Caller, broker: &Broker, id: TopicIdPartition) -> Result<(), ErrorCode> {
     let name = broker.view.topic_name(id.topic_id);
     let name = name.ok_or(ErrorCode::UnknownTopicId)?;
-    caller.need(Operation::Read, Resource::Topic(&name))
+    caller.authorize(Operation::Read, Resource::Topic(&name))
 }
 
 /// An acknowledgement batch of a ShareFetch or ShareAcknowledge request.
@@ -172,17 +172,17 @@ pub(super) struct Batch<'a> {
 }
 
 /// Removes acknowledgements that are invalid or refer to topics that the caller may not read.
-pub(super) fn invalid_batches<'a>(
+pub(super) fn validate_batches<'a>(
     caller: &Caller,
     broker: &Broker,
     all: Vec<(TopicIdPartition, Vec<Batch<'a>>)>,
-    renews: bool,
+    is_renew: bool,
 ) -> (Vec<PartitionAcks<'a>>, PartitionErrors) {
-    let (mut acks, mut known) = (Vec::new(), Vec::new());
+    let (mut acks, mut errors) = (Vec::new(), Vec::new());
     for (id, batches) in all {
-        let right = right_on_topic(caller, broker, id);
-        match right.and_then(|()| check(&batches, caller.version() >= 2 && renews)) {
-            Err(code) => known.push((id, code)),
+        let authorized = authorize_partition(caller, broker, id);
+        match authorized.and_then(|()| check(&batches, caller.version() >= 2 && is_renew)) {
+            Err(code) => errors.push((id, code)),
             Ok(()) if batches.is_empty() => {}
             Ok(()) => {
                 let all = batches.iter().map(|batch| Acknowledgement {
@@ -191,32 +191,32 @@ pub(super) fn invalid_batches<'a>(
                     types: batch.types,
                 });
                 let all = all.collect();
-                acks.push(PartitionAcks { id, all });
+                acks.push(PartitionAcks { id, acks: all });
             }
         }
     }
-    (acks, known)
+    (acks, errors)
 }
 
-fn check(batches: &[Batch<'_>], renews: bool) -> Result<(), ErrorCode> {
-    let type_max = if renews {
+fn check(batches: &[Batch<'_>], is_renew: bool) -> Result<(), ErrorCode> {
+    let type_max = if is_renew {
         acknowledge_type::RENEW
     } else {
         acknowledge_type::REJECT
     };
-    let mut before = -1;
+    let mut previous_last = -1;
     for batch in batches {
         let records = batch.last.checked_sub(batch.first);
-        let has_one_each = records == Some(batch.types.len() as i64 - 1);
-        let is_good = batch.first <= batch.last
-            && batch.first >= before
+        let has_type_per_record = records == Some(batch.types.len() as i64 - 1);
+        let is_valid = batch.first <= batch.last
+            && batch.first >= previous_last
             && batch.first >= 0
-            && (batch.types.len() == 1 || has_one_each)
+            && (batch.types.len() == 1 || has_type_per_record)
             && batch.types.iter().all(|t| (0..=type_max).contains(t));
-        if !is_good {
+        if !is_valid {
             return Err(ErrorCode::InvalidRequest);
         }
-        before = batch.last;
+        previous_last = batch.last;
     }
     Ok(())
 }
@@ -231,13 +231,13 @@ pub(super) fn current_leader(
     id: TopicIdPartition,
     code: ErrorCode,
 ) -> (Leader, Endpoint) {
-    let is_elsewhere = matches!(
+    let is_wrong_leader = matches!(
         code,
         ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
     );
     let image = view.image();
     let assigned = image.topics.partition(id.topic_id, id.partition);
-    let Some(assigned) = assigned.filter(|_| is_elsewhere) else {
+    let Some(assigned) = assigned.filter(|_| is_wrong_leader) else {
         return (None, None);
     };
     let broker = image.cluster.broker(assigned.leader);

@@ -21,11 +21,11 @@ pub(super) fn handle(
     request: &DescribeProducersRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let right = caller.need(Operation::Describe, Resource::Group(group));
+    let authorized = caller.authorize(Operation::Describe, Resource::Group(group));
     let mut requested = Vec::new();
-    let topics = request.topics.iter().enumerate().map(|(place, topic)| {
-        let id = right
-            .and_then(|()| caller.need_describe(&topic.name))
+    let topics = request.topics.iter().enumerate().map(|(position, topic)| {
+        let id = authorized
+            .and_then(|()| caller.authorize_describe(&topic.name))
             .and_then(|()| {
                 let id = broker.view.topic_id(&topic.name);
                 id.ok_or(ErrorCode::UnknownTopicOrPartition)
@@ -33,7 +33,7 @@ pub(super) fn handle(
         let partitions = topic.partition_indexes.iter().enumerate();
         let partitions = partitions.map(|(index, partition)| {
             if let Ok(id) = id {
-                requested.push(((place, index), TopicIdPartition::new(id, *partition)));
+                requested.push(((position, index), TopicIdPartition::new(id, *partition)));
             }
             PartitionResponse {
                 partition_index: *partition,
@@ -53,13 +53,13 @@ pub(super) fn handle(
     if requested.is_empty() {
         return caller.respond(&response);
     }
-    let gather = Arc::new(ResponseCollector {
+    let collector = Arc::new(ResponseCollector {
         to: caller.to,
-        open: Mutex::new((requested.len(), response)),
+        state: Mutex::new((requested.len(), response)),
     });
-    for (place, id) in requested {
-        let gather = gather.clone();
-        let callback = Box::new(move |result, out: &mut Outbox| gather.on_result(place, result, out));
+    for (position, id) in requested {
+        let collector = collector.clone();
+        let callback = Box::new(move |result, out: &mut Outbox| collector.on_result(position, result, out));
         broker.shares.backlog(group, id, callback, caller.now, out);
     }
     Reply::Parked
@@ -69,7 +69,7 @@ pub(super) fn handle(
 struct ResponseCollector {
     to: ReplyTo,
     /// The number of outstanding partitions, and the response so far.
-    open: Mutex<(usize, DescribeProducersResponse)>,
+    state: Mutex<(usize, DescribeProducersResponse)>,
 }
 
 impl ResponseCollector {
@@ -79,24 +79,24 @@ impl ResponseCollector {
         result: Result<BacklogCounts, ErrorCode>,
         out: &mut Outbox,
     ) {
-        let mut open = self.open.lock().expect("no panic while held");
-        let (missing, response) = &mut *open;
-        let its = &mut response.topics[topic].partitions[partition];
+        let mut state = self.state.lock().expect("no panic while held");
+        let (outstanding, response) = &mut *state;
+        let entry = &mut response.topics[topic].partitions[partition];
         match result {
-            Ok(result) => its.share_backlog = result.iter().map(records).collect(),
-            Err(code) => its.error_code = code.code(),
+            Ok(result) => entry.share_backlog = result.iter().map(share_records).collect(),
+            Err(code) => entry.error_code = code.code(),
         }
-        *missing -= 1;
-        if *missing == 0 {
+        *outstanding -= 1;
+        if *outstanding == 0 {
             out.reply(self.to, response);
         }
     }
 }
 
-fn records(dated: &DatedCount) -> ShareRecords {
+fn share_records(backlog: &DatedCount) -> ShareRecords {
     ShareRecords {
-        records: dated.tally.records,
-        first_offset: dated.tally.first.unwrap_or(-1),
-        first_timestamp: dated.first_made.map_or(-1, |made| made.0),
+        records: backlog.count.records,
+        first_offset: backlog.count.first.unwrap_or(-1),
+        first_timestamp: backlog.first_timestamp.map_or(-1, |timestamp| timestamp.0),
     }
 }

@@ -14,7 +14,7 @@ use milena_protocol::share_fetch_response::{
 use milena_protocol::{Records, ShareFetchRequest, ShareFetchResponse};
 
 use super::share_acknowledge::{
-    Batch, check_caller, current_leader, invalid_batches, right_on_topics,
+    Batch, check_caller, current_leader, validate_batches, authorize_partitions,
 };
 use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::events::reply::ReplyTo;
@@ -24,7 +24,7 @@ use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
 use crate::view::quotas::{Kind, ClientQuota};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -37,11 +37,11 @@ pub(super) fn handle(
     let checked = check_caller(broker, caller, &request.group_id, &request.member_id);
     let member = match checked {
         Ok(member) => member,
-        Err((code, reason)) => return refuse(caller, code, reason),
+        Err((code, reason)) => return reject(caller, code, reason),
     };
-    if request.is_renew_ack && wants_records(&request) {
+    if request.is_renew_ack && requests_records(&request) {
         let reason = "A request that renews locks must not fetch records.";
-        return refuse(caller, ErrorCode::InvalidRequest, Some(reason));
+        return reject(caller, ErrorCode::InvalidRequest, Some(reason));
     }
     let has_acknowledgements = |topic: &FetchTopic| {
         let mut partitions = topic.partitions.iter();
@@ -50,25 +50,25 @@ pub(super) fn handle(
     let acknowledges = request.topics.iter().any(has_acknowledgements);
     if acknowledges && request.share_session_epoch == FIRST_EPOCH {
         let reason = "A request that opens a session must not contain acknowledgements.";
-        return refuse(caller, ErrorCode::InvalidRequest, Some(reason));
+        return reject(caller, ErrorCode::InvalidRequest, Some(reason));
     }
     let change = Change {
         epoch: request.share_session_epoch,
-        add: &added(&request),
-        forget: &forgotten(&request),
+        add: &added_partitions(&request),
+        remove: &forgotten_partitions(&request),
         connection: caller.to.connection,
     };
     let partitions = match broker.shares.sessions.fetch(&member, &change) {
         Ok(partitions) => partitions,
         Err(code @ ErrorCode::ShareSessionLimitReached) => {
-            let until = caller.now.mono + wait(&request);
-            let reply = refuse(caller, code, None);
-            broker.waiting.hold_back(caller.to, reply, until, out);
+            let until = caller.now.mono + max_wait(&request);
+            let reply = reject(caller, code, None);
+            broker.waiting.delay_reply(caller.to, reply, until, out);
             return Reply::Parked;
         }
-        Err(code) => return refuse(caller, code, None),
+        Err(code) => return reject(caller, code, None),
     };
-    let fetch = Fetch::of(broker, caller, &request, member, partitions);
+    let fetch = Fetch::new(broker, caller, &request, member, partitions);
     if !acknowledges {
         fetch.begin(Vec::new(), caller.now, out);
         return Reply::Parked;
@@ -86,15 +86,15 @@ pub(super) fn handle(
             (id, batches.collect())
         })
     });
-    let (acks, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
+    let (acks, errors) = validate_batches(caller, broker, batches.collect(), request.is_renew_ack);
     let member = fetch.member.clone();
     let callback = Box::new(move |results, now, out: &mut Outbox| fetch.begin(results, now, out));
     let shares = &broker.shares;
-    shares.acknowledge(&member, acks, known, callback, caller.now, out);
+    shares.acknowledge(&member, acks, errors, callback, caller.now, out);
     Reply::Parked
 }
 
-fn wants_records(request: &ShareFetchRequest) -> bool {
+fn requests_records(request: &ShareFetchRequest) -> bool {
     let limits = [
         request.max_bytes,
         request.min_bytes,
@@ -104,11 +104,11 @@ fn wants_records(request: &ShareFetchRequest) -> bool {
     limits.iter().any(|number| *number != 0)
 }
 
-fn wait(request: &ShareFetchRequest) -> Duration {
+fn max_wait(request: &ShareFetchRequest) -> Duration {
     Duration::from_millis(request.max_wait_ms.max(0) as u64)
 }
 
-fn refuse(caller: &Caller, code: ErrorCode, reason: Option<&'static str>) -> Reply {
+fn reject(caller: &Caller, code: ErrorCode, reason: Option<&'static str>) -> Reply {
     caller.respond(&ShareFetchResponse {
         error_code: code.code(),
         error_message: reason.map(Into::into),
@@ -116,7 +116,7 @@ fn refuse(caller: &Caller, code: ErrorCode, reason: Option<&'static str>) -> Rep
     })
 }
 
-fn added(request: &ShareFetchRequest) -> Vec<TopicIdPartition> {
+fn added_partitions(request: &ShareFetchRequest) -> Vec<TopicIdPartition> {
     let all = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|p| TopicIdPartition::new(topic.topic_id, p.partition_index))
@@ -124,7 +124,7 @@ fn added(request: &ShareFetchRequest) -> Vec<TopicIdPartition> {
     all.collect()
 }
 
-fn forgotten(request: &ShareFetchRequest) -> Vec<TopicIdPartition> {
+fn forgotten_partitions(request: &ShareFetchRequest) -> Vec<TopicIdPartition> {
     let all = request.forgotten_topics_data.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|index| TopicIdPartition::new(topic.topic_id, *index))
@@ -139,30 +139,30 @@ struct Fetch {
     listener: usize,
     member: Member,
     partitions: Vec<TopicIdPartition>,
-    refused: PartitionErrors,
+    errors: PartitionErrors,
     parameters: ShareFetchParameters,
     /// The member's quota, if it has one.
-    share: Option<ClientQuota>,
+    quota: Option<ClientQuota>,
     /// Whether this request closes the session.
     is_last: bool,
 }
 
 impl Fetch {
-    fn of(
+    fn new(
         broker: &Broker,
         caller: &Caller,
         request: &ShareFetchRequest,
         member: Member,
         partitions: Vec<TopicIdPartition>,
     ) -> Fetch {
-        let (partitions, refused) = right_on_topics(caller, broker, partitions);
-        let share = broker.view.quotas.share(Kind::Fetched, caller);
-        let all_windows = share
+        let (partitions, errors) = authorize_partitions(caller, broker, partitions);
+        let quota = broker.view.quotas.find(Kind::Fetched, caller);
+        let quota_bytes_max = quota
             .as_ref()
             .map(|s| broker.view.quotas.fetch_bytes_max(s));
         let max_bytes = (request.max_bytes.max(0) as usize)
             .min(broker.view.settings.fetch_bytes_max)
-            .min(all_windows.unwrap_or(usize::MAX));
+            .min(quota_bytes_max.unwrap_or(usize::MAX));
         let parameters = ShareFetchParameters {
             caller: caller.for_parking(),
             member: member.id.clone(),
@@ -172,7 +172,7 @@ impl Fetch {
             is_strict: request.share_acquire_mode == 1,
             min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
             max_bytes,
-            deadline: caller.now.mono + wait(request),
+            deadline: caller.now.mono + max_wait(request),
         };
         Fetch {
             broker: broker.clone(),
@@ -180,9 +180,9 @@ impl Fetch {
             listener: caller.listener,
             member,
             partitions,
-            refused,
+            errors,
             parameters,
-            share,
+            quota,
             is_last: request.share_session_epoch == FINAL_EPOCH,
         }
     }
@@ -194,9 +194,9 @@ impl Fetch {
             listener,
             member,
             partitions,
-            refused,
+            errors,
             parameters,
-            share,
+            quota,
             is_last,
         } = self;
         if is_last {
@@ -208,15 +208,15 @@ impl Fetch {
         let is_idle = parameters.records_max <= 0
             || parameters.max_bytes == 0
             || partitions.is_empty()
-            || !shares.sessions.is_there(&member, connection);
+            || !shares.sessions.is_connected(&member, connection);
         let quotas = &broker.view.quotas;
         // A throttled member acquires nothing, because acquired records would not be delivered.
-        let pause = share
+        let throttle_ms = quota
             .as_ref()
-            .and_then(|share| quotas.fetch(share, 0, now.mono).err());
-        let pause = pause.into_iter().chain([to.throttle_time_ms]).max();
+            .and_then(|quota| quotas.record_fetch(quota, 0, now.mono).err());
+        let throttle_ms = throttle_ms.into_iter().chain([to.throttle_time_ms]).max();
         let to = ReplyTo {
-            throttle_time_ms: pause.unwrap_or_default(),
+            throttle_time_ms: throttle_ms.unwrap_or_default(),
             ..to
         };
         let group = member.group.clone();
@@ -225,8 +225,8 @@ impl Fetch {
             to,
             listener,
             results,
-            refused,
-            share,
+            errors,
+            quota,
             lock_ms: shares.rules(&group).lock_ms(),
         };
         if is_idle || to.throttle_time_ms > 0 {
@@ -247,31 +247,31 @@ struct Responder {
     to: ReplyTo,
     listener: usize,
     results: PartitionErrors,
-    refused: PartitionErrors,
-    share: Option<ClientQuota>,
+    errors: PartitionErrors,
+    quota: Option<ClientQuota>,
     lock_ms: i32,
 }
 
 impl Responder {
     fn send(self, found: ShareFetchResult, now: Now, out: &mut Outbox) {
         let mut to = self.to;
-        if let Some(share) = &self.share {
-            let counted = self
+        if let Some(quota) = &self.quota {
+            let throttle = self
                 .broker
                 .view
                 .quotas
-                .fetch(share, found.bytes(), now.mono);
-            let (Ok(ms) | Err(ms)) = counted;
+                .record_fetch(quota, found.bytes(), now.mono);
+            let (Ok(ms) | Err(ms)) = throttle;
             to.throttle_time_ms = to.throttle_time_ms.max(ms);
         }
         let mut response = ShareFetchResponse {
             acquisition_lock_timeout_ms: self.lock_ms,
             ..ShareFetchResponse::default()
         };
-        let (mut slices, mut places) = (Vec::new(), Positions::default());
-        for got in found.got {
-            let data = places.partition(&mut response, got.id);
-            let records = got.acquired.iter().map(|acquired| AcquiredRecords {
+        let (mut slices, mut positions) = (Vec::new(), Positions::default());
+        for fetched in found.slices {
+            let data = positions.partition(&mut response, fetched.id);
+            let records = fetched.acquired.iter().map(|acquired| AcquiredRecords {
                 first_offset: acquired.first,
                 last_offset: acquired.last,
                 delivery_count: acquired.deliveries,
@@ -279,14 +279,14 @@ impl Responder {
             data.acquired_records = records.collect();
             data.records = Records::External {
                 id: slices.len() as u64,
-                length: got.slice.length,
+                length: fetched.slice.length,
             };
-            slices.push(got.slice);
+            slices.push(fetched.slice);
         }
-        for (id, code) in self.refused.iter().chain(&found.refused) {
+        for (id, code) in self.errors.iter().chain(&found.errors) {
             let (leader, endpoint) = current_leader(&self.broker.view, self.listener, *id, *code);
             if let Some((id, host, port, rack)) = endpoint {
-                let known = response
+                let is_listed = response
                     .node_endpoints
                     .iter()
                     .any(|node| node.node_id == id);
@@ -296,9 +296,9 @@ impl Responder {
                     port,
                     rack,
                 };
-                response.node_endpoints.extend((!known).then_some(node));
+                response.node_endpoints.extend((!is_listed).then_some(node));
             }
-            let data = places.partition(&mut response, *id);
+            let data = positions.partition(&mut response, *id);
             data.error_code = code.code();
             if let Some((leader_id, leader_epoch)) = leader {
                 data.current_leader = LeaderIdAndEpoch {
@@ -308,7 +308,7 @@ impl Responder {
             }
         }
         for (id, code) in &self.results {
-            places.partition(&mut response, *id).acknowledge_error_code = code.code();
+            positions.partition(&mut response, *id).acknowledge_error_code = code.code();
         }
         out.replies.push((to, to.respond(&response, slices)));
     }

@@ -8,7 +8,7 @@ use super::group_acls::{GroupDescription, UNAUTHORIZED_TOPICS_MESSAGE, authorize
 use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -23,8 +23,8 @@ pub(super) fn handle(
         caller,
         with_operations,
         &mut request,
-        |q| &mut q.group_ids,
-        |a| &mut a.groups,
+        |request| &mut request.group_ids,
+        |response| &mut response.groups,
     );
     to_coordinator(Action::Groups, caller, request, filters, out)
 }

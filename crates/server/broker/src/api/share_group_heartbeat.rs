@@ -4,13 +4,13 @@ use std::sync::Once;
 
 use milena_protocol::ShareGroupHeartbeatRequest;
 
-use super::kept_back::warn_if_disabled;
+use super::disabled_protocols::warn_if_disabled;
 use super::{
     ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -22,12 +22,12 @@ pub(super) fn handle(
     request: ShareGroupHeartbeatRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        return caller.reject(&request, code);
     }
     let mut topics = request.subscribed_topic_names.iter().flatten();
-    if let Err(code) = topics.try_for_each(|topic| caller.need_describe(topic)) {
-        return caller.refuse(&request, code);
+    if let Err(code) = topics.try_for_each(|topic| caller.authorize_describe(topic)) {
+        return caller.reject(&request, code);
     }
     warn_if_disabled(broker, &WARNED, "a share group", &request.group_id);
     to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)

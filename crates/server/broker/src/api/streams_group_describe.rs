@@ -8,7 +8,7 @@ use super::group_acls::{GroupDescription, authorize_describe};
 use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -23,8 +23,8 @@ pub(super) fn handle(
         caller,
         with_operations,
         &mut request,
-        |q| &mut q.group_ids,
-        |a| &mut a.groups,
+        |request| &mut request.group_ids,
+        |response| &mut response.groups,
     );
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
@@ -35,7 +35,7 @@ impl GroupDescription for DescribedGroup {
     }
 
     fn topics(&self) -> impl Iterator<Item = &Str> {
-        let subtopologies = self.topology.iter().flat_map(|of| &of.subtopologies);
+        let subtopologies = self.topology.iter().flat_map(|topology| &topology.subtopologies);
         subtopologies.flatten().flat_map(topics)
     }
 
@@ -50,9 +50,9 @@ impl GroupDescription for DescribedGroup {
     }
 }
 
-fn topics(of: &Subtopology) -> impl Iterator<Item = &Str> {
-    let infos = of.repartition_source_topics.iter();
-    let infos = infos.chain(&of.state_changelog_topics);
-    let names = of.source_topics.iter().chain(&of.repartition_sink_topics);
+fn topics(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
+    let infos = subtopology.repartition_source_topics.iter();
+    let infos = infos.chain(&subtopology.state_changelog_topics);
+    let names = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
     names.chain(infos.map(|topic| &topic.name))
 }

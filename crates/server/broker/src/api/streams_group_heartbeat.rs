@@ -11,17 +11,17 @@ use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::streams_group_heartbeat_request::Topology;
 use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
-use super::create_topics::{creation_right, make_for};
-use super::kept_back::warn_if_disabled;
+use super::create_topics::{authorize_creation, auto_create};
+use super::disabled_protocols::warn_if_disabled;
 use super::{
     ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 use crate::events::controller_call::ControllerCallback;
-use crate::view::auto_create::creation_of;
+use crate::view::auto_create::creation_request_for;
 use crate::view::{View, topics};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -38,22 +38,22 @@ pub(super) fn handle(
     request: StreamsGroupHeartbeatRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.refuse(&request, code);
+    if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        return caller.reject(&request, code);
     }
     if let Some(topology) = &request.topology
         && let Err((code, reason)) = check(caller, topology)
     {
         return caller.respond(&StreamsGroupHeartbeatResponse {
             error_message: reason.map(Str::from),
-            ..request.refusal(code)
+            ..request.error_response(code)
         });
     }
     warn_if_disabled(broker, &WARNED, "a streams group", &request.group_id);
     let mut filters = ResponseFilters::default();
     let (view, client) = (broker.view.clone(), caller.clone());
     filters.add_with(move |heartbeat: &mut StreamsHeartbeatResult, out| {
-        make_missing(&view, &client, heartbeat, out);
+        create_missing_topics(&view, &client, heartbeat, out);
     });
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
@@ -61,10 +61,10 @@ pub(super) fn handle(
 /// Checks that the topology names only valid, non-internal topics that the client may describe.
 fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<String>)> {
     let names = || {
-        topology.subtopologies.iter().flat_map(|of| {
-            let infos = of.repartition_source_topics.iter();
-            let infos = infos.chain(&of.state_changelog_topics);
-            let names = of.source_topics.iter().chain(&of.repartition_sink_topics);
+        topology.subtopologies.iter().flat_map(|subtopology| {
+            let infos = subtopology.repartition_source_topics.iter();
+            let infos = infos.chain(&subtopology.state_changelog_topics);
+            let names = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
             names.chain(infos.map(|topic| &topic.name))
         })
     };
@@ -75,35 +75,35 @@ fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<
         ));
     }
     if let Some(name) = names().find(|name| !topics::is_legal(name)) {
-        return invalid(topics::illegal(name));
+        return invalid(topics::illegal_name_message(name));
     }
-    let allowed = names().try_for_each(|name| caller.need_describe(name));
+    let allowed = names().try_for_each(|name| caller.authorize_describe(name));
     allowed.map_err(|code| (code, None))
 }
 
 /// Requests the missing internal topics from the controller, and reports creation failures to the member.
-fn make_missing(
+fn create_missing_topics(
     view: &Arc<View>,
     caller: &Caller,
     heartbeat: &mut StreamsHeartbeatResult,
     out: &mut Outbox,
 ) {
-    let missing = std::mem::take(&mut heartbeat.missing);
+    let missing = std::mem::take(&mut heartbeat.missing_topics);
     if missing.is_empty() {
         return;
     }
-    let refused = missing.iter().map(|topic| &topic.name);
-    let refused = refused.filter(|name| creation_right(caller, name).is_err());
-    let refused: Vec<&str> = refused.map(Str::as_str).collect();
-    if !refused.is_empty() {
-        let names = refused.join(", ");
+    let denied = missing.iter().map(|topic| &topic.name);
+    let denied = denied.filter(|name| authorize_creation(caller, name).is_err());
+    let denied: Vec<&str> = denied.map(Str::as_str).collect();
+    if !denied.is_empty() {
+        let names = denied.join(", ");
         return add_detail(
             heartbeat,
             &format!("Unauthorized to CREATE on topics {names}."),
         );
     }
     let refusal = |topic: &CreatableTopic| {
-        let reason = view.creations.refusal(&topic.name)?;
+        let reason = view.creations.error(&topic.name)?;
         Some(format!("{} ({reason})", topic.name))
     };
     let errors: Vec<String> = missing.iter().filter_map(refusal).collect();
@@ -112,11 +112,11 @@ fn make_missing(
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let shown = errors[..errors.len().min(REPORTED_ERRORS_MAX)].join(", ");
-        add_detail(heartbeat, &format!("Creation failed: {shown}{more}."));
+        let listed = errors[..errors.len().min(REPORTED_ERRORS_MAX)].join(", ");
+        add_detail(heartbeat, &format!("Creation failed: {listed}{more}."));
     }
-    if let Some(request) = creation_of(view, missing, caller.now) {
-        make_for(view, caller, request, Arc::new(RecordCreationResults(view.clone())), out);
+    if let Some(request) = creation_request_for(view, missing, caller.now) {
+        auto_create(view, caller, request, Arc::new(RecordCreationResults(view.clone())), out);
     }
 }
 
@@ -141,15 +141,15 @@ impl ControllerCallback for RecordCreationResults {
         let ControllerResponse::CreateTopics(body) = response else {
             return;
         };
-        let passes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
+        let success_codes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
         for topic in &body.topics {
-            if passes.contains(&topic.error_code) {
-                self.0.creations.allow(&topic.name);
+            if success_codes.contains(&topic.error_code) {
+                self.0.creations.clear_error(&topic.name);
                 continue;
             }
-            let named = ErrorCode::from_code(topic.error_code).map_or("UNKNOWN", ErrorCode::name);
-            let reason = topic.error_message.as_deref().unwrap_or(named);
-            if self.0.creations.refuse(&topic.name, reason) {
+            let code_name = ErrorCode::from_code(topic.error_code).map_or("UNKNOWN", ErrorCode::name);
+            let reason = topic.error_message.as_deref().unwrap_or(code_name);
+            if self.0.creations.record_error(&topic.name, reason) {
                 tracing::warn!(topic = %topic.name, "failed to create an internal topic of a streams application: {reason}");
             }
         }

@@ -7,7 +7,7 @@ use super::{
 };
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -17,8 +17,8 @@ pub(super) fn handle(
     request: StreamsGroupTopologyDescriptionUpdateRequest,
     out: &mut Outbox,
 ) -> Reply {
-    match caller.need(Operation::Read, Resource::Group(&request.group_id)) {
+    match caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
         Ok(()) => to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out),
-        Err(code) => caller.refuse(&request, code),
+        Err(code) => caller.reject(&request, code),
     }
 }

@@ -8,16 +8,16 @@ use milena_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use milena_protocol::{ErrorResponse, TxnOffsetCommitRequest};
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
-use super::ways::client_request;
+use super::routing::client_request;
 use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
-use super::{refuse_some, topic_right};
+use super::{remove_unauthorized, authorize_topic};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
 use crate::events::verification::{AwaitsVerification, VerificationRequest, TxnSupport, VerificationResults};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -28,28 +28,28 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let id = Resource::TransactionalId(&request.transactional_id);
-    let right = caller.need(Operation::Write, id);
+    let authorized = caller.authorize(Operation::Write, id);
     let group = Resource::Group(&request.group_id);
-    if let Err(code) = right.and_then(|()| caller.need(Operation::Read, group)) {
-        return caller.refuse(&request, code);
+    if let Err(code) = authorized.and_then(|()| caller.authorize(Operation::Read, group)) {
+        return caller.reject(&request, code);
     }
     let mut filters = ResponseFilters::default();
-    refuse_some(
+    remove_unauthorized(
         caller,
         &mut request,
-        |q| &mut q.topics,
-        |a| &mut a.topics,
+        |request| &mut request.topics,
+        |response| &mut response.topics,
         |topic| {
-            let named = (&topic.name, topic.topic_id);
-            topic_right(caller, &broker.view, Operation::Read, named)
+            let name_or_id = (&topic.name, topic.topic_id);
+            authorize_topic(caller, &broker.view, Operation::Read, name_or_id)
         },
         &mut filters,
     );
-    let support = TxnSupport::of_offset_commit(caller.version());
+    let support = TxnSupport::for_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
     let verifies = broker.view.verifies(support);
     let verification = if verifies {
-        begin(broker, &request, index)
+        begin_verification(broker, &request, index)
     } else {
         // The group coordinator rejects a partition that is not hosted here.
         Ok(Verification::NotNeeded)
@@ -67,7 +67,7 @@ pub(super) fn handle(
             producer_epoch,
             partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
             support,
-            held: Box::new(HeldCommit { commit, guard }),
+            waiter: Box::new(HeldCommit { commit, guard }),
         }))),
         Ok(Verification::NotNeeded) | Err(_) => out.post(GroupsEvent::TxnOffsetCommit {
             commit,
@@ -81,7 +81,7 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-fn begin(
+fn begin_verification(
     broker: &Broker,
     request: &TxnOffsetCommitRequest,
     index: i32,
@@ -103,9 +103,9 @@ struct HeldCommit {
 }
 
 impl AwaitsVerification for HeldCommit {
-    fn go_on(self: Box<Self>, verdicts: VerificationResults, out: &mut Outbox) {
+    fn resume(self: Box<Self>, results: VerificationResults, out: &mut Outbox) {
         let HeldCommit { commit, guard } = *self;
-        let error = match verdicts.into_values().find(|error| !error.is_none()) {
+        let error = match results.into_values().find(|error| !error.is_none()) {
             None => {
                 let txn_check = TransactionCheck::Verified(guard);
                 return out.post(GroupsEvent::TxnOffsetCommit { commit, txn_check });
@@ -114,7 +114,7 @@ impl AwaitsVerification for HeldCommit {
             Some(ErrorCode::NetworkException) => ErrorCode::CoordinatorLoadInProgress,
             Some(error) => error,
         };
-        let mut response = commit.request.refusal(error);
+        let mut response = commit.request.error_response(error);
         commit.filters.apply(&mut response, out);
         out.reply(commit.caller.to, &response);
     }

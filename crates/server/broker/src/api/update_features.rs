@@ -7,7 +7,7 @@ use milena_protocol::{Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource, to_controller};
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Both,
+    served_on: ServedOn::Both,
     quick: false,
 };
 
@@ -25,8 +25,8 @@ pub(super) fn handle(
     request: UpdateFeaturesRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let may = caller.need(Operation::Alter, Resource::Cluster).is_ok();
-    if let (true, Some(feature)) = (may, kept_back(broker, &request)) {
+    let is_authorized = caller.authorize(Operation::Alter, Resource::Cluster).is_ok();
+    if let (true, Some(feature)) = (is_authorized, blocked_feature(broker, &request)) {
         let reason = format!(
             "{feature} must stay 0 until the migration from ZooKeeper is finalized: run kafka-cluster.sh \
              finalize-migration"
@@ -42,7 +42,7 @@ pub(super) fn handle(
 }
 
 /// The first requested feature that is blocked until the migration is finalized.
-fn kept_back<'a>(broker: &Broker, request: &'a UpdateFeaturesRequest) -> Option<&'a str> {
+fn blocked_feature<'a>(broker: &Broker, request: &'a UpdateFeaturesRequest) -> Option<&'a str> {
     if !broker.view.image().configs.is_migration_unfinished() {
         return None;
     }

@@ -17,7 +17,7 @@ use crate::events::coordinators::{Deferred, MarkerCallback};
 use crate::events::reply::ReplyTo;
 
 pub(super) const API: Api = Api {
-    on: ServedOn::Brokers,
+    served_on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -28,23 +28,23 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     if !caller.may(Operation::ClusterAction, Resource::Cluster)
-        && let Err(code) = caller.need(Operation::Alter, Resource::Cluster)
+        && let Err(code) = caller.authorize(Operation::Alter, Resource::Cluster)
     {
-        return caller.refuse(&request, code);
+        return caller.reject(&request, code);
     }
     let ids = request.markers.iter().map(|m| m.producer_id).collect();
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
-    let missing: usize = topics.map(|topic| topic.partition_indexes.len()).sum();
-    if missing == 0 {
+    let outstanding: usize = topics.map(|topic| topic.partition_indexes.len()).sum();
+    if outstanding == 0 {
         return caller.respond(&WriteTxnMarkersResponse::default());
     }
-    let gather = Arc::new(ResponseCollector::new(caller.to, ids, missing));
+    let collector = Arc::new(ResponseCollector::new(caller.to, ids, outstanding));
     for (index, entry) in request.markers.iter().enumerate() {
         let marker = marker(entry);
         for topic in &entry.topics {
             for &partition in &topic.partition_indexes {
                 let requester = Box::new(MarkerPosition {
-                    gather: gather.clone(),
+                    collector: collector.clone(),
                     marker: index,
                     topic: topic.name.clone(),
                     partition,
@@ -55,7 +55,7 @@ pub(super) fn handle(
                     marker,
                     requester,
                 });
-                append.carry_out(caller.now, out);
+                append.execute(caller.now, out);
             }
         }
     }
@@ -77,7 +77,7 @@ fn marker(entry: &WritableTxnMarker) -> Marker {
 /// A partition's position in the response.
 #[derive(Debug)]
 struct MarkerPosition {
-    gather: Arc<ResponseCollector>,
+    collector: Arc<ResponseCollector>,
     marker: usize,
     topic: Str,
     partition: i32,
@@ -86,7 +86,7 @@ struct MarkerPosition {
 impl MarkerCallback for MarkerPosition {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         let (topic, partition) = (&self.topic, self.partition);
-        self.gather.put(self.marker, topic, partition, error, out);
+        self.collector.on_result(self.marker, topic, partition, error, out);
     }
 }
 
@@ -101,13 +101,13 @@ struct ResponseCollector {
 struct CollectorState {
     response: WriteTxnMarkersResponse,
     /// The index of each topic within its marker.
-    places: BTreeMap<(usize, Str), usize>,
-    missing: usize,
+    positions: BTreeMap<(usize, Str), usize>,
+    outstanding: usize,
 }
 
 impl ResponseCollector {
-    /// `missing` is the number of partition results to wait for.
-    fn new(to: ReplyTo, producer_ids: Vec<i64>, missing: usize) -> ResponseCollector {
+    /// `outstanding` is the number of partition results to wait for.
+    fn new(to: ReplyTo, producer_ids: Vec<i64>, outstanding: usize) -> ResponseCollector {
         let markers = producer_ids
             .into_iter()
             .map(|producer_id| WritableTxnMarkerResult {
@@ -121,34 +121,34 @@ impl ResponseCollector {
             to,
             state: Mutex::new(CollectorState {
                 response,
-                places: BTreeMap::new(),
-                missing,
+                positions: BTreeMap::new(),
+                outstanding,
             }),
         }
     }
 
-    fn put(&self, marker: usize, topic: &Str, partition: i32, error: ErrorCode, out: &mut Outbox) {
+    fn on_result(&self, marker: usize, topic: &Str, partition: i32, error: ErrorCode, out: &mut Outbox) {
         let mut state = self.state.lock().expect("no panic while held");
         let CollectorState {
             response,
-            places,
-            missing,
+            positions,
+            outstanding,
         } = &mut *state;
         let result = WritableTxnMarkerPartitionResult {
             partition_index: partition,
             error_code: error.code(),
         };
         let topics = &mut response.markers[marker].topics;
-        let place = places.entry((marker, topic.clone())).or_insert_with(|| {
+        let position = positions.entry((marker, topic.clone())).or_insert_with(|| {
             topics.push(WritableTxnMarkerTopicResult {
                 name: topic.clone(),
                 partitions: Vec::new(),
             });
             topics.len() - 1
         });
-        topics[*place].partitions.push(result);
-        *missing -= 1;
-        if *missing == 0 {
+        topics[*position].partitions.push(result);
+        *outstanding -= 1;
+        if *outstanding == 0 {
             out.reply(self.to, response);
         }
     }

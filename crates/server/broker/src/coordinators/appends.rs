@@ -21,7 +21,7 @@ pub(crate) struct CoordinatorAppend {
     /// The leader epoch. If it has changed, the shard was reloaded without these records.
     pub epoch: Epoch,
     /// Identifies the append in its result.
-    pub number: u64,
+    pub sequence: u64,
     pub batch: ValidBatch,
     pub origin: AppendOrigin,
     pub txn_check: TransactionCheck,
@@ -29,8 +29,8 @@ pub(crate) struct CoordinatorAppend {
 
 impl fmt::Debug for CoordinatorAppend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (topic, shard, number) = (self.topic, self.shard, self.number);
-        write!(f, "{number}: {:?} for {topic}-{shard}", self.batch)
+        let (topic, shard, sequence) = (self.topic, self.shard, self.sequence);
+        write!(f, "{sequence}: {:?} for {topic}-{shard}", self.batch)
     }
 }
 
@@ -39,11 +39,11 @@ impl Deferred for CoordinatorAppend {
         self.broker.partitions.dir_of(self.topic, self.shard)
     }
 
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let (topic, shard, number) = (self.topic, self.shard, self.number);
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
+        let (topic, shard, sequence) = (self.topic, self.shard, self.sequence);
         let appended = LogEvent::Appended {
             shard,
-            number,
+            sequence,
             result: self.append(now, out),
         };
         out.actions.extend(topics::coordinator_action(topic, appended));
@@ -64,12 +64,12 @@ impl CoordinatorAppend {
             return Err(ErrorCode::RecordListTooLarge);
         }
         let partition = &hosted.partition;
-        let begun = partitions.begin_in(&hosted);
+        let io_guard = partitions.begin_io(&hosted);
         let appended =
             partition.append_in_epoch(self.epoch, self.batch, self.origin, self.txn_check, now);
-        drop(begun);
+        drop(io_guard);
         let appended = waiting
-            .appended(&hosted, appended, out)
+            .on_appended(&hosted, appended, out)
             .map_err(|(code, _)| code)?;
         Ok(appended.first)
     }

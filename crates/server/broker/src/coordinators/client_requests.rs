@@ -10,8 +10,8 @@ use crate::events::coordinators::{RespondTo, DispatcherOf, Kind, CoordinatorRequ
 
 impl<K: Kind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
-        let to = self.caller.to;
-        dispatch_request::<K, R>(*self, |filters| RespondTo::Client(to, filters), dispatcher, now);
+        let destination = self.caller.to;
+        dispatch_request::<K, R>(*self, |filters| RespondTo::Client(destination, filters), dispatcher, now);
     }
 
     fn is_quick(&self) -> bool {
@@ -23,10 +23,10 @@ impl<K: Kind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
     }
 }
 
-/// `to` holds the destination of the response and the changes to apply to it.
+/// `destination` holds the destination of the response and the changes to apply to it.
 pub(crate) fn dispatch_request<K: Kind, R: Request<K::Shard>>(
     request: ClientRequest<R>,
-    to: impl FnOnce(ResponseFilters) -> RespondTo<K::Requester>,
+    destination: impl FnOnce(ResponseFilters) -> RespondTo<K::Requester>,
     dispatcher: &mut DispatcherOf<K>,
     now: Now,
 ) {
@@ -40,5 +40,5 @@ pub(crate) fn dispatch_request<K: Kind, R: Request<K::Shard>>(
             None => None,
         },
     };
-    request.request.dispatch(dispatcher, to(request.filters), context, now);
+    request.request.dispatch(dispatcher, destination(request.filters), context, now);
 }

@@ -29,8 +29,8 @@ pub(crate) struct CoordinatorLog {
     load_bytes: u32,
     codec: Codec,
     /// The number of each shard's pending append.
-    under_way: BTreeMap<i32, u64>,
-    last: u64,
+    pending_appends: BTreeMap<i32, u64>,
+    last_sequence: u64,
 }
 
 impl CoordinatorLog {
@@ -45,8 +45,8 @@ impl CoordinatorLog {
             topic,
             load_bytes,
             codec,
-            under_way: BTreeMap::new(),
-            last: 0,
+            pending_appends: BTreeMap::new(),
+            last_sequence: 0,
         }
     }
 
@@ -109,14 +109,14 @@ impl CoordinatorLog {
             }
         };
         let batch = built.map_err(|_| ErrorCode::RecordListTooLarge)?;
-        self.last += 1;
-        self.under_way.insert(shard, self.last);
+        self.last_sequence += 1;
+        self.pending_appends.insert(shard, self.last_sequence);
         out.actions.push(Action::Deferred(Box::new(CoordinatorAppend {
             broker: self.broker.clone(),
             topic: self.topic,
             shard,
             epoch,
-            number: self.last,
+            sequence: self.last_sequence,
             batch,
             origin,
             txn_check,
@@ -124,43 +124,43 @@ impl CoordinatorLog {
         Ok(())
     }
 
-    pub(crate) fn awaits(&self, shard: i32) -> bool {
-        self.under_way.contains_key(&shard)
+    pub(crate) fn has_pending_append(&self, shard: i32) -> bool {
+        self.pending_appends.contains_key(&shard)
     }
 
     /// Whether this result belongs to the shard's latest append. A stale result can arrive after the shard was
     /// reloaded.
-    pub(crate) fn is_awaited(&mut self, shard: i32, number: u64) -> bool {
-        let awaited = self.under_way.get(&shard) == Some(&number);
-        if awaited {
-            self.under_way.remove(&shard);
+    pub(crate) fn complete_append(&mut self, shard: i32, sequence: u64) -> bool {
+        let is_pending = self.pending_appends.get(&shard) == Some(&sequence);
+        if is_pending {
+            self.pending_appends.remove(&shard);
         } else {
             reached("a coordinator's append ended after its partition was read anew");
         }
-        awaited
+        is_pending
     }
 
-    /// Reads a whole partition and passes it to `take` as [`Event::Records`], followed by the event that completes the
-    /// load. The outcome is logged, with `what` describing the contents.
+    /// Reads a whole partition and passes it to `deliver` as [`Event::Records`], followed by the event that completes the
+    /// load. The outcome is logged, with `contents` describing the contents.
     pub(crate) fn load(
         &mut self,
-        what: &str,
+        contents: &str,
         shard: i32,
         epoch: Epoch,
-        mut take: impl FnMut(Event),
+        mut deliver: impl FnMut(Event),
     ) {
-        self.under_way.remove(&shard);
-        let result = self.load_records(shard, epoch, &mut take);
+        self.pending_appends.remove(&shard);
+        let result = self.load_records(shard, epoch, &mut deliver);
         match &result {
             Err(_) if self.is_superseded(shard, epoch) => return,
             Ok((_, 0)) => {}
-            Ok((_, records)) => info!(partition = shard, records, "loaded {what}"),
+            Ok((_, records)) => info!(partition = shard, records, "loaded {contents}"),
             Err(reason) => warn!(
                 partition = shard,
-                "failed to load {what} from a partition: {reason}"
+                "failed to load {contents} from a partition: {reason}"
             ),
         }
-        take(Event::Loaded {
+        deliver(Event::Loaded {
             shard,
             epoch,
             result: result.map(|(end, _)| end),
@@ -171,7 +171,7 @@ impl CoordinatorLog {
         &self,
         shard: i32,
         epoch: Epoch,
-        mut take: impl FnMut(Event),
+        mut deliver: impl FnMut(Event),
     ) -> Result<(LogEnd, usize), String> {
         let (_, hosted) = self
             .hosted(shard)
@@ -197,7 +197,7 @@ impl CoordinatorLog {
             let take_part = |mut records: Vec<LoadedRecord>| {
                 records.retain(|record| record.offset >= from);
                 count += records.len();
-                take(Event::Records {
+                deliver(Event::Records {
                     shard,
                     epoch,
                     records,

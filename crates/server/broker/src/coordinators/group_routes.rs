@@ -32,33 +32,33 @@ impl OffsetsPartitions {
         self.0.store(partitions, Ordering::Release);
     }
 
-    pub fn route(&self, event: Event, count: usize, to: Deliver<'_, Event>) {
-        let of_group = |id: &str| owner_of(partition_for(id, self.get()), count);
+    pub fn route(&self, event: Event, count: usize, deliver: Deliver<'_, Event>) {
+        let group_owner = |id: &str| owner_of(partition_for(id, self.get()), count);
         let mailbox = match &event {
-            Event::Request(request) => request.first_id().map_or(0, of_group),
+            Event::Request(request) => request.first_id().map_or(0, group_owner),
             Event::Log(event) => owner_of(event.shard(), count),
-            Event::Stop => return broadcast(count, to, || Event::Stop),
+            Event::Stop => return broadcast(count, deliver, || Event::Stop),
             Event::Specific(event) => match event {
-                GroupsEvent::TxnOffsetCommit { commit, .. } => of_group(&commit.request.group_id),
+                GroupsEvent::TxnOffsetCommit { commit, .. } => group_owner(&commit.request.group_id),
                 GroupsEvent::EndTransaction { shard, .. } => owner_of(*shard, count),
-                GroupsEvent::ShareStateResult { gather, .. } => shard_of_tag(*gather, count),
+                GroupsEvent::ShareStateResult { collector_id, .. } => shard_of_tag(*collector_id, count),
                 GroupsEvent::EndOffsetResult(response) => shard_of_tag(response.tag, count),
                 GroupsEvent::Survey { mailbox, .. } => *mailbox,
                 GroupsEvent::Handoff(handoff) => handoff.to,
                 GroupsEvent::TopicDeleted { id, name } => {
-                    return broadcast(count, to, || {
+                    return broadcast(count, deliver, || {
                         let (id, name) = (*id, name.clone());
                         Event::Specific(GroupsEvent::TopicDeleted { id, name })
                     });
                 }
                 GroupsEvent::TopicsChanged { names, created } => {
-                    return broadcast(count, to, || {
+                    return broadcast(count, deliver, || {
                         let (names, created) = (names.clone(), *created);
                         Event::Specific(GroupsEvent::TopicsChanged { names, created })
                     });
                 }
             },
         };
-        to(mailbox, event);
+        deliver(mailbox, event);
     }
 }

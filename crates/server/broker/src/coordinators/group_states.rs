@@ -13,7 +13,7 @@ use milena_protocol::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ListOffsetsRequest,
     ReadShareGroupStateSummaryRequest, delete_share_group_state_request as delete,
     initialize_share_group_state_request as initialize,
-    read_share_group_state_summary_request as look,
+    read_share_group_state_summary_request as summary,
 };
 use milena_share::SharePartition;
 
@@ -37,59 +37,59 @@ type Result<T> = std::result::Result<T, ErrorCode>;
 struct ResultCollector {
     shard: i32,
     task_id: StateTaskId,
-    missing: usize,
+    outstanding: usize,
     results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>>>,
 }
 
 pub(crate) struct GroupStates {
     broker: Broker,
     /// `group.share.initialize.retry.interval.ms`.
-    initialize_for: Duration,
-    gathers: BTreeMap<u64, ResultCollector>,
+    initialize_timeout: Duration,
+    collectors: BTreeMap<u64, ResultCollector>,
     tags: Tags,
     /// Pending end offset lookups: the gather, the partition and its state summary.
     end_offset_lookups: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
 }
 
 impl GroupStates {
-    pub(crate) fn new(broker: Broker, owner: Owner, initialize_for: Duration) -> GroupStates {
+    pub(crate) fn new(broker: Broker, owner: Owner, initialize_timeout: Duration) -> GroupStates {
         GroupStates {
             broker,
-            initialize_for,
-            gathers: BTreeMap::new(),
-            tags: Tags::of(owner),
+            initialize_timeout,
+            collectors: BTreeMap::new(),
+            tags: Tags::new(owner),
             end_offset_lookups: BTreeMap::new(),
         }
     }
 
     pub(crate) fn begin(&mut self, task: StateTask, now: Now, out: &mut Outbox) {
-        let gather = self.tags.take();
+        let collector_id = self.tags.next_tag();
         for (partition, operation) in &task.partitions {
-            let of = SharePartition::new(&task.group, partition.topic_id, partition.partition);
-            self.send_request(gather, *partition, of, *operation, now, out);
+            let share_partition = SharePartition::new(&task.group, partition.topic_id, partition.partition);
+            self.send_request(collector_id, *partition, share_partition, *operation, now, out);
         }
         let collector = ResultCollector {
             shard: task.shard,
             task_id: task.id,
-            missing: task.partitions.len(),
+            outstanding: task.partitions.len(),
             results: BTreeMap::new(),
         };
-        self.gathers.insert(gather, collector);
+        self.collectors.insert(collector_id, collector);
     }
 
     fn send_request(
         &self,
-        gather: u64,
+        collector_id: u64,
         partition: TopicIdPartition,
-        of: SharePartition,
+        share_partition: SharePartition,
         operation: StateOperation,
         now: Now,
         out: &mut Outbox,
     ) {
-        let until = now.mono + TIMEOUT;
+        let deadline = now.mono + TIMEOUT;
         let post_result = move |post_result, out: &mut Outbox| {
             out.post(GroupsEvent::ShareStateResult {
-                gather,
+                collector_id,
                 partition,
                 result: post_result,
             });
@@ -100,28 +100,28 @@ impl GroupStates {
                 start_offset,
             } => {
                 let data = initialize::PartitionData {
-                    partition: of.partition,
+                    partition: share_partition.partition,
                     state_epoch,
                     start_offset,
                 };
-                let until = now.mono + self.initialize_for;
+                let deadline = now.mono + self.initialize_timeout;
                 let callback = move |result: Result<_>, out: &mut Outbox| {
                     post_result(result.map(|_| ShareStateResult::Done), out);
                 };
-                request_state::<InitializeShareGroupStateRequest>(of, data, until, callback, out);
+                request_state::<InitializeShareGroupStateRequest>(share_partition, data, deadline, callback, out);
             }
             StateOperation::Delete => {
                 let data = delete::PartitionData {
-                    partition: of.partition,
+                    partition: share_partition.partition,
                 };
                 let callback = move |result: Result<_>, out: &mut Outbox| {
                     post_result(result.map(|_| ShareStateResult::Done), out);
                 };
-                request_state::<DeleteShareGroupStateRequest>(of, data, until, callback, out);
+                request_state::<DeleteShareGroupStateRequest>(share_partition, data, deadline, callback, out);
             }
             StateOperation::ReadProgress => {
-                let data = look::PartitionData {
-                    partition: of.partition,
+                let data = summary::PartitionData {
+                    partition: share_partition.partition,
                     leader_epoch: -1,
                 };
                 let callback = move |result: Result<_>, out: &mut Outbox| {
@@ -130,7 +130,7 @@ impl GroupStates {
                         out,
                     );
                 };
-                request_state::<ReadShareGroupStateSummaryRequest>(of, data, until, callback, out);
+                request_state::<ReadShareGroupStateSummaryRequest>(share_partition, data, deadline, callback, out);
             }
         }
     }
@@ -138,7 +138,7 @@ impl GroupStates {
     /// Handles the share coordinator's result for one partition. The group receives the results once all have arrived.
     pub(crate) fn on_state_result(
         &mut self,
-        gather: u64,
+        collector_id: u64,
         partition: TopicIdPartition,
         result: Result<ShareStateResult>,
         now: Now,
@@ -148,22 +148,22 @@ impl GroupStates {
             Err(error) => Err(error),
             Ok(ShareStateResult::Done) => Ok(None),
             Ok(ShareStateResult::Summary(summary)) => {
-                let is_begun = summary.start_offset >= 0 && summary.delivery_complete_count >= 0;
-                match self.end_of(partition).filter(|_| is_begun) {
-                    None => Ok(Some(looked(&summary, None))),
-                    Some(Ok(end)) => Ok(Some(looked(&summary, Some(end)))),
+                let is_initialized = summary.start_offset >= 0 && summary.delivery_complete_count >= 0;
+                match self.end_offset_or_leader(partition).filter(|_| is_initialized) {
+                    None => Ok(Some(share_progress(&summary, None))),
+                    Some(Ok(end)) => Ok(Some(share_progress(&summary, Some(end)))),
                     Some(Err(leader)) => {
-                        let lookup = (gather, partition, *summary);
+                        let lookup = (collector_id, partition, *summary);
                         return self.request_end_offset(leader, lookup, now, out);
                     }
                 }
             }
         };
-        self.gathered(gather, partition, result)
+        self.add_result(collector_id, partition, result)
     }
 
     /// The end offset of a locally led partition, or else its leader. Returns `None` if it has no leader.
-    fn end_of(&self, id: TopicIdPartition) -> Option<std::result::Result<Offset, BrokerId>> {
+    fn end_offset_or_leader(&self, id: TopicIdPartition) -> Option<std::result::Result<Offset, BrokerId>> {
         let image = self.broker.view.image();
         let leader = image.topics.partition(id.topic_id, id.partition)?.leader;
         if leader != self.broker.view.node().0 {
@@ -180,9 +180,9 @@ impl GroupStates {
         now: Now,
         out: &mut Outbox,
     ) -> Option<(i32, StateTaskResults)> {
-        let (gather, partition, _) = lookup;
+        let (collector_id, partition, _) = lookup;
         let Some(name) = self.broker.view.topic_name(partition.topic_id) else {
-            return self.gathered(gather, partition, Err(ErrorCode::UnknownTopicOrPartition));
+            return self.add_result(collector_id, partition, Err(ErrorCode::UnknownTopicOrPartition));
         };
         let request = ListOffsetsRequest {
             replica_id: -1,
@@ -196,17 +196,17 @@ impl GroupStates {
             }],
             ..Default::default()
         };
-        let (tag, to) = (self.tags.take(), PeerAddress::Broker(leader));
+        let (tag, to) = (self.tags.next_tag(), PeerAddress::Broker(leader));
         self.end_offset_lookups.insert(tag, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;
-        let (lane, requester) = (PeerChannel::ShareState, Requester::SHARE_END_OFFSETS);
-        out.call(PeerCall::new(to, lane, request, deadline, requester, tag));
+        let (channel, requester) = (PeerChannel::ShareState, Requester::SHARE_END_OFFSETS);
+        out.call(PeerCall::new(to, channel, request, deadline, requester, tag));
         None
     }
 
     /// Handles the result of an end offset lookup on another broker.
     pub(crate) fn on_end_offset(&mut self, response: PeerResponse) -> Option<(i32, StateTaskResults)> {
-        let (gather, partition, summary) = self.end_offset_lookups.remove(&response.tag)?;
+        let (collector_id, partition, summary) = self.end_offset_lookups.remove(&response.tag)?;
         let response = response.decode::<ListOffsetsRequest>().ok();
         let found = response.and_then(|response| {
             let topic = response.topics.into_iter().next()?;
@@ -214,7 +214,7 @@ impl GroupStates {
         });
         let result = match found {
             Some(found) if found.error_code == 0 => {
-                Ok(Some(looked(&summary, Some(Offset(found.offset)))))
+                Ok(Some(share_progress(&summary, Some(Offset(found.offset)))))
             }
             Some(found) => {
                 let error = ErrorCode::from_code(found.error_code);
@@ -222,36 +222,36 @@ impl GroupStates {
             }
             None => Err(ErrorCode::NetworkException),
         };
-        self.gathered(gather, partition, result)
+        self.add_result(collector_id, partition, result)
     }
 
-    fn gathered(
+    fn add_result(
         &mut self,
-        number: u64,
+        collector_id: u64,
         partition: TopicIdPartition,
         result: Result<Option<ShareProgress>>,
     ) -> Option<(i32, StateTaskResults)> {
-        let gather = self.gathers.get_mut(&number)?;
-        gather.results.insert(partition, result);
-        gather.missing -= 1;
-        if gather.missing > 0 {
+        let collector = self.collectors.get_mut(&collector_id)?;
+        collector.results.insert(partition, result);
+        collector.outstanding -= 1;
+        if collector.outstanding > 0 {
             return None;
         }
-        let gather = self.gathers.remove(&number)?;
+        let collector = self.collectors.remove(&collector_id)?;
         let results = StateTaskResults {
-            task_id: gather.task_id,
-            results: gather.results,
+            task_id: collector.task_id,
+            results: collector.results,
         };
-        Some((gather.shard, results))
+        Some((collector.shard, results))
     }
 }
 
 /// `end` is the partition's end offset, if the lag is to be computed.
-fn looked(summary: &Summary, end: Option<Offset>) -> ShareProgress {
-    let dealt_with = summary.start_offset + i64::from(summary.delivery_complete_count);
+fn share_progress(summary: &Summary, end: Option<Offset>) -> ShareProgress {
+    let completed = summary.start_offset + i64::from(summary.delivery_complete_count);
     ShareProgress {
         start_offset: summary.start_offset,
         leader_epoch: summary.leader_epoch,
-        lag: end.map_or(-1, |end| end.0 - dealt_with),
+        lag: end.map_or(-1, |end| end.0 - completed),
     }
 }

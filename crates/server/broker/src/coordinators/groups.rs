@@ -26,7 +26,7 @@ use crate::events::coordinators::{self, RespondTo, DispatcherOf, GroupsRequester
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
 use crate::events::survey::{SampledGroups, SurveyEvent};
-use crate::view::remembered::MetadataMemo;
+use crate::view::group_cache::MetadataMemo;
 use crate::view::{View, configs, topics};
 use crate::waiting::Waiting;
 use crate::waiting::parked::WatchKey;
@@ -92,11 +92,11 @@ impl Topics for ImageTopics {
         self.view.image().provenance.offset.0
     }
 
-    fn consumer_protocol(&self) -> bool {
-        self.serves("consumer", "group.version")
+    fn consumer_groups_enabled(&self) -> bool {
+        self.is_enabled("consumer", "group.version")
     }
 
-    fn may_go_back(&self) -> bool {
+    fn may_roll_back(&self) -> bool {
         self.view.image().configs.is_migration_unfinished()
     }
 
@@ -104,7 +104,7 @@ impl Topics for ImageTopics {
         self.settings("consumer", group_id)
     }
 
-    fn share_protocol(&self) -> bool {
+    fn share_groups_enabled(&self) -> bool {
         self.view.image().features.level("share.version") > 0
     }
 
@@ -112,18 +112,18 @@ impl Topics for ImageTopics {
         self.settings("share", group_id)
     }
 
-    fn streams_protocol(&self) -> bool {
-        self.serves("streams", "streams.version")
+    fn streams_groups_enabled(&self) -> bool {
+        self.is_enabled("streams", "streams.version")
     }
 
     fn streams_settings(&self, group_id: &str) -> Option<StreamsGroupSettings> {
         self.streams
-            .of(&self.view, group_id, || self.streams_of(group_id))
+            .get_or_compute(&self.view, group_id, || self.resolve_streams_settings(group_id))
     }
 }
 
 impl ImageTopics {
-    fn streams_of(&self, group_id: &str) -> Option<StreamsGroupSettings> {
+    fn resolve_streams_settings(&self, group_id: &str) -> Option<StreamsGroupSettings> {
         let settings = self.group_settings(group_id)?;
         let long = |key: &str| settings.number(&format!("streams.{key}"));
         let number = |key| i32::try_from(long(key)).unwrap_or(i32::MAX);
@@ -147,7 +147,7 @@ impl ImageTopics {
     }
 
     /// Whether a group protocol is enabled both on this broker and by the cluster's feature level.
-    fn serves(&self, protocol: &str, feature: &str) -> bool {
+    fn is_enabled(&self, protocol: &str, feature: &str) -> bool {
         let layers = self.view.layers();
         let protocols = layers
             .current()
@@ -158,19 +158,19 @@ impl ImageTopics {
 
     /// Read on every call, because group and broker configs can change.
     fn settings(&self, kind: &str, group_id: &str) -> Option<ConsumerGroupSettings> {
-        let own = self
+        let overrides = self
             .view
             .image()
             .configs
             .get(&ConfigResource::group(group_id));
         let layers = self.view.layers();
         let broker = layers.current();
-        if own.is_empty() {
-            let of_broker = |key| broker.int(&format!("group.{kind}.{key}"));
+        if overrides.is_empty() {
+            let broker_default = |key| broker.int(&format!("group.{kind}.{key}"));
             return Some(ConsumerGroupSettings {
-                session_timeout_ms: of_broker("session.timeout.ms"),
-                heartbeat_interval_ms: of_broker("heartbeat.interval.ms"),
-                assignment_interval_ms: of_broker("assignment.interval.ms"),
+                session_timeout_ms: broker_default("session.timeout.ms"),
+                heartbeat_interval_ms: broker_default("heartbeat.interval.ms"),
+                assignment_interval_ms: broker_default("assignment.interval.ms"),
             });
         }
         let settings = self.group_settings(group_id)?;
@@ -187,8 +187,8 @@ impl ImageTopics {
 
     /// Returns `None` if a stored value cannot be parsed.
     fn group_settings(&self, group_id: &str) -> Option<GroupSettings> {
-        let own = configs::own(&self.view.image(), &ConfigResource::group(group_id));
-        GroupSettings::resolve(self.view.layers().current(), &own).ok()
+        let overrides = configs::overrides(&self.view.image(), &ConfigResource::group(group_id));
+        GroupSettings::resolve(self.view.layers().current(), &overrides).ok()
     }
 }
 
@@ -215,8 +215,8 @@ impl Groups {
     ) -> Sharded<Groups> {
         let settings = &broker.view.settings;
         let layers = broker.view.layers();
-        let initialize_for = "group.share.initialize.retry.interval.ms";
-        let initialize_for = layers.current().millis(initialize_for);
+        let initialize_timeout = "group.share.initialize.retry.interval.ms";
+        let initialize_timeout = layers.current().millis(initialize_timeout);
         let config = Arc::new(config);
         let partitions = OffsetsPartitions::new(settings.offsets_topic_partitions);
         let shard = |owner| {
@@ -233,10 +233,10 @@ impl Groups {
                 partitions: partitions.clone(),
                 txn_check: BTreeMap::new(),
                 waiting: broker.waiting.clone(),
-                states: GroupStates::new(broker.clone(), owner, initialize_for),
+                states: GroupStates::new(broker.clone(), owner, initialize_timeout),
             };
             let dispatcher = dispatcher.owned_by(owner);
-            Groups::with(hooks, broker.clone(), dispatcher, load_bytes, codec)
+            Groups::with_hooks(hooks, broker.clone(), dispatcher, load_bytes, codec)
         };
         let routes = partitions.clone();
         Sharded::new(settings.threads.groups, shard, move |event, count, to| {
@@ -282,11 +282,11 @@ impl CoordinatorHooks for GroupHooks {
                 dispatcher.notify_all(&deleted, now);
             }
             GroupsEvent::ShareStateResult {
-                gather,
+                collector_id,
                 partition,
                 result,
             } => {
-                if let Some((shard, results)) = self.states.on_state_result(gather, partition, result, now, out) {
+                if let Some((shard, results)) = self.states.on_state_result(collector_id, partition, result, now, out) {
                     dispatcher.notify(shard, results, now);
                 }
             }
@@ -296,26 +296,26 @@ impl CoordinatorHooks for GroupHooks {
                 }
             }
             GroupsEvent::Survey {
-                shares, mut seen, ..
+                include_shares, mut sampled, ..
             } => {
-                add_groups(dispatcher, &mut seen, now);
+                add_groups(dispatcher, &mut sampled, now);
                 let mailbox = self.owner.index + 1;
                 if mailbox < self.owner.count {
                     out.post(GroupsEvent::Survey {
-                        shares,
+                        include_shares,
                         mailbox,
-                        seen,
+                        sampled,
                     });
                 } else {
-                    report(dispatcher, seen, shares, now, out);
+                    report(dispatcher, sampled, include_shares, now, out);
                 }
             }
-            GroupsEvent::Handoff(handoff) => dispatcher.take_handoff(handoff, now),
+            GroupsEvent::Handoff(handoff) => dispatcher.handle_handoff(handoff, now),
             GroupsEvent::TopicsChanged { names, created } => {
                 let names = names.into();
                 dispatcher.notify_all(&TopicsChanged { names, created }, now);
                 // This follows the elections, so that a waiting client finds an active coordinator.
-                self.waiting.happened(WatchKey::InternalTopic, out);
+                self.waiting.notify(WatchKey::InternalTopic, out);
             }
         }
     }
@@ -323,8 +323,8 @@ impl CoordinatorHooks for GroupHooks {
     fn on_response(&mut self, to: GroupsRequester, response: Box<dyn Response>, _: Now, out: &mut Outbox) {
         match to {
             GroupsRequester::Producer(to, filters, producer) => {
-                let is_its = |(of, _): &(ReplyTo, TransactionCheck)| *of == to;
-                if self.txn_check.get(&producer).is_some_and(is_its) {
+                let is_same_request = |(reply_to, _): &(ReplyTo, TransactionCheck)| *reply_to == to;
+                if self.txn_check.get(&producer).is_some_and(is_same_request) {
                     self.txn_check.remove(&producer);
                 }
                 coordinators::respond(to, filters, response, out);
@@ -344,7 +344,7 @@ impl CoordinatorHooks for GroupHooks {
         }
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         effect: EffectOf<GroupsKind>,
         _: &mut DispatcherOf<GroupsKind>,
@@ -355,7 +355,7 @@ impl CoordinatorHooks for GroupHooks {
             Effect::TransactionEnded {
                 to: RespondTo::Other(GroupsRequester::Marker(requester)),
                 error,
-            } => requester.on_result(as_leader(error), out),
+            } => requester.on_result(to_leader_error(error), out),
             Effect::Task(task) => self.states.begin(task, now, out),
             _ => {}
         }
@@ -366,15 +366,15 @@ impl CoordinatorHooks for GroupHooks {
         entry.map_or(TransactionCheck::AlreadyOpen, |(_, txn_check)| txn_check)
     }
 
-    fn stepping(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>) {
+    fn before_step(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>) {
         dispatcher.set_partitions(self.partitions.get());
     }
 
-    fn counted(&mut self, partitions: i32) {
+    fn on_partition_count(&mut self, partitions: i32) {
         self.partitions.set(partitions);
     }
 
-    fn hand_off(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>, out: &mut Outbox) {
+    fn post_handoffs(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>, out: &mut Outbox) {
         while let Some(handoff) = dispatcher.poll_handoff() {
             out.post(GroupsEvent::Handoff(handoff));
         }
@@ -389,41 +389,41 @@ impl CoordinatorHooks for GroupHooks {
 }
 
 /// Adds the committed state of this mailbox's groups to a survey.
-fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, seen: &mut SampledGroups, now: Now) {
+fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, sampled: &mut SampledGroups, now: Now) {
     let runtime = dispatcher.runtime();
     for shard in runtime.active() {
         if let Some((shard, committed)) = runtime.peek(shard) {
-            seen.groups.extend(shard.seen(&committed, now.mono));
-            seen.offsets.push(committed.offsets);
+            sampled.groups.extend(shard.summaries(&committed, now.mono));
+            sampled.offsets.push(committed.offsets);
         }
     }
 }
 
-/// Reports the groups of all mailboxes. If `shares` is true, share group progress follows.
+/// Reports the groups of all mailboxes. If `include_shares` is true, share group progress follows.
 fn report(
     dispatcher: &mut DispatcherOf<GroupsKind>,
-    mut seen: Box<SampledGroups>,
-    shares: bool,
+    mut sampled: Box<SampledGroups>,
+    include_shares: bool,
     now: Now,
     out: &mut Outbox,
 ) {
-    let of_shares = seen.groups.iter().filter(|group| group.kind == "share");
-    let groups = of_shares.map(|group| DescribeShareGroupOffsetsRequestGroup {
+    let share_groups = sampled.groups.iter().filter(|group| group.kind == "share");
+    let groups = share_groups.map(|group| DescribeShareGroupOffsetsRequestGroup {
         group_id: group.id.clone(),
         topics: None,
     });
-    let groups: Vec<_> = groups.filter(|_| shares).collect();
-    seen.awaits_shares = !groups.is_empty();
-    out.post(SurveyEvent::Groups(seen));
+    let groups: Vec<_> = groups.filter(|_| include_shares).collect();
+    sampled.awaits_shares = !groups.is_empty();
+    out.post(SurveyEvent::Groups(sampled));
     if !groups.is_empty() {
-        let context = RequestContext::own(1);
+        let context = RequestContext::internal(1);
         let request = DescribeShareGroupOffsetsRequest { groups };
         request.dispatch(dispatcher, RespondTo::Other(GroupsRequester::Survey), context, now);
     }
 }
 
 /// Maps a coordinator error to the error of a partition leader, as Kafka does when the coordinator has moved.
-fn as_leader(error: ErrorCode) -> ErrorCode {
+fn to_leader_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorNotAvailable
         | ErrorCode::CoordinatorLoadInProgress

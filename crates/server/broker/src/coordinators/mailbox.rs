@@ -44,7 +44,7 @@ pub trait CoordinatorHooks: Sized {
     );
 
     /// Executes any other effect of the coordinator.
-    fn carry_out(
+    fn execute(
         &mut self,
         effect: EffectOf<Self::Kind>,
         dispatcher: &mut DispatcherOf<Self::Kind>,
@@ -61,16 +61,16 @@ pub trait CoordinatorHooks: Sized {
     fn on_leadership_change(&mut self, _shard: i32, _dispatcher: &DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
 
     /// Called after each event.
-    fn stepped(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
+    fn after_step(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
 
     /// Called before each event.
-    fn stepping(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>) {}
+    fn before_step(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>) {}
 
     /// Posts the messages for the other mailboxes of a sharded coordinator.
-    fn hand_off(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
+    fn post_handoffs(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
 
     /// Called with the number of partitions of the internal topic, before one of them is loaded.
-    fn counted(&mut self, _partitions: i32) {}
+    fn on_partition_count(&mut self, _partitions: i32) {}
 
     fn tick(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
 
@@ -93,7 +93,7 @@ pub struct Coordinator<D: CoordinatorHooks> {
 
 impl<D: CoordinatorHooks> Coordinator<D> {
     /// `load_bytes` is the read size for loading a partition. `codec` compresses written batches.
-    pub(crate) fn with(
+    pub(crate) fn with_hooks(
         hooks: D,
         broker: Broker,
         dispatcher: DispatcherOf<D::Kind>,
@@ -110,8 +110,8 @@ impl<D: CoordinatorHooks> Coordinator<D> {
     }
 
     /// Whether an append is pending, so that the partition's log may be ahead of the coordinator.
-    pub fn awaits_append(&self, shard: i32) -> bool {
-        self.log.awaits(shard)
+    pub fn has_pending_append(&self, shard: i32) -> bool {
+        self.log.has_pending_append(shard)
     }
 
     /// The internal topic.
@@ -125,7 +125,7 @@ impl<D: CoordinatorHooks> Coordinator<D> {
     }
 
     /// Executes the coordinator's effects, including any that they trigger.
-    fn carry_out(&mut self, now: Now, out: &mut Outbox) {
+    fn execute_effects(&mut self, now: Now, out: &mut Outbox) {
         let (dispatcher, hooks) = (&mut self.dispatcher, &mut self.hooks);
         while let Some(effect) = dispatcher.poll() {
             match effect {
@@ -135,15 +135,15 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                     batch,
                 } => {
                     let txn_check = |producer| hooks.txn_check(shard, producer);
-                    let left = self.log.append(shard, epoch, batch, txn_check, now, out);
-                    if let Err(error) = left {
+                    let started = self.log.append(shard, epoch, batch, txn_check, now, out);
+                    if let Err(error) = started {
                         let result = Err(error);
                         dispatcher.step(Event::Appended { shard, result }, now);
                     }
                 }
                 Effect::Load { shard, epoch } => {
-                    let take = |event| dispatcher.step(event, now);
-                    self.log.load(D::CONTENT, shard, epoch, take);
+                    let deliver = |event| dispatcher.step(event, now);
+                    self.log.load(D::CONTENT, shard, epoch, deliver);
                 }
                 Effect::Respond { to, response } => match to {
                     RespondTo::Client(to, filters) => coordinators::respond(to, filters, response, out),
@@ -154,20 +154,20 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                         let large = LargeReply { to, filters, response };
                         out.actions.push(Action::LargeReply(Box::new(large)));
                     }
-                    RespondTo::Other(requester) => hooks.on_response(requester, response.make(), now, out),
+                    RespondTo::Other(requester) => hooks.on_response(requester, response.build(), now, out),
                 },
-                other => hooks.carry_out(other, dispatcher, now, out),
+                other => hooks.execute(other, dispatcher, now, out),
             }
         }
-        hooks.hand_off(dispatcher, out);
+        hooks.post_handoffs(dispatcher, out);
     }
 
-    fn log_event(&mut self, event: LogEvent, now: Now, out: &mut Outbox) {
+    fn on_log_event(&mut self, event: LogEvent, now: Now, out: &mut Outbox) {
         match event {
             LogEvent::Elected { shard, epoch } => {
                 if let Some(topic) = self.broker.view.image().topics.named(D::TOPIC) {
                     self.dispatcher.set_partitions(topic.partitions.len() as i32);
-                    self.hooks.counted(topic.partitions.len() as i32);
+                    self.hooks.on_partition_count(topic.partitions.len() as i32);
                 }
                 self.dispatcher.step(Event::Elected { shard, epoch }, now);
                 // A shard that stays loaded has ignored the high watermark since the partition's epoch changed.
@@ -181,10 +181,10 @@ impl<D: CoordinatorHooks> Coordinator<D> {
             LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
             LogEvent::Appended {
                 shard,
-                number,
+                sequence,
                 result,
             } => {
-                if self.log.is_awaited(shard, number) {
+                if self.log.complete_append(shard, sequence) {
                     // If the records are already committed, the coordinator need not keep the previous state.
                     self.update_high_watermark(shard, now);
                     self.dispatcher.step(Event::Appended { shard, result }, now);
@@ -205,22 +205,22 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
     type Event = CoordinatorEvent<D::Kind>;
 
     fn step(&mut self, event: Self::Event, now: Now, out: &mut Outbox) {
-        self.hooks.stepping(&mut self.dispatcher);
+        self.hooks.before_step(&mut self.dispatcher);
         match event {
             CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
-            CoordinatorEvent::Log(event) => self.log_event(event, now, out),
+            CoordinatorEvent::Log(event) => self.on_log_event(event, now, out),
             CoordinatorEvent::Specific(event) => self.hooks.on_event(event, &mut self.dispatcher, now, out),
             CoordinatorEvent::Stop => self.stopped = true,
         }
-        self.carry_out(now, out);
-        self.hooks.stepped(&mut self.dispatcher, now, out);
-        self.carry_out(now, out);
+        self.execute_effects(now, out);
+        self.hooks.after_step(&mut self.dispatcher, now, out);
+        self.execute_effects(now, out);
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         self.hooks.tick(&mut self.dispatcher, now, out);
         self.dispatcher.step(Event::Tick, now);
-        self.carry_out(now, out);
+        self.execute_effects(now, out);
     }
 
     fn deadline(&self) -> Instant {

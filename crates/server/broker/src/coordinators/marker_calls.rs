@@ -35,9 +35,9 @@ impl MarkerCalls {
         let request = markers_request(marker, &partitions);
         self.tag += 1;
         self.in_flight.insert(self.tag, (task, partitions));
-        let (to, lane) = (PeerAddress::Broker(leader), PeerChannel::Markers);
+        let (to, channel) = (PeerAddress::Broker(leader), PeerChannel::Markers);
         let (deadline, requester) = (now + TIMEOUT, Requester::MARKERS);
-        out.call(PeerCall::new(to, lane, request, deadline, requester, self.tag));
+        out.call(PeerCall::new(to, channel, request, deadline, requester, self.tag));
     }
 
     /// The result of each partition, with its task.
@@ -46,7 +46,7 @@ impl MarkerCalls {
             return Vec::new();
         };
         let errors = marker_errors(peer_response);
-        let fared = partitions.into_iter().map(|partition| {
+        let results = partitions.into_iter().map(|partition| {
             // A partition that is missing from the response is retried.
             let error = errors.get(&partition).copied();
             (
@@ -55,7 +55,7 @@ impl MarkerCalls {
                 error.unwrap_or(ErrorCode::NetworkException),
             )
         });
-        fared.collect()
+        results.collect()
     }
 }
 

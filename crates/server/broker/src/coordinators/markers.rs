@@ -39,7 +39,7 @@ impl Deferred for WriteMarker {
     }
 
     /// Notifies the requester when the marker is replicated or has failed.
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         let WriteMarker {
             broker,
             partition: TopicPartition { topic, partition },
@@ -67,12 +67,12 @@ impl Deferred for WriteMarker {
                 let parked = ParkedMarker {
                     partition: id,
                     epoch: appended.leader_epoch,
-                    until: appended.end,
+                    required_offset: appended.end,
                     requester,
                 };
-                let causes = vec![WatchKey::Partition(id)];
+                let watch_keys = vec![WatchKey::Partition(id)];
                 let deadline = now.mono + REPLICATION_TIMEOUT;
-                broker.waiting.park(parked, None, causes, deadline, out);
+                broker.waiting.park(parked, None, watch_keys, deadline, out);
             }
         }
     }
@@ -99,24 +99,24 @@ impl MarkerCallback for MarkerTask {
 struct ParkedMarker {
     partition: TopicIdPartition,
     epoch: Epoch,
-    until: Offset,
+    required_offset: Offset,
     requester: Box<dyn MarkerCallback>,
 }
 
 impl Parked for ParkedMarker {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        let hosted = place.waiting.partitions.hosted(self.partition);
-        let done = match hosted {
-            Some(hosted) => hosted.partition.replicated(self.until, self.epoch),
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        let hosted = slot.waiting.partitions.hosted(self.partition);
+        let result = match hosted {
+            Some(hosted) => hosted.partition.replicated(self.required_offset, self.epoch),
             None => Some(Err(ErrorCode::NotLeaderOrFollower)),
         };
-        let error = match done {
+        let error = match result {
             Some(Ok(())) => ErrorCode::None,
             Some(Err(error)) => error,
-            None if place.expired => ErrorCode::RequestTimedOut,
+            None if slot.expired => ErrorCode::RequestTimedOut,
             None => return,
         };
-        if place.leave() {
+        if slot.unpark() {
             self.requester.on_result(error, out);
         }
     }
@@ -134,11 +134,11 @@ fn append_marker(
         transaction_version: marker.transaction_version,
     };
     let partition = &hosted.partition;
-    let begun = broker.partitions.begin_in(hosted);
+    let io_guard = broker.partitions.begin_io(hosted);
     let appended =
         partition.append_transactional(batch, true, origin, TransactionCheck::NotNeeded, now);
-    drop(begun);
-    let appended = broker.waiting.appended(hosted, appended, out);
+    drop(io_guard);
+    let appended = broker.waiting.on_appended(hosted, appended, out);
     appended.map_err(|(code, reason)| {
         tracing::debug!(partition = %partition.name, "a transaction marker was rejected: {reason}");
         code

@@ -10,7 +10,7 @@ pub(crate) mod groups;
 pub(crate) mod mailbox;
 pub(crate) mod marker_calls;
 pub(crate) mod markers;
-pub(crate) mod own_requests;
+pub(crate) mod internal_requests;
 mod prefixes;
 pub(crate) mod share_state;
 pub(crate) mod surveyor;

@@ -57,14 +57,14 @@ type PendingCall = (Box<dyn StateCall>, Instant);
 pub struct ShareStateHooks {
     broker: Broker,
     /// `group.share.persister.class.name`.
-    stores: bool,
+    is_persistent: bool,
     /// In-flight local and remote calls, by number.
     in_flight: BTreeMap<u64, PendingCall>,
-    last: u64,
+    last_tag: u64,
     /// The callbacks of other calls, by number.
-    calls: BTreeMap<u64, PeerCallback>,
+    callbacks: BTreeMap<u64, PeerCallback>,
     /// Calls that await a retry, with the time of the retry.
-    again: Vec<(Instant, PendingCall)>,
+    retries: Vec<(Instant, PendingCall)>,
 }
 
 impl ShareStates {
@@ -84,41 +84,41 @@ impl ShareStates {
         };
         let hooks = ShareStateHooks {
             broker: broker.clone(),
-            stores: broker.view.layers().current().stores_share_state(),
+            is_persistent: broker.view.layers().current().stores_share_state(),
             in_flight: BTreeMap::new(),
-            last: 0,
-            calls: BTreeMap::new(),
-            again: Vec::new(),
+            last_tag: 0,
+            callbacks: BTreeMap::new(),
+            retries: Vec::new(),
         };
         let coordinator = ShareCoordinator::new(shared, partitions, prng);
-        ShareStates::with(hooks, broker, coordinator, load_bytes, codec)
+        ShareStates::with_hooks(hooks, broker, coordinator, load_bytes, codec)
     }
 }
 
 impl ShareStateHooks {
     fn send(&mut self, pending: PendingCall, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
-        let (call, until) = pending;
-        if !self.stores {
-            return call.go_on_unstored(out);
+        let (call, retry_deadline) = pending;
+        if !self.is_persistent {
+            return call.complete_unpersisted(out);
         }
-        if self.in_flight.len() + self.again.len() >= CALLS_MAX {
-            return call.give_up(ErrorCode::CoordinatorNotAvailable, out);
+        if self.in_flight.len() + self.retries.len() >= CALLS_MAX {
+            return call.fail(ErrorCode::CoordinatorNotAvailable, out);
         }
         let Some(leader) = self.coordinator_of(&*call, now, out) else {
-            return if now.mono < until {
-                self.again.push((now.mono + RETRY_BACKOFF, (call, until)))
+            return if now.mono < retry_deadline {
+                self.retries.push((now.mono + RETRY_BACKOFF, (call, retry_deadline)))
             } else {
-                call.give_up(ErrorCode::CoordinatorNotAvailable, out)
+                call.fail(ErrorCode::CoordinatorNotAvailable, out)
             };
         };
-        self.last += 1;
-        let number = self.last;
+        self.last_tag += 1;
+        let tag = self.last_tag;
         if leader == self.broker.view.node() {
-            call.dispatch(dispatcher, number, now);
+            call.dispatch(dispatcher, tag, now);
         } else {
-            out.call(call.call(leader, now.mono + TIMEOUT, number));
+            out.call(call.call(leader, now.mono + TIMEOUT, tag));
         }
-        self.in_flight.insert(number, (call, until));
+        self.in_flight.insert(tag, (call, retry_deadline));
     }
 
     /// The coordinator of a share partition. Requests the creation of the state topic if it does not exist.
@@ -129,22 +129,22 @@ impl ShareStateHooks {
             create_internal(view, topics::SHARE_GROUP_STATE, now, out);
             return None;
         };
-        let index = partition_for(&call.of().to_string(), topic.partitions.len() as i32);
+        let index = partition_for(&call.share_partition().to_string(), topic.partitions.len() as i32);
         let leader = topic.partitions.get(&index)?.leader;
         (leader >= 0).then_some(BrokerId(leader))
     }
 
-    fn on_call_response(&mut self, number: u64, response: StateResponse, now: Now, out: &mut Outbox) {
-        let Some((call, until)) = self.in_flight.remove(&number) else {
+    fn on_call_response(&mut self, tag: u64, response: StateResponse, now: Now, out: &mut Outbox) {
+        let Some((call, retry_deadline)) = self.in_flight.remove(&tag) else {
             return;
         };
-        if let Some(call) = call.on_response(response, now.mono < until, out) {
-            self.again.push((now.mono + RETRY_BACKOFF, (call, until)));
+        if let Some(call) = call.on_response(response, now.mono < retry_deadline, out) {
+            self.retries.push((now.mono + RETRY_BACKOFF, (call, retry_deadline)));
         }
     }
 
     fn retry_due(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
-        let due = self.again.extract_if(.., |(at, _)| *at <= now.mono);
+        let due = self.retries.extract_if(.., |(retry_at, _)| *retry_at <= now.mono);
         for (_, pending) in due.collect::<Vec<_>>() {
             self.send(pending, dispatcher, now, out);
         }
@@ -159,8 +159,8 @@ impl ShareStateHooks {
         let Ok((id, hosted)) = found else {
             return;
         };
-        if let Err(refused) = hosted.partition.delete_records(prune.before) {
-            let (code, _) = self.broker.partitions.refusal(refused, out);
+        if let Err(error) = hosted.partition.delete_records(prune.before) {
+            let (code, _) = self.broker.partitions.append_error(error, out);
             debug!(
                 partition = prune.shard,
                 "failed to prune old share group state: {}",
@@ -178,14 +178,14 @@ impl CoordinatorHooks for ShareStateHooks {
 
     fn on_event(&mut self, event: ShareStateEvent, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         match event {
-            ShareStateEvent::Request(call, until) => self.send((call, until), dispatcher, now, out),
+            ShareStateEvent::Request(call, retry_deadline) => self.send((call, retry_deadline), dispatcher, now, out),
             ShareStateEvent::Call(call) => {
-                self.last += 1;
-                out.call((call.call)(self.last));
-                self.calls.insert(self.last, call.callback);
+                self.last_tag += 1;
+                out.call((call.call)(self.last_tag));
+                self.callbacks.insert(self.last_tag, call.callback);
             }
             ShareStateEvent::Response(response) => {
-                if let Some(callback) = self.calls.remove(&response.tag) {
+                if let Some(callback) = self.callbacks.remove(&response.tag) {
                     return callback(response, out);
                 }
                 self.on_call_response(response.tag, StateResponse::Remote(response), now, out);
@@ -197,11 +197,11 @@ impl CoordinatorHooks for ShareStateHooks {
         }
     }
 
-    fn on_response(&mut self, number: u64, response: Box<dyn Response>, now: Now, out: &mut Outbox) {
-        self.on_call_response(number, StateResponse::Local(response), now, out);
+    fn on_response(&mut self, tag: u64, response: Box<dyn Response>, now: Now, out: &mut Outbox) {
+        self.on_call_response(tag, StateResponse::Local(response), now, out);
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         effect: EffectOf<ShareStateKind>,
         _: &mut ShareDispatcher,
@@ -218,7 +218,7 @@ impl CoordinatorHooks for ShareStateHooks {
     }
 
     fn deadline(&self) -> Instant {
-        let due = self.again.iter().map(|(at, _)| *at);
+        let due = self.retries.iter().map(|(retry_at, _)| *retry_at);
         due.min().unwrap_or(Instant::NEVER)
     }
 

@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTask, WriteMarker};
-use crate::coordinators::own_requests::InternalRequests;
+use crate::coordinators::internal_requests::InternalRequests;
 use crate::events::coordinators::{DispatcherOf, CoordinatorRequest, TxnEvent, TxnKind};
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -41,7 +41,7 @@ pub struct TransactionsOptions {
     /// How long to keep retrying (`add.partitions.to.txn.retry.backoff.max.ms`).
     pub verification_timeout: Duration,
     /// The retry backoff for a failed marker write.
-    pub send_again_after: Duration,
+    pub marker_backoff: Duration,
 }
 
 /// The coordinator's view of the metadata.
@@ -67,11 +67,11 @@ impl Cluster for ImageCluster {
 /// Markers that are being written.
 struct MarkerWrite {
     markers: Markers,
-    left: BTreeSet<TopicPartition>,
+    remaining: BTreeSet<TopicPartition>,
     /// Partitions with a marker request in flight.
     in_flight: BTreeSet<TopicPartition>,
     /// When to retry the failed markers.
-    again: Instant,
+    retry_at: Instant,
 }
 
 /// The behavior specific to the transaction coordinator.
@@ -81,7 +81,7 @@ pub struct TxnHooks {
     tasks: BTreeMap<u64, MarkerWrite>,
     next_task: u64,
     /// InitProducerId requests that are waiting for a producer id.
-    starting: VecDeque<Box<dyn CoordinatorRequest<TxnKind>>>,
+    awaiting_producer_id: VecDeque<Box<dyn CoordinatorRequest<TxnKind>>>,
     /// Transaction verification requests.
     verifications: InternalRequests<VerificationRequest>,
     /// Markers that other brokers write.
@@ -106,7 +106,7 @@ impl Transactions {
             options,
             tasks: BTreeMap::new(),
             next_task: 1,
-            starting: VecDeque::new(),
+            awaiting_producer_id: VecDeque::new(),
             verifications: InternalRequests::new(
                 broker.view.clone(),
                 topics::TRANSACTION_STATE,
@@ -117,55 +117,55 @@ impl Transactions {
         let coordinator = TxnCoordinator::new(shared, partitions, prng);
         // As in Kafka, this is not configurable.
         let codec = Codec::NONE;
-        Transactions::with(hooks, broker, coordinator, options.load_bytes, codec)
+        Transactions::with_hooks(hooks, broker, coordinator, options.load_bytes, codec)
     }
 }
 
 impl TxnHooks {
-    fn are_ids_at_hand(&self, out: &mut Outbox) -> bool {
+    fn has_producer_ids(&self, out: &mut Outbox) -> bool {
         let ids = &self.broker.waiting.producer_ids;
-        ids.are_at_hand(out)
+        ids.ensure_available(out)
     }
 
-    fn begin(&mut self, markers: Markers, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+    fn start_markers(&mut self, markers: Markers, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         // A reload can request the same markers again. The newer task replaces the older one.
-        let same = |task: &MarkerWrite| {
+        let is_same_transaction = |task: &MarkerWrite| {
             task.markers.shard == markers.shard
                 && task.markers.transactional_id == markers.transactional_id
         };
-        self.tasks.retain(|_, task| !same(task));
-        let number = self.next_task;
+        self.tasks.retain(|_, task| !is_same_transaction(task));
+        let task_id = self.next_task;
         self.next_task += 1;
         let task = MarkerWrite {
-            left: markers.partitions.clone(),
+            remaining: markers.partitions.clone(),
             in_flight: BTreeSet::new(),
-            again: Instant::NEVER,
+            retry_at: Instant::NEVER,
             markers,
         };
-        self.tasks.insert(number, task);
-        self.send(number, now, out);
-        self.finish_if_done(number, dispatcher, now);
+        self.tasks.insert(task_id, task);
+        self.send(task_id, now, out);
+        self.finish_if_done(task_id, dispatcher, now);
     }
 
     /// Sends a task's markers to the remaining partitions that have no request in flight.
-    fn send(&mut self, number: u64, now: Now, out: &mut Outbox) {
-        let Some(task) = self.tasks.get_mut(&number) else {
+    fn send(&mut self, task_id: u64, now: Now, out: &mut Outbox) {
+        let Some(task) = self.tasks.get_mut(&task_id) else {
             return;
         };
-        task.again = Instant::NEVER;
+        task.retry_at = Instant::NEVER;
         let image = self.broker.view.image();
-        let waiting: Vec<_> = task.left.difference(&task.in_flight).cloned().collect();
-        let mut elsewhere: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
+        let waiting: Vec<_> = task.remaining.difference(&task.in_flight).cloned().collect();
+        let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for partition in waiting {
             let topic = image.topics.named(&partition.topic);
             let assigned = topic.and_then(|t| t.partitions.get(&partition.partition));
             match assigned {
                 // The partition was deleted with its topic.
-                None => _ = task.left.remove(&partition),
+                None => _ = task.remaining.remove(&partition),
                 Some(assigned) if assigned.leader == self.broker.view.node().0 => {
                     task.in_flight.insert(partition.clone());
                     let requester = Box::new(MarkerTask {
-                        task: number,
+                        task: task_id,
                         partition: partition.clone(),
                     });
                     out.actions.push(Action::Deferred(Box::new(WriteMarker {
@@ -178,65 +178,65 @@ impl TxnHooks {
                 Some(assigned) if assigned.leader >= 0 => {
                     task.in_flight.insert(partition.clone());
                     let leader = BrokerId(assigned.leader);
-                    elsewhere.entry(leader).or_default().push(partition);
+                    by_leader.entry(leader).or_default().push(partition);
                 }
                 // The partition has no leader now.
-                Some(_) => task.again = now.mono + self.options.send_again_after,
+                Some(_) => task.retry_at = now.mono + self.options.marker_backoff,
             }
         }
-        for (leader, partitions) in elsewhere {
+        for (leader, partitions) in by_leader {
             let marker = &task.markers.marker;
             self.calls
-                .write_markers(leader, number, marker, partitions, now.mono, out);
+                .write_markers(leader, task_id, marker, partitions, now.mono, out);
         }
     }
 
     fn on_marker_result(
         &mut self,
-        number: u64,
+        task_id: u64,
         partition: &TopicPartition,
         error: ErrorCode,
         dispatcher: &mut TxnDispatcher,
         now: Now,
     ) {
-        let Some(task) = self.tasks.get_mut(&number) else {
+        let Some(task) = self.tasks.get_mut(&task_id) else {
             return;
         };
         task.in_flight.remove(partition);
         match error {
-            ErrorCode::None => _ = task.left.remove(partition),
+            ErrorCode::None => _ = task.remaining.remove(partition),
             // A newer coordinator or producer epoch has fenced this marker, so retrying is pointless.
             ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch => {
                 warn!(%partition, %error, id = %task.markers.transactional_id, "abandoning a fenced transaction marker");
-                self.tasks.remove(&number);
+                self.tasks.remove(&task_id);
                 return;
             }
             _ => {
-                let at = now.mono + self.options.send_again_after;
-                task.again = task.again.min(at);
+                let at = now.mono + self.options.marker_backoff;
+                task.retry_at = task.retry_at.min(at);
             }
         }
-        self.finish_if_done(number, dispatcher, now);
+        self.finish_if_done(task_id, dispatcher, now);
     }
 
-    fn finish_if_done(&mut self, number: u64, dispatcher: &mut TxnDispatcher, now: Now) {
-        let done = |task: &MarkerWrite| task.left.is_empty();
-        if !self.tasks.get(&number).is_some_and(done) {
+    fn finish_if_done(&mut self, task_id: u64, dispatcher: &mut TxnDispatcher, now: Now) {
+        let is_done = |task: &MarkerWrite| task.remaining.is_empty();
+        if !self.tasks.get(&task_id).is_some_and(is_done) {
             return;
         }
-        if let Some(MarkerWrite { markers, .. }) = self.tasks.remove(&number) {
+        if let Some(MarkerWrite { markers, .. }) = self.tasks.remove(&task_id) {
             dispatcher.notify(markers.shard, MarkersWritten::from(&markers), now);
             // A producer that waits for the end of this transaction may begin the next.
-            self.verifications.hurry(&markers.transactional_id, now);
+            self.verifications.retry_now(&markers.transactional_id, now);
         }
     }
 
-    fn send_again(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
-        let due = |(_, task): &(&u64, &MarkerWrite)| task.again <= now.mono;
+    fn retry_markers(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+        let due = |(_, task): &(&u64, &MarkerWrite)| task.retry_at <= now.mono;
         let due: Vec<u64> = self.tasks.iter().filter(due).map(|(n, _)| *n).collect();
-        for number in due {
-            self.send(number, now, out);
-            self.finish_if_done(number, dispatcher, now);
+        for task_id in due {
+            self.send(task_id, now, out);
+            self.finish_if_done(task_id, dispatcher, now);
         }
     }
 }
@@ -249,19 +249,19 @@ impl CoordinatorHooks for TxnHooks {
     fn on_event(&mut self, event: TxnEvent, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         match event {
             TxnEvent::InitProducerId(request) => {
-                let has_capacity = self.starting.len() < WAITING_MAX;
-                if has_capacity && !self.are_ids_at_hand(out) {
-                    self.starting.push_back(request)
+                let has_capacity = self.awaiting_producer_id.len() < WAITING_MAX;
+                if has_capacity && !self.has_producer_ids(out) {
+                    self.awaiting_producer_id.push_back(request)
                 } else {
                     request.dispatch(dispatcher, now)
                 }
             }
             TxnEvent::Verify(verification) => {
-                let until = now.mono + self.options.verification_timeout;
-                self.verifications.send(verification, until, dispatcher, now, out);
+                let retry_deadline = now.mono + self.options.verification_timeout;
+                self.verifications.send(verification, retry_deadline, dispatcher, now, out);
             }
             TxnEvent::ProducerIds => {
-                for request in std::mem::take(&mut self.starting) {
+                for request in std::mem::take(&mut self.awaiting_producer_id) {
                     request.dispatch(dispatcher, now);
                 }
             }
@@ -295,7 +295,7 @@ impl CoordinatorHooks for TxnHooks {
         self.verifications.on_local_response(requester, response, now, out);
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         effect: EffectOf<TxnKind>,
         dispatcher: &mut TxnDispatcher,
@@ -303,28 +303,28 @@ impl CoordinatorHooks for TxnHooks {
         out: &mut Outbox,
     ) {
         if let Effect::Task(markers) = effect {
-            self.begin(markers, dispatcher, now, out);
+            self.start_markers(markers, dispatcher, now, out);
         }
     }
 
     fn on_leadership_change(&mut self, shard: i32, dispatcher: &TxnDispatcher, out: &mut Outbox) {
         match dispatcher.epoch(shard) {
-            Some(_) => _ = self.are_ids_at_hand(out),
+            Some(_) => _ = self.has_producer_ids(out),
             None => self.tasks.retain(|_, task| task.markers.shard != shard),
         }
     }
 
-    fn stepped(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+    fn after_step(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         self.verifications.retry_due(dispatcher, now, out);
     }
 
     fn tick(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         self.verifications.retry_due(dispatcher, now, out);
-        self.send_again(dispatcher, now, out);
+        self.retry_markers(dispatcher, now, out);
     }
 
     fn deadline(&self) -> Instant {
-        let tasks = self.tasks.values().map(|task| task.again).min();
+        let tasks = self.tasks.values().map(|task| task.retry_at).min();
         let verifications = self.verifications.deadline();
         tasks.unwrap_or(Instant::NEVER).min(verifications)
     }

@@ -13,35 +13,35 @@ pub(crate) struct CleanerCounts {
     pub dirtiest_percent: Gauge,
     pub last_seconds: Gauge,
     /// The percentage of bytes that the last cleaning retained.
-    pub last_kept_percent: Gauge,
-    found: Mutex<CleanerReport>,
+    pub last_retained_percent: Gauge,
+    report: Mutex<CleanerReport>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CleanerReport {
     /// The time of the last scan, or the startup time before the first one.
-    pub looked: Instant,
+    pub scanned_at: Instant,
     /// Partitions that can't be cleaned, by log directory.
     pub uncleanable: BTreeMap<usize, usize>,
 }
 
 impl CleanerCounts {
-    pub fn looked(&self, now: Instant, uncleanable: impl Iterator<Item = usize>) {
+    pub fn record_scan(&self, now: Instant, uncleanable: impl Iterator<Item = usize>) {
         let mut by_dir = BTreeMap::new();
         uncleanable.for_each(|dir| *by_dir.entry(dir).or_default() += 1);
-        *self.found.lock().expect("no panic while held") = CleanerReport {
-            looked: now,
+        *self.report.lock().expect("no panic while held") = CleanerReport {
+            scanned_at: now,
             uncleanable: by_dir,
         };
     }
 
-    pub fn cleaned(&self, elapsed: Duration, bytes_read: u64, bytes_kept: u64) {
+    pub fn record_cleaning(&self, elapsed: Duration, bytes_read: u64, bytes_retained: u64) {
         self.last_seconds.set(elapsed.as_secs() as i64);
-        let percent = 100 * bytes_kept / bytes_read.max(1);
-        self.last_kept_percent.set(percent as i64);
+        let percent = 100 * bytes_retained / bytes_read.max(1);
+        self.last_retained_percent.set(percent as i64);
     }
 
-    pub fn found(&self) -> CleanerReport {
-        self.found.lock().expect("no panic while held").clone()
+    pub fn report(&self) -> CleanerReport {
+        self.report.lock().expect("no panic while held").clone()
     }
 }

@@ -16,21 +16,21 @@ const OBSERVED_MIN: Duration = Duration::from_secs(6 * 60 * 60);
 pub(crate) struct DiskCounts(Mutex<BTreeMap<usize, VecDeque<(Instant, u64)>>>);
 
 impl DiskCounts {
-    pub fn saw(&self, dir: usize, free_bytes: u64, now: Instant) {
+    pub fn record(&self, dir: usize, free_bytes: u64, now: Instant) {
         let mut all = self.0.lock().expect("no panic while held");
-        let looks = all.entry(dir).or_default();
-        while looks.front().is_some_and(|(at, _)| now.since(*at) > DAY) {
-            looks.pop_front();
+        let samples = all.entry(dir).or_default();
+        while samples.front().is_some_and(|(at, _)| now.since(*at) > DAY) {
+            samples.pop_front();
         }
-        looks.push_back((now, free_bytes));
+        samples.push_back((now, free_bytes));
     }
 
     /// Days until the directory is full at the rate of the last day; infinite if it is not filling. Returns `None` until
     /// the directory has been observed for six hours.
-    pub fn days_left(&self, dir: usize) -> Option<f64> {
+    pub fn days_until_full(&self, dir: usize) -> Option<f64> {
         let all = self.0.lock().expect("no panic while held");
-        let looks = all.get(&dir)?;
-        let ((first_at, before), (now, free)) = (looks.front()?, looks.back()?);
+        let samples = all.get(&dir)?;
+        let ((first_at, before), (now, free)) = (samples.front()?, samples.back()?);
         let days = now.since(*first_at).as_secs_f64() / DAY.as_secs_f64();
         if now.since(*first_at) < OBSERVED_MIN {
             return None;
@@ -50,15 +50,15 @@ mod tests {
     fn days_until_full_follow_the_fill_rate_of_the_last_day() {
         let hour = |hours: u64| Instant::from_millis(hours * 3_600_000);
         let disks = DiskCounts::default();
-        disks.saw(0, 1_000, hour(0));
-        assert_eq!(disks.days_left(0), None);
-        disks.saw(0, 950, hour(1));
-        assert_eq!(disks.days_left(0), None, "an hour is too short");
-        disks.saw(0, 900, hour(12));
-        assert_eq!(disks.days_left(0), Some(4.5));
-        assert_eq!(disks.days_left(1), None, "another directory");
+        disks.record(0, 1_000, hour(0));
+        assert_eq!(disks.days_until_full(0), None);
+        disks.record(0, 950, hour(1));
+        assert_eq!(disks.days_until_full(0), None, "an hour is too short");
+        disks.record(0, 900, hour(12));
+        assert_eq!(disks.days_until_full(0), Some(4.5));
+        assert_eq!(disks.days_until_full(1), None, "another directory");
         // The first twelve hours have left the window.
-        disks.saw(0, 900, hour(36));
-        assert_eq!(disks.days_left(0), Some(f64::INFINITY));
+        disks.record(0, 900, hour(36));
+        assert_eq!(disks.days_until_full(0), Some(f64::INFINITY));
     }
 }

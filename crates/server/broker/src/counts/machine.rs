@@ -12,7 +12,7 @@ pub struct SystemStats {
     /// In the order of `listeners`.
     pub listeners: Vec<ListenerTraffic>,
     /// The same counters from about a minute ago, and their age. Empty if the baseline is the node's startup.
-    pub listeners_before: (Duration, Vec<ListenerTraffic>),
+    pub listeners_baseline: (Duration, Vec<ListenerTraffic>),
     /// Requests that wait for a thread.
     pub requests_queued: usize,
     /// `queued.max.request.bytes`, and how much of it is free; `None` without a limit.
@@ -34,7 +34,7 @@ pub struct ListenerTraffic {
     pub requests: u64,
     pub responses: u64,
     pub logins: u64,
-    pub refused_logins: u64,
+    pub failed_logins: u64,
 }
 
 /// Process statistics from the operating system. A field is `None` if it is unavailable.
@@ -48,7 +48,7 @@ pub struct Process {
     pub virtual_bytes: Option<u64>,
     pub resident_bytes: Option<u64>,
     /// The anonymous (not file-backed) part of the resident memory.
-    pub own_bytes: Option<u64>,
+    pub anonymous_bytes: Option<u64>,
     pub disk_read_bytes: Option<u64>,
     pub disk_written_bytes: Option<u64>,
 }

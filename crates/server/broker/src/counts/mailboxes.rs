@@ -14,7 +14,7 @@ pub struct MailboxCounts {
 }
 
 impl MailboxCounts {
-    pub fn worked(&self, elapsed: Duration, now: Instant) {
+    pub fn record_event(&self, elapsed: Duration, now: Instant) {
         self.events.record(elapsed.as_micros() as u64);
         self.busy.record(elapsed.as_secs_f64(), now);
     }

@@ -9,7 +9,7 @@ pub(crate) mod cleaner;
 pub(crate) mod disks;
 pub(crate) mod elections;
 pub(crate) mod isr;
-pub(crate) mod letters;
+pub(crate) mod dead_letters;
 pub(crate) mod machine;
 pub(crate) mod mailboxes;
 pub(crate) mod quorum;
@@ -25,7 +25,7 @@ use cleaner::CleanerCounts;
 use disks::DiskCounts;
 use elections::ElectionCounts;
 use isr::IsrCounts;
-use letters::DeadLetterCounts;
+use dead_letters::DeadLetterCounts;
 use machine::SystemCounts;
 use mailboxes::MailboxCounts;
 use quorum::{ChannelCounts, QuorumCounts};
@@ -45,7 +45,7 @@ pub struct Counts {
     pub certificates: CertificateCounts,
     pub(crate) disks: DiskCounts,
     pub(crate) elections: ElectionCounts,
-    pub(crate) letters: DeadLetterCounts,
+    pub(crate) dead_letters: DeadLetterCounts,
     pub(crate) quorum: QuorumCounts,
     pub(crate) cleaner: CleanerCounts,
     pub machine: SystemCounts,

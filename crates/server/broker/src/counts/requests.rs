@@ -33,9 +33,9 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    pub fn of(api: ApiKey, is_of_follower: bool) -> RequestKind {
+    pub fn new(api: ApiKey, is_follower: bool) -> RequestKind {
         match api {
-            ApiKey::Fetch if is_of_follower => RequestKind::FollowerFetch,
+            ApiKey::Fetch if is_follower => RequestKind::FollowerFetch,
             ApiKey::Fetch => RequestKind::ConsumerFetch,
             api => RequestKind::Api(api),
         }
@@ -72,7 +72,7 @@ pub struct RequestTimings {
 struct Stripe {
     versions: [Counter; VERSIONS],
     /// Responses, or response entries, without an error.
-    fine: Counter,
+    successes: Counter,
 }
 
 /// All times are in microseconds.
@@ -113,7 +113,7 @@ impl Default for RequestCounts {
 }
 
 /// A version that is out of range is counted as version 0, the version of its response.
-fn known(version: i16) -> usize {
+fn version_index(version: i16) -> usize {
     usize::try_from(version)
         .ok()
         .filter(|v| *v < VERSIONS)
@@ -121,7 +121,7 @@ fn known(version: i16) -> usize {
 }
 
 impl RequestCounts {
-    fn of(&self, index: usize) -> &KindCounts {
+    fn kind(&self, index: usize) -> &KindCounts {
         self.kinds[index].get_or_init(Box::default)
     }
 
@@ -142,14 +142,14 @@ impl RequestCounts {
         }
     }
 
-    pub fn came(&self, kind: RequestKind, version: i16, connection: u64) {
-        self.of(kind.index()).version(version, connection).one();
+    pub fn record_request(&self, kind: RequestKind, version: i16, connection: u64) {
+        self.kind(kind.index()).version(version, connection).increment();
     }
 
     pub fn record_response(&self, api: ApiKey, errors_by_code: &ErrorCounts, connection: u64) {
-        let kind = self.of(api.code() as usize);
+        let kind = self.kind(api.code() as usize);
         if errors_by_code.none > 0 {
-            kind.stripe(connection).fine.add(errors_by_code.none.into());
+            kind.stripe(connection).successes.add(errors_by_code.none.into());
         }
         if !errors_by_code.errors.is_empty() {
             let mut errors = kind.errors.lock().expect("no panic while held");
@@ -161,14 +161,14 @@ impl RequestCounts {
 
     /// Records a timed request.
     pub fn record_timings(&self, kind: RequestKind, timings: &RequestTimings) {
-        self.of(kind.index()).times.record(timings);
+        self.kind(kind.index()).times.record(timings);
         if kind.index() >= CONSUMER_FETCH {
-            self.of(ApiKey::Fetch.code() as usize).times.record(timings);
+            self.kind(ApiKey::Fetch.code() as usize).times.record(timings);
         }
     }
 
     /// Records the busy time of a network thread, scaled by `weight` to cover untimed requests.
-    pub fn was_busy(&self, local: Duration, weight: u64) {
+    pub fn record_busy(&self, local: Duration, weight: u64) {
         self.busy.add(local.as_nanos() as u64 * weight);
     }
 
@@ -217,15 +217,15 @@ impl KindCounts {
     }
 
     fn version(&self, version: i16, connection: u64) -> &Counter {
-        &self.stripe(connection).versions[known(version)]
+        &self.stripe(connection).versions[version_index(version)]
     }
 
     /// The number of times that each error code was returned.
     pub fn errors(&self) -> Vec<(i16, u64)> {
-        let fine = self.stripes.iter().map(|stripe| stripe.fine.get()).sum();
+        let successes = self.stripes.iter().map(|stripe| stripe.successes.get()).sum();
         let errors = self.errors.lock().expect("no panic while held");
         let others = errors.iter().map(|(code, count)| (*code, *count));
-        let all = [(0, fine)].into_iter().chain(others);
+        let all = [(0, successes)].into_iter().chain(others);
         all.filter(|(_, count)| *count > 0).collect()
     }
 }
@@ -242,8 +242,8 @@ impl Times {
         micros(&self.throttled, timings.throttled);
         micros(&self.response_queued, timings.response_queued);
         micros(&self.sent, timings.sent);
-        let ways = [timings.queued, timings.local, timings.remote];
-        let total: Duration = ways.iter().chain([&timings.response_queued, &timings.sent]).sum();
+        let stages = [timings.queued, timings.local, timings.remote];
+        let total: Duration = stages.iter().chain([&timings.response_queued, &timings.sent]).sum();
         micros(&self.total, total);
     }
 }
@@ -255,31 +255,31 @@ pub struct RequestTimer {
     /// See [`RequestCounts::weight_of_next`].
     pub weight: u64,
     pub body_bytes: usize,
-    pub arrived: Instant,
-    pub begun: Instant,
+    pub arrived_at: Instant,
+    pub started_at: Instant,
     /// When the request completed or was parked.
-    pub decided: Option<Instant>,
+    pub handled_at: Option<Instant>,
     pub responded_at: Option<Instant>,
     pub throttled: Duration,
     /// When the response reached the front of the queue.
-    pub taken: Option<Instant>,
+    pub dequeued_at: Option<Instant>,
 }
 
 impl RequestTimer {
     /// Finishes timing after the response has been sent.
-    pub fn end(&self, now: Instant) -> RequestTimings {
-        let taken = self.taken.unwrap_or(now);
-        let responded_at = self.responded_at.unwrap_or(taken);
+    pub fn finish(&self, now: Instant) -> RequestTimings {
+        let dequeued_at = self.dequeued_at.unwrap_or(now);
+        let responded_at = self.responded_at.unwrap_or(dequeued_at);
         // Work done entirely on another thread counts as local time.
-        let decided = self.decided.unwrap_or(responded_at);
+        let handled_at = self.handled_at.unwrap_or(responded_at);
         RequestTimings {
             body_bytes: self.body_bytes,
-            queued: self.begun.since(self.arrived),
-            local: decided.since(self.begun),
-            remote: responded_at.since(decided),
+            queued: self.started_at.since(self.arrived_at),
+            local: handled_at.since(self.started_at),
+            remote: responded_at.since(handled_at),
             throttled: self.throttled,
-            response_queued: taken.since(responded_at),
-            sent: now.since(taken),
+            response_queued: dequeued_at.since(responded_at),
+            sent: now.since(dequeued_at),
         }
     }
 }
@@ -291,11 +291,11 @@ mod tests {
     #[test]
     fn fetches_are_counted_by_fetcher_type_and_in_total() {
         let counts = RequestCounts::default();
-        let kind = |is_of_follower| RequestKind::of(ApiKey::Fetch, is_of_follower);
+        let kind = |is_follower| RequestKind::new(ApiKey::Fetch, is_follower);
         for connection in 0..3 {
-            counts.came(kind(false), 17, connection);
+            counts.record_request(kind(false), 17, connection);
         }
-        counts.came(kind(true), 18, 9);
+        counts.record_request(kind(true), 18, 9);
         counts.record_timings(kind(true), &RequestTimings::default());
         let errors_by_code = ErrorCounts {
             none: 5,
@@ -303,16 +303,16 @@ mod tests {
         };
         counts.record_response(ApiKey::Fetch, &errors_by_code, 0);
         let all = counts.all();
-        let seen: Vec<_> = all
+        let actual: Vec<_> = all
             .iter()
-            .map(|(name, of)| (*name, counts.versions(name, of)))
+            .map(|(name, kind)| (*name, counts.versions(name, kind)))
             .collect();
         let expected = [
             ("Fetch", vec![(17, 3), (18, 1)]),
             ("FetchConsumer", vec![(17, 3)]),
             ("FetchFollower", vec![(18, 1)]),
         ];
-        assert_eq!(seen, expected);
+        assert_eq!(actual, expected);
         assert_eq!(all[0].1.errors(), [(0, 5), (3, 3), (6, 1)]);
         assert_eq!(all[0].1.times.total.count(), 1);
     }
@@ -323,7 +323,7 @@ mod tests {
         let requests = 10_000;
         let weights = (0..requests).filter_map(|_| {
             let weight = counts.weight_of_next(ApiKey::Heartbeat, 4, 1);
-            counts.came(RequestKind::Api(ApiKey::Heartbeat), 4, 1);
+            counts.record_request(RequestKind::Api(ApiKey::Heartbeat), 4, 1);
             weight
         });
         let total: u64 = weights.sum();

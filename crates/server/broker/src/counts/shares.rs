@@ -11,17 +11,17 @@ pub(crate) const ACK_TYPES: [&str; 4] = ["Accept", "Release", "Reject", "Renew"]
 pub(crate) struct ShareCounts(pub [Counter; ACK_TYPES.len()]);
 
 impl ShareCounts {
-    pub fn acknowledged(&self, all: &[Acknowledgement<'_>]) {
+    pub fn record(&self, all: &[Acknowledgement<'_>]) {
         for ack in all {
             // One type for all records, or one for each.
-            let each = match ack.types {
+            let records = match ack.types {
                 [_] => (ack.last + 1 - ack.first).max(0) as u64,
                 _ => 1,
             };
             for kind in ack.types {
-                let place = usize::try_from(*kind - 1).ok();
-                if let Some(counter) = place.and_then(|place| self.0.get(place)) {
-                    counter.add(each);
+                let index = usize::try_from(*kind - 1).ok();
+                if let Some(counter) = index.and_then(|index| self.0.get(index)) {
+                    counter.add(records);
                 }
             }
         }

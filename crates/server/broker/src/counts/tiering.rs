@@ -68,7 +68,7 @@ impl Health {
 
     /// The beginning of the oldest outage that has not ended.
     pub fn failing_since(&self, now: Instant) -> Option<Instant> {
-        let current = self.outages.keys().filter_map(|of| self.outage(*of, now));
+        let current = self.outages.keys().filter_map(|activity| self.outage(*activity, now));
         current.map(|outage| outage.since).min()
     }
 }
@@ -93,7 +93,7 @@ pub(crate) struct State {
     /// The share of upload and deletion slots that are free.
     pub idle_ratio: f64,
     /// The last segment that a read did not find in the store.
-    pub suspect: Option<SegmentMetadata>,
+    pub missing_segment: Option<SegmentMetadata>,
     throttled: ThrottleStats,
 }
 

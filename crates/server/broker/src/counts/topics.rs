@@ -75,15 +75,15 @@ const FIELDS: [Field; 15] = [
 ];
 
 impl Traffic {
-    pub fn appended(&self, records: u64, bytes: usize) {
-        self.produces.one();
+    pub fn record_append(&self, records: u64, bytes: usize) {
+        self.produces.increment();
         self.messages_in.add(records);
         self.bytes_in.add(bytes as u64);
     }
 
     /// Records a rejected append. `bytes` is 0 if the size is unknown.
-    pub fn not_appended(&self, code: ErrorCode, bytes: usize) {
-        self.produces.one();
+    pub fn record_failed_append(&self, code: ErrorCode, bytes: usize) {
+        self.produces.increment();
         if matches!(
             code,
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge
@@ -91,13 +91,13 @@ impl Traffic {
             self.bytes_rejected.add(bytes as u64);
         }
         if !UNCOUNTED_ERRORS.contains(&code) {
-            self.failed_produces.one();
+            self.failed_produces.increment();
         }
     }
 
-    pub fn not_fetched(&self, code: ErrorCode) {
+    pub fn record_failed_fetch(&self, code: ErrorCode) {
         if !UNCOUNTED_ERRORS.contains(&code) {
-            self.failed_fetches.one();
+            self.failed_fetches.increment();
         }
     }
 }
@@ -112,7 +112,7 @@ pub(crate) struct Topic {
 /// State shared by all topics.
 #[derive(Debug, Default)]
 struct Shared {
-    here: Mutex<BTreeMap<Arc<str>, Weak<Topic>>>,
+    hosted: Mutex<BTreeMap<Arc<str>, Weak<Topic>>>,
     /// The totals of topics that are no longer hosted here.
     removed: Traffic,
 }
@@ -123,7 +123,7 @@ impl Topic {
     }
 
     pub fn sum(&self, field: Field) -> u64 {
-        self.stripes.iter().map(|one| field(one).get()).sum()
+        self.stripes.iter().map(|stripe| field(stripe).get()).sum()
     }
 }
 
@@ -132,11 +132,11 @@ impl Drop for Topic {
         for field in FIELDS {
             field(&self.shared.removed).add(self.sum(field));
         }
-        let mut here = self.shared.here.lock().expect("no panic while held");
+        let mut hosted = self.shared.hosted.lock().expect("no panic while held");
         // A new topic may have reused the name.
         let is_dropped = |topic: &Weak<Topic>| topic.strong_count() == 0;
-        if here.get(&self.name).is_some_and(is_dropped) {
-            here.remove(&self.name);
+        if hosted.get(&self.name).is_some_and(is_dropped) {
+            hosted.remove(&self.name);
         }
     }
 }
@@ -166,21 +166,21 @@ impl fmt::Debug for PartitionTraffic {
 #[derive(Debug, Default)]
 pub struct TopicCounts {
     shared: Arc<Shared>,
-    shown: Traffic,
+    reported: Traffic,
 }
 
 impl TopicCounts {
     /// Returns the counters for a partition to use while it is hosted here.
-    pub fn of(&self, topic: &str, partition: i32) -> PartitionTraffic {
-        let mut here = self.shared.here.lock().expect("no panic while held");
-        let known = here.get(topic).and_then(Weak::upgrade);
-        let topic = known.unwrap_or_else(|| {
+    pub fn for_partition(&self, topic: &str, partition: i32) -> PartitionTraffic {
+        let mut hosted = self.shared.hosted.lock().expect("no panic while held");
+        let existing = hosted.get(topic).and_then(Weak::upgrade);
+        let topic = existing.unwrap_or_else(|| {
             let new = Arc::new(Topic {
                 name: topic.into(),
                 stripes: Default::default(),
                 shared: self.shared.clone(),
             });
-            here.insert(new.name.clone(), Arc::downgrade(&new));
+            hosted.insert(new.name.clone(), Arc::downgrade(&new));
             new
         });
         PartitionTraffic {
@@ -191,14 +191,14 @@ impl TopicCounts {
 
     /// Every topic with a partition here, by name.
     pub(crate) fn all(&self) -> Vec<Arc<Topic>> {
-        let here = self.shared.here.lock().expect("no panic while held");
-        here.values().filter_map(Weak::upgrade).collect()
+        let hosted = self.shared.hosted.lock().expect("no panic while held");
+        hosted.values().filter_map(Weak::upgrade).collect()
     }
 
     /// The sum over these topics and those that are no longer hosted here.
     pub(crate) fn total(&self, field: Field, topics: &[Arc<Topic>]) -> u64 {
-        let here: u64 = topics.iter().map(|topic| topic.sum(field)).sum();
-        field(&self.shown).raise(here + field(&self.shared.removed).get())
+        let hosted: u64 = topics.iter().map(|topic| topic.sum(field)).sum();
+        field(&self.reported).raise(hosted + field(&self.shared.removed).get())
     }
 }
 
@@ -209,16 +209,16 @@ mod tests {
     #[test]
     fn totals_include_deleted_topics() {
         let counts = TopicCounts::default();
-        let (first, second) = (counts.of("a", 0), counts.of("a", 5));
-        first.appended(3, 100);
-        second.appended(1, 50);
+        let (first, second) = (counts.for_partition("a", 0), counts.for_partition("a", 5));
+        first.record_append(3, 100);
+        second.record_append(1, 50);
         second.replicated_out.add(50);
-        counts.of("b", 0).not_appended(ErrorCode::InvalidRecord, 0);
+        counts.for_partition("b", 0).record_failed_append(ErrorCode::InvalidRecord, 0);
         let total = |field| counts.total(field, &counts.all());
-        let here = counts.all();
-        assert!(here.iter().map(|topic| topic.name()).eq(["a"]), "b is gone");
-        assert_eq!(here[0].sum(|t| &t.bytes_in), 150);
-        drop((first, second, here));
+        let hosted = counts.all();
+        assert!(hosted.iter().map(|topic| topic.name()).eq(["a"]), "b is gone");
+        assert_eq!(hosted[0].sum(|t| &t.bytes_in), 150);
+        drop((first, second, hosted));
         assert_eq!(counts.all().len(), 0);
         assert_eq!(total(|t| &t.messages_in), 4);
         assert_eq!(total(|t| &t.replicated_out), 50);

@@ -22,7 +22,7 @@ pub struct ClientConnection {
     pub host: IpAddr,
     pub port: u16,
     /// The local address of the connection.
-    pub arrived_at: IpAddr,
+    pub local_address: IpAddr,
     /// Index into the node's listeners.
     pub listener: usize,
     pub session: Arc<Session>,
@@ -40,7 +40,7 @@ pub struct Caller {
     pub is_local: bool,
     pub port: u16,
     /// The local address of the connection.
-    pub arrived_at: IpAddr,
+    pub local_address: IpAddr,
     /// Index into the node's listeners.
     pub listener: usize,
     pub principal: Arc<Principal>,
@@ -54,8 +54,8 @@ pub struct Caller {
 
 impl Caller {
     /// Creates a caller without an authorizer, which is allowed every operation.
-    pub(crate) fn new(from: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
-        let is_about_session = matches!(
+    pub(crate) fn new(client: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
+        let needs_session = matches!(
             incoming.api,
             ApiKey::ApiVersions
                 | ApiKey::SaslHandshake
@@ -65,7 +65,7 @@ impl Caller {
         );
         Caller {
             to: ReplyTo {
-                connection: from.connection,
+                connection: client.connection,
                 sequence: incoming.sequence,
                 api: incoming.api,
                 version: incoming.version,
@@ -74,13 +74,13 @@ impl Caller {
                 envelope: None,
             },
             client_id: incoming.client_id.clone(),
-            host: from.session.forwarded_address().unwrap_or(from.host),
-            is_local: from.host.to_canonical().is_loopback(),
-            port: from.port,
-            arrived_at: from.arrived_at,
-            listener: from.listener,
-            principal: from.session.principal(),
-            session: is_about_session.then(|| from.session.clone()),
+            host: client.session.forwarded_address().unwrap_or(client.host),
+            is_local: client.host.to_canonical().is_loopback(),
+            port: client.port,
+            local_address: client.local_address,
+            listener: client.listener,
+            principal: client.session.principal(),
+            session: needs_session.then(|| client.session.clone()),
             authorizer: None,
             now,
         }
@@ -95,7 +95,7 @@ impl Caller {
     }
 
     /// How the log names the client that asked for a change.
-    pub(crate) fn named(&self) -> String {
+    pub(crate) fn description(&self) -> String {
         let id = self.client_id.as_deref().unwrap_or_default();
         format!("client {id:?} at {}, {}", self.host, self.principal())
     }
@@ -109,7 +109,7 @@ impl Caller {
     }
 
     /// Like [`Caller::may`], but returns Kafka's error code for the resource type.
-    pub(crate) fn need(
+    pub(crate) fn authorize(
         &self,
         operation: Operation,
         resource: Resource<'_>,
@@ -145,8 +145,8 @@ impl Caller {
     }
 
     /// Requires `DESCRIBE` on a topic that the request names. Unlike `may_describe`, it writes to the audit log.
-    pub(crate) fn need_describe(&self, topic: &str) -> Result<(), ErrorCode> {
-        self.need(Operation::Describe, Resource::Topic(topic))
+    pub(crate) fn authorize_describe(&self, topic: &str) -> Result<(), ErrorCode> {
+        self.authorize(Operation::Describe, Resource::Topic(topic))
     }
 
     /// The authorized operations on a resource, as a bit field.
@@ -171,12 +171,12 @@ impl Caller {
     }
 
     /// Refuses the whole request.
-    pub(crate) fn refuse<R: ErrorResponse>(&self, request: &R, code: ErrorCode) -> Reply {
-        self.respond(&request.refusal(code))
+    pub(crate) fn reject<R: ErrorResponse>(&self, request: &R, code: ErrorCode) -> Reply {
+        self.respond(&request.error_response(code))
     }
 
     /// A copy of the caller with a throttle time.
-    pub(crate) fn held_back(&self, ms: i32) -> Caller {
+    pub(crate) fn throttled(&self, ms: i32) -> Caller {
         let mut caller = self.clone();
         caller.to.throttle_time_ms = ms;
         caller
@@ -224,18 +224,18 @@ impl fmt::Debug for ResponseFilters {
 }
 
 impl ResponseFilters {
-    pub(crate) fn add<M: 'static>(&mut self, amend: impl FnOnce(&mut M) + Send + Sync + 'static) {
-        self.add_with(|response, _| amend(response));
+    pub(crate) fn add<M: 'static>(&mut self, filter: impl FnOnce(&mut M) + Send + Sync + 'static) {
+        self.add_with(|response, _| filter(response));
     }
 
     /// Adds a change that can also trigger effects.
     pub(crate) fn add_with<M: 'static>(
         &mut self,
-        amend: impl FnOnce(&mut M, &mut Outbox) + Send + Sync + 'static,
+        filter: impl FnOnce(&mut M, &mut Outbox) + Send + Sync + 'static,
     ) {
         self.0.push(Box::new(move |response, out| {
             if let Some(response) = response.downcast_mut() {
-                amend(response, out);
+                filter(response, out);
             }
         }));
     }
@@ -250,7 +250,7 @@ impl ResponseFilters {
     }
 
     pub(crate) fn apply(self, response: &mut dyn Any, out: &mut Outbox) {
-        self.0.into_iter().for_each(|amend| amend(response, out));
+        self.0.into_iter().for_each(|filter| filter(response, out));
     }
 }
 

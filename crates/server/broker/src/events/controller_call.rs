@@ -94,26 +94,26 @@ pub struct ControllerCall {
     /// records.
     pub callback: Option<Arc<dyn ControllerCallback>>,
     /// Whether the request may be forwarded. This is true if it came from a local broker listener or from this node.
-    pub travels: bool,
+    pub is_forwardable: bool,
     /// When the request times out. It is [`Instant::NEVER`] until the sending mailbox sets it.
     pub deadline: Instant,
 }
 
 impl ControllerCall {
     /// A request of this node itself.
-    pub fn own(request: impl Into<ControllerRequest>, callback: Option<Arc<dyn ControllerCallback>>) -> ControllerCall {
+    pub fn internal(request: impl Into<ControllerRequest>, callback: Option<Arc<dyn ControllerCallback>>) -> ControllerCall {
         let request = Box::new(request.into());
         let context = RequestContext {
             version: request.api_key().max_version(),
             forwarded: true,
-            own: true,
+            is_local: true,
             ..RequestContext::default()
         };
         ControllerCall {
             request: QuorumRequest::Controller(request, context),
             client: None,
             callback,
-            travels: true,
+            is_forwardable: true,
             deadline: Instant::NEVER,
         }
     }
@@ -124,7 +124,7 @@ impl ControllerCall {
     }
 
     /// Throttles the client for at least this long after the response.
-    pub fn hold_back(&mut self, ms: i32) {
+    pub fn throttle(&mut self, ms: i32) {
         if let Some(client) = &mut self.client {
             let throttle_time_ms = &mut client.caller.to.throttle_time_ms;
             *throttle_time_ms = ms.max(*throttle_time_ms);
@@ -132,16 +132,16 @@ impl ControllerCall {
     }
 
     /// Authorizes the client once, on the node that executes the request.
-    pub fn authorise(&mut self, image: &Image) -> Result<(), ErrorCode> {
+    pub fn authorize(&mut self, image: &Image) -> Result<(), ErrorCode> {
         let Some(client) = &mut self.client else {
             return Ok(());
         };
         match (client.required_acls.take(), &mut self.request) {
             (Some(RequiredAcls::Cluster(operation)), _) => {
-                client.caller.need(operation, Resource::Cluster)
+                client.caller.authorize(operation, Resource::Cluster)
             }
-            (Some(RequiredAcls::PerResource(look)), QuorumRequest::Controller(request, _)) => {
-                look(&client.caller, image, request, &mut client.filters);
+            (Some(RequiredAcls::PerResource(authorize)), QuorumRequest::Controller(request, _)) => {
+                authorize(&client.caller, image, request, &mut client.filters);
                 Ok(())
             }
             _ => Ok(()),
@@ -162,15 +162,15 @@ impl ControllerCall {
     }
 
     /// Fails every part of the request with an error code.
-    pub fn refuse(self, code: ErrorCode, out: &mut Outbox) {
+    pub fn reject(self, code: ErrorCode, out: &mut Outbox) {
         match &self.request {
             QuorumRequest::Controller(request, context) => {
-                let refused = request.refused(code, context.version);
-                self.respond(refused, out);
+                let response = request.error_response(code, context.version);
+                self.respond(response, out);
             }
             QuorumRequest::Quorum(request) => {
                 if let Some(to) = self.reply_to() {
-                    refuse_raft(request, to, code, out);
+                    reject_raft(request, to, code, out);
                 }
             }
         }
@@ -203,10 +203,10 @@ fn encode_raft(request: &RaftRequest, w: &mut Writer, version: i16) -> Result<()
     with_raft!(request, r => r.encode(w, version), |r: &FetchRequest| r.encode(w, version))
 }
 
-fn refuse_raft(request: &RaftRequest, to: ReplyTo, code: ErrorCode, out: &mut Outbox) {
-    let refuse_fetch = |_| FetchResponse {
+fn reject_raft(request: &RaftRequest, to: ReplyTo, code: ErrorCode, out: &mut Outbox) {
+    let reject_fetch = |_| FetchResponse {
         error_code: code.code(),
         ..FetchResponse::default()
     };
-    with_raft!(request, r => out.reply(to, &r.refusal(code)), |r| out.reply(to, &refuse_fetch(r)));
+    with_raft!(request, r => out.reply(to, &r.error_response(code)), |r| out.reply(to, &reject_fetch(r)));
 }

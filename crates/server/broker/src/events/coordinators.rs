@@ -62,7 +62,7 @@ pub trait InternalRequest: fmt::Debug + Send + Sized + 'static {
     fn request(&self) -> Self::Request;
 
     /// Whether the response is retriable.
-    fn is_worth_waiting(&self, response: &ResponseTo<Self>) -> bool;
+    fn is_retriable(&self, response: &ResponseTo<Self>) -> bool;
 
     fn on_response(self, response: Result<ResponseTo<Self>, ErrorCode>, out: &mut Outbox);
 }
@@ -97,7 +97,7 @@ pub enum LogEvent {
     /// The result of an append: the offset of its first record.
     Appended {
         shard: i32,
-        number: u64,
+        sequence: u64,
         result: Result<Offset, ErrorCode>,
     },
 }
@@ -153,18 +153,18 @@ pub enum GroupsEvent {
     },
     /// The share coordinator's result for one partition of a share group's request.
     ShareStateResult {
-        gather: u64,
+        collector_id: u64,
         partition: TopicIdPartition,
         result: Result<ShareStateResult, ErrorCode>,
     },
     /// The result of an end offset lookup on another broker.
     EndOffsetResult(PeerResponse),
-    /// Requests a report of all groups, including share group progress if `shares` is true. Each mailbox adds its
+    /// Requests a report of all groups, including share group progress if `include_shares` is true. Each mailbox adds its
     /// groups and passes the event to the next.
     Survey {
-        shares: bool,
+        include_shares: bool,
         mailbox: usize,
-        seen: Box<SampledGroups>,
+        sampled: Box<SampledGroups>,
     },
     /// A part of a request that another mailbox of the group coordinator received, or its result.
     Handoff(Handoff<GroupShard>),
@@ -228,7 +228,7 @@ pub struct LargeReply {
 
 impl LargeReply {
     pub fn send(self, out: &mut Outbox) {
-        respond(self.to, self.filters, self.response.make(), out);
+        respond(self.to, self.filters, self.response.build(), out);
     }
 }
 
@@ -245,7 +245,7 @@ pub trait Deferred: fmt::Debug + Send {
     /// The index of the target directory in `log.dirs`, or `None` if the append will fail immediately.
     fn dir(&self) -> Option<usize>;
 
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox);
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox);
 }
 
 /// A callback for the result of writing a marker to one partition.

@@ -14,5 +14,5 @@ pub(crate) mod share_state;
 pub(crate) mod survey;
 pub(crate) mod task;
 pub(crate) mod tiering;
-pub(crate) mod upkeep;
+pub(crate) mod maintenance;
 pub(crate) mod verification;

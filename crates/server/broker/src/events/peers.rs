@@ -82,7 +82,7 @@ impl PeerChannel {
     }
 
     /// Whether the lane connects to controller listeners.
-    pub fn leads_to_controllers(self) -> bool {
+    pub fn is_to_controller(self) -> bool {
         matches!(
             self,
             PeerChannel::Quorum | PeerChannel::Heartbeat | PeerChannel::Controller | PeerChannel::Forwarding
@@ -99,10 +99,10 @@ impl PeerChannel {
             client_id: Some(client_id.into()),
             response_bytes_max,
             calls_max: CALLS_MAX,
-            step_max: SETUP_TIMEOUT,
-            pause_min: BACKOFF_MIN,
-            pause_max: BACKOFF_MAX,
-            unused_max: IDLE_MAX,
+            setup_timeout: SETUP_TIMEOUT,
+            backoff_min: BACKOFF_MIN,
+            backoff_max: BACKOFF_MAX,
+            idle_timeout: IDLE_MAX,
         }
     }
 }
@@ -141,7 +141,7 @@ impl fmt::Debug for Requester {
 #[derive(Debug)]
 pub struct PeerCall {
     pub to: PeerAddress,
-    pub lane: PeerChannel,
+    pub channel: PeerChannel,
     pub request: Box<dyn PeerRequest>,
     /// The highest version to use, as allowed by the finalized features. `i16::MAX` leaves it to version negotiation.
     pub version_max: i16,
@@ -155,7 +155,7 @@ pub struct PeerCall {
 impl PeerCall {
     pub fn new(
         to: PeerAddress,
-        lane: PeerChannel,
+        channel: PeerChannel,
         request: impl Request,
         deadline: Instant,
         requester: Requester,
@@ -163,7 +163,7 @@ impl PeerCall {
     ) -> PeerCall {
         PeerCall {
             to,
-            lane,
+            channel,
             request: Box::new(request),
             version_max: i16::MAX,
             deadline,
@@ -180,14 +180,14 @@ impl PeerCall {
     }
 
     /// Builds the result of this call.
-    pub fn end(&self, result: Result<RawResponse, CallError>) -> PeerResponse {
+    pub fn complete(&self, result: Result<RawResponse, CallError>) -> PeerResponse {
         self.return_address().into_response(result)
     }
 
     /// Converts this into a connection-level call.
     pub fn into_call(self) -> Call<ReturnAddress> {
         Call {
-            waits: Some(self.return_address()),
+            waiter: Some(self.return_address()),
             request: self.request,
             version_max: self.version_max,
             deadline: self.deadline,

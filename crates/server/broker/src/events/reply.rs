@@ -42,7 +42,7 @@ pub struct EnvelopeHeader {
 
 impl ReplyTo {
     /// How long the connection is muted. Some clients ignore the throttle time.
-    pub fn mutes(&self) -> Duration {
+    pub fn mute_duration(&self) -> Duration {
         Duration::from_millis(self.throttle_time_ms.max(0) as u64)
     }
 
@@ -64,8 +64,8 @@ impl ReplyTo {
         }
         let frame = Frame::response(self.api, self.version, self.correlation_id, body, slices);
         frame.map_or_else(
-            |reason| self.unwritable(&reason),
-            |frame| Reply::Now(frame.muting(self.mutes())),
+            |reason| self.encoding_failed(&reason),
+            |frame| Reply::Now(frame.with_throttle_time(self.mute_duration())),
         )
     }
 
@@ -85,16 +85,16 @@ impl ReplyTo {
         let frame = Frame::response_with(self.api, self.version, self.correlation_id, encode);
         match (frame, self.envelope) {
             (Ok(frame), Some(envelope)) => envelope.wrap(&frame),
-            (Ok(frame), None) => Reply::Now(frame.muting(self.mutes())),
+            (Ok(frame), None) => Reply::Now(frame.with_throttle_time(self.mute_duration())),
             (Err(reason), Some(envelope)) => {
-                self.unwritable(&reason);
-                envelope.refused(ErrorCode::UnknownServerError)
+                self.encoding_failed(&reason);
+                envelope.reject(ErrorCode::UnknownServerError)
             }
-            (Err(reason), None) => self.unwritable(&reason),
+            (Err(reason), None) => self.encoding_failed(&reason),
         }
     }
 
-    fn unwritable(&self, reason: &EncodeError) -> Reply {
+    fn encoding_failed(&self, reason: &EncodeError) -> Reply {
         let (api, version) = (self.api, self.version);
         tracing::error!(?api, version, "why" = %reason, "failed to encode a response; closing the connection");
         Reply::Close(format!(
@@ -125,7 +125,7 @@ impl EnvelopeHeader {
     }
 
     /// An Envelope response with an error code and no inner response.
-    pub fn refused(self, code: ErrorCode) -> Reply {
+    pub fn reject(self, code: ErrorCode) -> Reply {
         self.respond(&EnvelopeResponse {
             response_data: None,
             error_code: code.code(),
@@ -191,9 +191,9 @@ mod tests {
             connection: ConnectionId(1),
             host,
             port: 0,
-            arrived_at: host,
+            local_address: host,
             listener: 0,
-            session: Arc::new(Session::open(Principal::ANONYMOUS)),
+            session: Arc::new(Session::without_login(Principal::ANONYMOUS)),
         };
         Caller::new(&client, &incoming, Now::default())
     }
@@ -224,7 +224,7 @@ mod tests {
             let Reply::Now(frame) = to.respond(&HeartbeatResponse::default(), Vec::new()) else {
                 panic!("it can be written");
             };
-            assert_eq!(frame.mutes.as_millis(), throttle_time_ms as u128);
+            assert_eq!(frame.throttle_time.as_millis(), throttle_time_ms as u128);
             let [Part::Bytes(bytes)] = &frame.parts[..] else {
                 panic!("{frame:?}");
             };

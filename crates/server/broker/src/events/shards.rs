@@ -22,12 +22,12 @@ pub struct Router<E> {
 }
 
 impl<E> Router<E> {
-    /// Calls `to` with the index of each receiving shard and its event.
-    pub fn route(&self, event: E, mut to: impl FnMut(usize, E)) {
+    /// Calls `deliver` with the index of each receiving shard and its event.
+    pub fn route(&self, event: E, mut deliver: impl FnMut(usize, E)) {
         if self.count == 1 {
-            to(0, event);
+            deliver(0, event);
         } else {
-            (self.route)(event, self.count, &mut to);
+            (self.route)(event, self.count, &mut deliver);
         }
     }
 }
@@ -87,8 +87,8 @@ impl<M: Mailbox> Mailbox for Sharded<M> {
 }
 
 /// Delivers an event to every shard.
-pub(crate) fn broadcast<E>(count: usize, to: Deliver<'_, E>, event: impl Fn() -> E) {
-    (0..count).for_each(|index| to(index, event()));
+pub(crate) fn broadcast<E>(count: usize, deliver: Deliver<'_, E>, event: impl Fn() -> E) {
+    (0..count).for_each(|index| deliver(index, event()));
 }
 
 /// Delivers to each shard the items that concern its partitions, if there are any.
@@ -97,7 +97,7 @@ pub(crate) fn split<T, E>(
     id: fn(&T) -> TopicIdPartition,
     event: fn(Vec<T>) -> E,
     count: usize,
-    to: Deliver<'_, E>,
+    deliver: Deliver<'_, E>,
 ) {
     let mut parts: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
     for item in items {
@@ -105,7 +105,7 @@ pub(crate) fn split<T, E>(
     }
     for (index, part) in parts.into_iter().enumerate() {
         if !part.is_empty() {
-            to(index, event(part));
+            deliver(index, event(part));
         }
     }
 }
@@ -137,14 +137,14 @@ pub(crate) struct Tags {
 }
 
 impl Tags {
-    pub fn of(owner: Owner) -> Tags {
+    pub fn new(owner: Owner) -> Tags {
         Tags {
             next: owner.index as u64,
             step: owner.count as u64,
         }
     }
 
-    pub fn take(&mut self) -> u64 {
+    pub fn next_tag(&mut self) -> u64 {
         self.next += self.step;
         self.next - self.step
     }

@@ -44,81 +44,81 @@ pub enum StateResponse {
 
 /// A request of any API about one share partition, with its continuation.
 pub trait StateCall: fmt::Debug + Send {
-    fn of(&self) -> &SharePartition;
+    fn share_partition(&self) -> &SharePartition;
 
     /// Sends the request to the local coordinator.
-    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now);
+    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, tag: u64, now: Now);
 
     /// Builds the call to a remote coordinator.
-    fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall;
+    fn call(&self, to: BrokerId, deadline: Instant, tag: u64) -> PeerCall;
 
-    /// Handles the response. Returns the call for a retry if the error is retriable and `may_wait` is true.
+    /// Handles the response. Returns the call for a retry if the error is retriable and `may_retry` is true.
     fn on_response(
         self: Box<Self>,
         response: StateResponse,
-        may_wait: bool,
+        may_retry: bool,
         out: &mut Outbox,
     ) -> Option<Box<dyn StateCall>>;
 
     /// Completes the call if this broker does not persist share state.
-    fn go_on_unstored(self: Box<Self>, out: &mut Outbox);
+    fn complete_unpersisted(self: Box<Self>, out: &mut Outbox);
 
     /// Fails the call without a response.
-    fn give_up(self: Box<Self>, error: ErrorCode, out: &mut Outbox);
+    fn fail(self: Box<Self>, error: ErrorCode, out: &mut Outbox);
 }
 
 /// Sends a request about the state of a share partition. `callback` runs on the share coordinator mailbox and may only
 /// reply or post.
 pub(crate) fn request_state<R: StateRequest>(
-    of: SharePartition,
+    share_partition: SharePartition,
     data: R::PartitionData,
-    until: Instant,
+    retry_deadline: Instant,
     callback: impl FnOnce(Result<R::PartitionResult, ErrorCode>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
     let callback = Box::new(callback);
-    let call = Call::<R> { of, data, callback };
-    out.post(ShareStateEvent::Request(Box::new(call), until));
+    let call = Call::<R> { share_partition, data, callback };
+    out.post(ShareStateEvent::Request(Box::new(call), retry_deadline));
 }
 
 type StateCallback<T> = Box<dyn FnOnce(Result<T, ErrorCode>, &mut Outbox) + Send>;
 
 struct Call<R: StateRequest> {
-    of: SharePartition,
+    share_partition: SharePartition,
     data: R::PartitionData,
     callback: StateCallback<R::PartitionResult>,
 }
 
 impl<R: StateRequest> fmt::Debug for Call<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} for {}: {:?}", R::NAME, self.of, self.data)
+        write!(f, "{} for {}: {:?}", R::NAME, self.share_partition, self.data)
     }
 }
 
 impl<R: StateRequest> StateCall for Call<R> {
-    fn of(&self) -> &SharePartition {
-        &self.of
+    fn share_partition(&self) -> &SharePartition {
+        &self.share_partition
     }
 
-    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now) {
-        let context = RequestContext::own(R::MAX_VERSION);
-        let request = R::of_one(&self.of, self.data.clone());
-        request.dispatch(dispatcher, RespondTo::Other(number), context, now);
+    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, tag: u64, now: Now) {
+        let context = RequestContext::internal(R::MAX_VERSION);
+        let request = R::for_partition(&self.share_partition, self.data.clone());
+        request.dispatch(dispatcher, RespondTo::Other(tag), context, now);
     }
 
-    fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall {
-        let request = R::of_one(&self.of, self.data.clone());
+    fn call(&self, to: BrokerId, deadline: Instant, tag: u64) -> PeerCall {
+        let request = R::for_partition(&self.share_partition, self.data.clone());
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
-        PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, number)
+        PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, tag)
     }
 
     fn on_response(
         self: Box<Self>,
         response: StateResponse,
-        may_wait: bool,
+        may_retry: bool,
         out: &mut Outbox,
     ) -> Option<Box<dyn StateCall>> {
-        let response = match response {
+        let decoded = match response {
             StateResponse::Local(response) => {
                 let response: Box<dyn Any> = response;
                 let response = response.downcast::<R::Response>();
@@ -126,28 +126,28 @@ impl<R: StateRequest> StateCall for Call<R> {
             }
             StateResponse::Remote(response) => response.decode::<R>(),
         };
-        let result = match response {
-            Ok(response) => R::only(response).unwrap_or(Err(ErrorCode::UnknownServerError)),
+        let result = match decoded {
+            Ok(decoded) => R::single_result(decoded).unwrap_or(Err(ErrorCode::UnknownServerError)),
             Err(_) => Err(ErrorCode::NetworkException),
         };
-        if may_wait && result.as_ref().err().is_some_and(|error| is_passing(*error)) {
+        if may_retry && result.as_ref().err().is_some_and(|error| is_retriable(*error)) {
             return Some(self);
         }
         (self.callback)(result, out);
         None
     }
 
-    fn go_on_unstored(self: Box<Self>, out: &mut Outbox) {
-        (self.callback)(Ok(R::unstored(self.of.partition)), out);
+    fn complete_unpersisted(self: Box<Self>, out: &mut Outbox) {
+        (self.callback)(Ok(R::empty_result(self.share_partition.partition)), out);
     }
 
-    fn give_up(self: Box<Self>, error: ErrorCode, out: &mut Outbox) {
+    fn fail(self: Box<Self>, error: ErrorCode, out: &mut Outbox) {
         (self.callback)(Err(error), out);
     }
 }
 
 /// Whether the error is retriable, possibly on another broker.
-fn is_passing(error: ErrorCode) -> bool {
+fn is_retriable(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::CoordinatorLoadInProgress
@@ -182,9 +182,9 @@ pub(crate) fn call_broker<R: Request>(
     callback: impl FnOnce(Result<R::Response, CallError>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
-    let call = move |number| {
+    let call = move |tag| {
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
-        let call = PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, number);
+        let call = PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, tag);
         PeerCall {
             version_max,
             ..call

@@ -26,16 +26,16 @@ pub enum TxnSupport {
 }
 
 impl TxnSupport {
-    pub(crate) fn of_produce(version: i16) -> TxnSupport {
-        TxnSupport::of(version, 11)
+    pub(crate) fn for_produce(version: i16) -> TxnSupport {
+        TxnSupport::for_version(version, 11)
     }
 
-    pub(crate) fn of_offset_commit(version: i16) -> TxnSupport {
-        TxnSupport::of(version, 4)
+    pub(crate) fn for_offset_commit(version: i16) -> TxnSupport {
+        TxnSupport::for_version(version, 4)
     }
 
     /// `abortable` is the first version that supports TRANSACTION_ABORTABLE. Later versions add partitions implicitly.
-    fn of(version: i16, abortable: i16) -> TxnSupport {
+    fn for_version(version: i16, abortable: i16) -> TxnSupport {
         match version {
             v if v > abortable => TxnSupport::AddsImplicitly,
             v if v == abortable => TxnSupport::AbortableError,
@@ -49,7 +49,7 @@ pub type VerificationResults = BTreeMap<TopicPartition, ErrorCode>;
 
 /// A request that waits for verification.
 pub trait AwaitsVerification: fmt::Debug + Send {
-    fn go_on(self: Box<Self>, verdicts: VerificationResults, out: &mut Outbox);
+    fn resume(self: Box<Self>, results: VerificationResults, out: &mut Outbox);
 }
 
 /// A verification request, and the client request that waits for it.
@@ -60,7 +60,7 @@ pub struct VerificationRequest {
     pub producer_epoch: i16,
     pub partitions: Vec<TopicPartition>,
     pub support: TxnSupport,
-    pub held: Box<dyn AwaitsVerification>,
+    pub waiter: Box<dyn AwaitsVerification>,
 }
 
 impl InternalRequest for VerificationRequest {
@@ -102,7 +102,7 @@ impl InternalRequest for VerificationRequest {
     }
 
     /// The previous transaction is still writing its markers, so a retry will soon succeed.
-    fn is_worth_waiting(&self, response: &AddPartitionsToTxnResponse) -> bool {
+    fn is_retriable(&self, response: &AddPartitionsToTxnResponse) -> bool {
         let concurrent = ErrorCode::ConcurrentTransactions.code();
         let transactions = response.results_by_transaction.iter();
         let mut partitions = transactions
@@ -113,19 +113,19 @@ impl InternalRequest for VerificationRequest {
     }
 
     fn on_response(self, response: Result<AddPartitionsToTxnResponse, ErrorCode>, out: &mut Outbox) {
-        let verdicts = match response.map(|response| (ErrorCode::from_code(response.error_code), response))
+        let results = match response.map(|response| (ErrorCode::from_code(response.error_code), response))
         {
-            Ok((Some(ErrorCode::None), response)) => self.verdicts(&response),
-            Ok((error, _)) => self.all(error.unwrap_or(ErrorCode::UnknownServerError)),
-            Err(error) => self.all(error),
+            Ok((Some(ErrorCode::None), response)) => self.results(&response),
+            Ok((error, _)) => self.same_error_for_all(error.unwrap_or(ErrorCode::UnknownServerError)),
+            Err(error) => self.same_error_for_all(error),
         };
-        self.held.go_on(verdicts, out);
+        self.waiter.resume(results, out);
     }
 }
 
 impl VerificationRequest {
     /// The result of each partition, mapped to errors that the client supports.
-    fn verdicts(&self, response: &AddPartitionsToTxnResponse) -> VerificationResults {
+    fn results(&self, response: &AddPartitionsToTxnResponse) -> VerificationResults {
         let transactions = response.results_by_transaction.iter();
         let topics = transactions.flat_map(|t| &t.topic_results);
         let partitions = topics.flat_map(|topic| {
@@ -133,19 +133,19 @@ impl VerificationRequest {
                 let code = ErrorCode::from_code(result.partition_error_code);
                 let error = code.unwrap_or(ErrorCode::UnknownServerError);
                 let partition = TopicPartition::new(topic.name.as_str(), result.partition_index);
-                (partition, self.known(error))
+                (partition, self.supported_error(error))
             })
         });
         partitions.collect()
     }
 
     /// The same error for every partition.
-    fn all(&self, error: ErrorCode) -> VerificationResults {
+    fn same_error_for_all(&self, error: ErrorCode) -> VerificationResults {
         let partitions = self.partitions.iter().cloned();
         partitions.map(|partition| (partition, error)).collect()
     }
 
-    fn known(&self, error: ErrorCode) -> ErrorCode {
+    fn supported_error(&self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
             ErrorCode::TransactionAbortable if self.support == TxnSupport::OldErrors => {

@@ -78,7 +78,7 @@ impl ControllerRegistrationState {
         if self.registered || std::mem::replace(&mut self.in_flight, true) {
             return;
         }
-        let call = ControllerCall::own(self.request.clone(), Some(Arc::new(ToLifecycle)));
+        let call = ControllerCall::internal(self.request.clone(), Some(Arc::new(ToLifecycle)));
         out.post(ToControllerEvent::Call(Box::new(call)));
     }
 
@@ -86,8 +86,8 @@ impl ControllerRegistrationState {
     pub fn on_registered(&mut self, code: i16) {
         self.in_flight = false;
         // Before metadata version 3.7-IV0 controllers do not register.
-        let old = code == ErrorCode::UnsupportedVersion.code();
-        self.registered = code == 0 || old;
+        let is_unsupported = code == ErrorCode::UnsupportedVersion.code();
+        self.registered = code == 0 || is_unsupported;
         if !self.registered {
             let name = ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name);
             warn!("the controller's registration was refused: {name}");
@@ -95,7 +95,7 @@ impl ControllerRegistrationState {
     }
 
     /// Whether a registration has to be tried again.
-    pub fn is_wanting(&self) -> bool {
+    pub fn needs_retry(&self) -> bool {
         !self.registered && !self.in_flight
     }
 }

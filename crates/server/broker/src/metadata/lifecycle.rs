@@ -75,11 +75,11 @@ pub struct Lifecycle {
     registered_at_offset: Offset,
     /// The offset of the last committed metadata record in this broker's view.
     published: Arc<AtomicI64>,
-    is_seen_unfenced: bool,
+    is_unfenced_in_image: bool,
     /// Clients are served.
-    lets_in: bool,
+    is_serving: bool,
     logs_loaded: bool,
-    gives_way: bool,
+    disks_stalled: bool,
     failed_dirs: Vec<Uuid>,
     /// The number of failed directories in the last heartbeat, and the deadline for reporting all of them.
     failed_dirs_sent: usize,
@@ -88,25 +88,25 @@ pub struct Lifecycle {
     stopping: bool,
     in_flight: bool,
     /// Whether something changed while a request was in flight, so that the next heartbeat is due immediately.
-    again: bool,
-    next_beat: Instant,
+    heartbeat_pending: bool,
+    next_heartbeat: Instant,
     /// When the controller's registration is tried again.
-    controller_again: Instant,
-    met_former_self: bool,
+    controller_retry_at: Instant,
+    warned_of_duplicate: bool,
     /// The incarnation id with which the broker is to register once more.
     next_incarnation: Option<Uuid>,
     /// The node halts if it is not registered by this time. Progress postpones it, and registration clears it.
-    register_until: Instant,
+    registration_deadline: Instant,
     read_progress: ReadProgress,
     /// The progress at the last check; `None` before the first event, because opening the metadata log takes time.
     progress: Option<Progress>,
     /// Whether a controller has rejected the registration.
     is_rejected: bool,
     /// The node halts if it is not serving clients by this time.
-    serve_until: Instant,
+    startup_deadline: Instant,
     /// When a stopping broker no longer waits for a heartbeat response.
-    leave_until: Instant,
-    ended: bool,
+    shutdown_deadline: Instant,
+    terminated: bool,
 }
 
 impl Lifecycle {
@@ -117,37 +117,37 @@ impl Lifecycle {
         read_progress: ReadProgress,
         now: Now,
     ) -> Lifecycle {
-        let registers = registration.as_ref();
-        let until = |timeout: Option<Duration>| timeout.map_or(Instant::NEVER, |t| now.mono + t);
+        let config = registration.as_ref();
+        let deadline = |timeout: Option<Duration>| timeout.map_or(Instant::NEVER, |t| now.mono + t);
         Lifecycle {
-            register_until: until(registers.map(|r| r.registration_timeout)),
+            registration_deadline: deadline(config.map(|registration| registration.registration_timeout)),
             read_progress,
             progress: None,
             is_rejected: false,
-            serve_until: until(registers.map(|r| r.startup_time_max)),
+            startup_deadline: deadline(config.map(|registration| registration.startup_time_max)),
             registration,
             controller,
             state: LifecycleState::Starting,
             epoch: -1,
             registered_at_offset: Offset::NONE,
             published,
-            is_seen_unfenced: false,
-            lets_in: false,
+            is_unfenced_in_image: false,
+            is_serving: false,
             logs_loaded: false,
-            gives_way: false,
+            disks_stalled: false,
             failed_dirs: Vec::new(),
             failed_dirs_sent: 0,
             dir_report_deadline: Instant::NEVER,
             cordoned_dirs: None,
             stopping: false,
             in_flight: false,
-            again: false,
-            next_beat: Instant::NEVER,
-            controller_again: Instant::NEVER,
-            met_former_self: false,
+            heartbeat_pending: false,
+            next_heartbeat: Instant::NEVER,
+            controller_retry_at: Instant::NEVER,
+            warned_of_duplicate: false,
             next_incarnation: None,
-            leave_until: Instant::NEVER,
-            ended: false,
+            shutdown_deadline: Instant::NEVER,
+            terminated: false,
         }
     }
 
@@ -157,30 +157,30 @@ impl Lifecycle {
 
     /// Restarts the registration timeout if the quorum has made progress.
     fn check_progress(&mut self, now: Now) {
-        let is_waiting = self.register_until != Instant::NEVER;
+        let is_waiting = self.registration_deadline != Instant::NEVER;
         let Some(registration) = self.registration.as_ref().filter(|_| is_waiting) else {
             return;
         };
         let current = (self.read_progress)();
-        let earlier = self.progress.replace(current);
-        if earlier.is_none_or(|earlier| current.is_beyond(earlier, self.is_rejected)) {
-            self.register_until = now.mono + registration.registration_timeout;
+        let previous = self.progress.replace(current);
+        if previous.is_none_or(|previous| current.has_advanced_since(previous, self.is_rejected)) {
+            self.registration_deadline = now.mono + registration.registration_timeout;
         }
     }
 
     fn register(&mut self, out: &mut Outbox) {
-        let Some(r) = &self.registration else {
+        let Some(registration) = &self.registration else {
             return;
         };
         let request = BrokerRegistrationRequest {
-            broker_id: r.broker_id,
-            cluster_id: r.cluster_id.clone().into(),
-            incarnation_id: r.incarnation,
-            listeners: r.listeners.clone(),
-            features: r.features.clone(),
-            rack: r.rack.clone().map(Str::from),
-            log_dirs: self.online_dirs(r),
-            previous_broker_epoch: r.previous_broker_epoch,
+            broker_id: registration.broker_id,
+            cluster_id: registration.cluster_id.clone().into(),
+            incarnation_id: registration.incarnation,
+            listeners: registration.listeners.clone(),
+            features: registration.features.clone(),
+            rack: registration.rack.clone().map(Str::from),
+            log_dirs: self.online_dirs(registration),
+            previous_broker_epoch: registration.previous_broker_epoch,
             ..BrokerRegistrationRequest::default()
         };
         self.send(out, request.into());
@@ -191,28 +191,28 @@ impl Lifecycle {
         dirs.filter(|id| !self.failed_dirs.contains(id)).collect()
     }
 
-    fn beat(&mut self, now: Now, out: &mut Outbox) {
+    fn send_heartbeat(&mut self, now: Now, out: &mut Outbox) {
         let Some(registration) = self.registration.as_ref().filter(|_| self.epoch >= 0) else {
             return;
         };
         if self.in_flight {
-            self.again = true;
+            self.heartbeat_pending = true;
             // Wait a full interval, so that a late response does not cause a busy loop.
-            self.next_beat = now.mono + registration.heartbeat_interval;
+            self.next_heartbeat = now.mono + registration.heartbeat_interval;
             return;
         }
-        self.again = false;
+        self.heartbeat_pending = false;
         let interval = if self.stopping {
             registration.heartbeat_interval.min(SHUTDOWN_HEARTBEAT_INTERVAL)
         } else {
             registration.heartbeat_interval
         };
-        self.next_beat = now.mono + interval;
+        self.next_heartbeat = now.mono + interval;
         let request = BrokerHeartbeatRequest {
             broker_id: registration.broker_id,
             broker_epoch: self.epoch,
             current_metadata_offset: self.published.load(Ordering::Acquire),
-            want_fence: !self.logs_loaded || self.gives_way,
+            want_fence: !self.logs_loaded || self.disks_stalled,
             want_shut_down: self.stopping,
             offline_log_dirs: self.failed_dirs.clone(),
             cordoned_log_dirs: self.cordoned_dirs.clone(),
@@ -223,7 +223,7 @@ impl Lifecycle {
 
     fn send(&mut self, out: &mut Outbox, request: ControllerRequest) {
         self.in_flight = true;
-        let call = Box::new(ControllerCall::own(request, Some(Arc::new(ToLifecycle))));
+        let call = Box::new(ControllerCall::internal(request, Some(Arc::new(ToLifecycle))));
         out.post(ToControllerEvent::Call(call));
     }
 
@@ -235,23 +235,23 @@ impl Lifecycle {
         if response.error_code != 0 {
             self.is_rejected |= response.error_code != ErrorCode::RequestTimedOut.code();
             if response.error_code == ErrorCode::DuplicateBrokerRegistration.code() {
-                self.meet_former_self();
+                self.warn_of_duplicate();
             } else {
-                self.complain("registration", response.error_code);
+                self.log_error("registration", response.error_code);
             }
-            self.next_beat = now.mono + self.interval();
+            self.next_heartbeat = now.mono + self.interval();
             return;
         }
         self.epoch = response.broker_epoch;
         if let Some(incarnation) = self.next_incarnation.take() {
             return self.reregister(incarnation, now);
         }
-        self.register_until = Instant::NEVER;
+        self.registration_deadline = Instant::NEVER;
         self.registered_at_offset = Offset(response.broker_epoch);
         self.state = LifecycleState::CatchingUp;
         info!(epoch = self.epoch, "registered with the controller");
         out.post(Action::BrokerEpoch(self.epoch));
-        self.beat(now, out);
+        self.send_heartbeat(now, out);
     }
 
     /// A registration that is complete or in flight has a later epoch than the clean shutdown marker, so the controller
@@ -267,8 +267,8 @@ impl Lifecycle {
         } else {
             registration.incarnation = incarnation;
             // The duplicate registration that it will now encounter is this process's own.
-            self.met_former_self = true;
-            (self.state, self.epoch, self.next_beat) = (LifecycleState::Starting, -1, now.mono);
+            self.warned_of_duplicate = true;
+            (self.state, self.epoch, self.next_heartbeat) = (LifecycleState::Starting, -1, now.mono);
         }
     }
 
@@ -283,7 +283,7 @@ impl Lifecycle {
             return;
         }
         if response.error_code != 0 {
-            self.complain("heartbeat", response.error_code);
+            self.log_error("heartbeat", response.error_code);
             let stale = response.error_code == ErrorCode::StaleBrokerEpoch.code();
             if stale && !self.stopping {
                 self.state = LifecycleState::Starting;
@@ -296,12 +296,12 @@ impl Lifecycle {
         }
         if self.stopping && response.should_shut_down {
             self.state = LifecycleState::Stopped;
-            (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
+            (self.next_heartbeat, self.shutdown_deadline) = (Instant::NEVER, Instant::NEVER);
             out.post(Action::ShutdownApproved);
             return;
         }
         if self.state == LifecycleState::ShuttingDown {
-            self.leave_until = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
+            self.shutdown_deadline = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
         }
         self.state = match (self.stopping, response.is_caught_up, response.is_fenced) {
             (true, _, _) => LifecycleState::ShuttingDown,
@@ -309,44 +309,44 @@ impl Lifecycle {
             (_, true, true) => LifecycleState::Fenced,
             (_, true, false) => LifecycleState::Running,
         };
-        self.let_clients_in(out);
-        if self.again && (self.state != LifecycleState::Running || !self.failed_dirs.is_empty()) {
-            self.beat(now, out);
+        self.start_serving_if_ready(out);
+        if self.heartbeat_pending && (self.state != LifecycleState::Running || !self.failed_dirs.is_empty()) {
+            self.send_heartbeat(now, out);
         }
     }
 
     /// Starts serving clients once both the controller and the published image show this broker as unfenced.
-    fn let_clients_in(&mut self, out: &mut Outbox) {
-        let serves = self.state == LifecycleState::Running && self.is_seen_unfenced;
-        if serves && !std::mem::replace(&mut self.lets_in, true) {
-            self.serve_until = Instant::NEVER;
+    fn start_serving_if_ready(&mut self, out: &mut Outbox) {
+        let is_ready = self.state == LifecycleState::Running && self.is_unfenced_in_image;
+        if is_ready && !std::mem::replace(&mut self.is_serving, true) {
+            self.startup_deadline = Instant::NEVER;
             out.post(Action::Unfenced);
         }
     }
 
     fn interval(&self) -> Duration {
         let registration = self.registration.as_ref();
-        registration.map_or(Duration::MAX, |r| r.heartbeat_interval)
+        registration.map_or(Duration::MAX, |registration| registration.heartbeat_interval)
     }
 
     /// Stops immediately if there is no leadership to hand over: on a controller-only node, or on a broker that never
     /// registered.
     fn stop(&mut self, now: Now, out: &mut Outbox) {
         self.stopping = true;
-        (self.register_until, self.serve_until) = (Instant::NEVER, Instant::NEVER);
+        (self.registration_deadline, self.startup_deadline) = (Instant::NEVER, Instant::NEVER);
         self.state = LifecycleState::ShuttingDown;
         if self.epoch < 0 {
             self.state = LifecycleState::Stopped;
             return out.post(Action::ShutdownApproved);
         }
-        self.leave_until = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
-        self.beat(now, out);
+        self.shutdown_deadline = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
+        self.send_heartbeat(now, out);
     }
 
     fn register_controller(&mut self, now: Now, out: &mut Outbox) {
         if let Some(controller) = &mut self.controller {
             controller.register(out);
-            self.controller_again = if controller.is_wanting() {
+            self.controller_retry_at = if controller.needs_retry() {
                 now.mono + CONTROLLER_RETRY_BACKOFF
             } else {
                 Instant::NEVER
@@ -354,29 +354,29 @@ impl Lifecycle {
         }
     }
 
-    fn complain(&self, what: &str, code: i16) {
+    fn log_error(&self, request: &str, code: i16) {
         if code == ErrorCode::InvalidRegistration.code() {
             warn!(
                 "a log directory of this node may belong to another broker: a copied directory keeps its directory.id"
             );
         }
         if code == ErrorCode::RequestTimedOut.code() {
-            return warn!("no response from a controller to the {what}; retrying");
+            return warn!("no response from a controller to the {request}; retrying");
         }
         let name = ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name);
-        warn!("the controller refused the {what}: {name}");
+        warn!("the controller refused the {request}: {name}");
     }
 
     /// Logs once that the controller still considers this broker's previous process alive. Registration waits until
     /// that session expires.
-    fn meet_former_self(&mut self) {
-        if !self.met_former_self {
+    fn warn_of_duplicate(&mut self) {
+        if !self.warned_of_duplicate {
             warn!(
                 "the controller considers another process with this node.id alive; if that is a killed instance of \
                  this node, registration will succeed when its session expires (broker.session.timeout.ms)"
             );
         }
-        self.met_former_self = true;
+        self.warned_of_duplicate = true;
     }
 }
 
@@ -399,8 +399,8 @@ impl Mailbox for Lifecycle {
             LifecycleEvent::ControllerRegistered(code) => {
                 if let Some(controller) = &mut self.controller {
                     controller.on_registered(code);
-                    if controller.is_wanting() {
-                        self.controller_again = now.mono + CONTROLLER_RETRY_BACKOFF;
+                    if controller.needs_retry() {
+                        self.controller_retry_at = now.mono + CONTROLLER_RETRY_BACKOFF;
                     }
                 }
             }
@@ -411,16 +411,16 @@ impl Mailbox for Lifecycle {
             } => {
                 let changed = cordoned != self.cordoned_dirs;
                 self.cordoned_dirs = cordoned;
-                self.is_seen_unfenced = is_unfenced;
-                self.let_clients_in(out);
-                let waited_for = offset >= self.registered_at_offset;
-                let waits = match self.state {
-                    LifecycleState::CatchingUp => waited_for,
+                self.is_unfenced_in_image = is_unfenced;
+                self.start_serving_if_ready(out);
+                let is_caught_up = offset >= self.registered_at_offset;
+                let needs_heartbeat = match self.state {
+                    LifecycleState::CatchingUp => is_caught_up,
                     LifecycleState::ShuttingDown => true,
                     _ => changed,
                 };
-                if waits {
-                    self.beat(now, out);
+                if needs_heartbeat {
+                    self.send_heartbeat(now, out);
                 }
             }
             LifecycleEvent::RecordsLost(incarnation) => self.reregister(incarnation, now),
@@ -433,34 +433,34 @@ impl Mailbox for Lifecycle {
                     self.state,
                     LifecycleState::CatchingUp | LifecycleState::Fenced
                 ) {
-                    self.beat(now, out);
+                    self.send_heartbeat(now, out);
                 }
             }
             LifecycleEvent::DirectoryFailed(id) => {
                 self.failed_dirs.push(id);
-                let timeout = self.registration.as_ref().map(|r| r.dir_failure_timeout);
-                let until = timeout.map_or(Instant::NEVER, |timeout| now.mono + timeout);
-                self.dir_report_deadline = self.dir_report_deadline.min(until);
-                self.beat(now, out);
+                let timeout = self.registration.as_ref().map(|registration| registration.dir_failure_timeout);
+                let deadline = timeout.map_or(Instant::NEVER, |timeout| now.mono + timeout);
+                self.dir_report_deadline = self.dir_report_deadline.min(deadline);
+                self.send_heartbeat(now, out);
             }
-            LifecycleEvent::DisksStalled(gives_way) => {
-                self.gives_way = gives_way;
-                self.beat(now, out);
+            LifecycleEvent::DisksStalled(disks_stalled) => {
+                self.disks_stalled = disks_stalled;
+                self.send_heartbeat(now, out);
             }
-            LifecycleEvent::Terminate => self.ended = true,
+            LifecycleEvent::Terminate => self.terminated = true,
             LifecycleEvent::Stop => self.stop(now, out),
         }
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         self.check_progress(now);
-        for (until, reason) in [
+        for (deadline, reason) in [
             (
-                &mut self.register_until,
+                &mut self.registration_deadline,
                 "no controller registered this broker within initial.broker.registration.timeout.ms",
             ),
             (
-                &mut self.serve_until,
+                &mut self.startup_deadline,
                 "the broker did not start serving within server.max.startup.time.ms",
             ),
             (
@@ -468,46 +468,46 @@ impl Mailbox for Lifecycle {
                 "could not report a failed log directory to a controller within log.dir.failure.timeout.ms",
             ),
         ] {
-            if *until <= now.mono {
-                *until = Instant::NEVER;
+            if *deadline <= now.mono {
+                *deadline = Instant::NEVER;
                 out.post(Action::Halt(reason.into()));
             }
         }
-        if self.leave_until <= now.mono {
+        if self.shutdown_deadline <= now.mono {
             warn!("no controller responds: the node stops while it may still lead partitions");
             self.state = LifecycleState::Stopped;
-            (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
+            (self.next_heartbeat, self.shutdown_deadline) = (Instant::NEVER, Instant::NEVER);
             out.post(Action::ShutdownApproved);
         }
-        if self.controller_again <= now.mono {
-            self.controller_again = Instant::NEVER;
+        if self.controller_retry_at <= now.mono {
+            self.controller_retry_at = Instant::NEVER;
             self.register_controller(now, out);
         }
-        if now.mono < self.next_beat {
+        if now.mono < self.next_heartbeat {
             return;
         }
         if self.state == LifecycleState::Starting {
-            self.next_beat = Instant::NEVER;
+            self.next_heartbeat = Instant::NEVER;
             self.register(out);
         } else {
-            self.beat(now, out);
+            self.send_heartbeat(now, out);
         }
     }
 
     fn deadline(&self) -> Instant {
-        if self.progress.is_none() && self.register_until != Instant::NEVER {
+        if self.progress.is_none() && self.registration_deadline != Instant::NEVER {
             return Instant::ZERO;
         }
-        self.next_beat
-            .min(self.controller_again)
-            .min(self.register_until)
-            .min(self.serve_until)
-            .min(self.leave_until)
+        self.next_heartbeat
+            .min(self.controller_retry_at)
+            .min(self.registration_deadline)
+            .min(self.startup_deadline)
+            .min(self.shutdown_deadline)
             .min(self.dir_report_deadline)
     }
 
     fn is_finished(&self) -> bool {
-        self.ended
+        self.terminated
     }
 }
 
@@ -543,7 +543,7 @@ mod tests {
         )
     }
 
-    fn refused(code: ErrorCode) -> LifecycleEvent {
+    fn registration_error(code: ErrorCode) -> LifecycleEvent {
         LifecycleEvent::Registered(Box::new(BrokerRegistrationResponse {
             error_code: code.code(),
             ..BrokerRegistrationResponse::default()
@@ -552,26 +552,26 @@ mod tests {
 
     #[test]
     fn a_broker_halts_if_it_is_not_registered_in_time() {
-        let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        life.step(LifecycleEvent::ControllerReady, now, &mut out);
+        let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+        lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
         out = Outbox::default();
-        assert!(life.deadline() <= now.mono + Duration::from_secs(60));
-        life.tick(Now::from_millis(59_000, 0), &mut out);
+        assert!(lifecycle.deadline() <= now.mono + Duration::from_secs(60));
+        lifecycle.tick(Now::from_millis(59_000, 0), &mut out);
         assert!(!out.actions.iter().any(|action| matches!(action, Action::Halt(_))));
-        life.tick(Now::from_millis(60_000, 0), &mut out);
+        lifecycle.tick(Now::from_millis(60_000, 0), &mut out);
         assert!(out.actions.iter().any(|action| matches!(action, Action::Halt(_))));
     }
 
     /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
     fn halts_at(code: ErrorCode, progress: fn(i64) -> Progress) -> Option<i64> {
-        let (mut life, second) = (lifecycle(), Arc::new(AtomicI64::new(0)));
+        let (mut lifecycle, second) = (lifecycle(), Arc::new(AtomicI64::new(0)));
         let clock = second.clone();
-        life.read_progress = Box::new(move || progress(clock.load(Ordering::Relaxed)));
+        lifecycle.read_progress = Box::new(move || progress(clock.load(Ordering::Relaxed)));
         (0..600).find(|at| {
             second.store(*at, Ordering::Relaxed);
             let (mut out, now) = (Outbox::default(), Now::from_millis(*at as u64 * 1000, 0));
-            life.step(refused(code), now, &mut out);
-            life.tick(now, &mut out);
+            lifecycle.step(registration_error(code), now, &mut out);
+            lifecycle.tick(now, &mut out);
             out.actions.iter().any(|action| matches!(action, Action::Halt(_)))
         })
     }
@@ -615,24 +615,24 @@ mod tests {
     #[test]
     fn a_broker_that_lost_records_after_a_clean_shutdown_registers_as_unclean() {
         let (mut out, now, second) = (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
-        for comes_early in [true, false] {
-            let mut life = lifecycle();
-            life.registration.as_mut().unwrap().previous_broker_epoch = 5;
-            life.step(LifecycleEvent::ControllerReady, now, &mut out);
+        for is_reported_first in [true, false] {
+            let mut lifecycle = lifecycle();
+            lifecycle.registration.as_mut().unwrap().previous_broker_epoch = 5;
+            lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
             assert_eq!(registered_as(&mut out), (Uuid::ONE, 5));
             let registered = LifecycleEvent::Registered(Box::new(BrokerRegistrationResponse {
                 broker_epoch: 9,
                 ..BrokerRegistrationResponse::default()
             }));
-            let lacks_records = LifecycleEvent::RecordsLost(second);
-            let (first, next) = if comes_early {
-                (lacks_records, registered)
+            let records_lost = LifecycleEvent::RecordsLost(second);
+            let (first, next) = if is_reported_first {
+                (records_lost, registered)
             } else {
-                (registered, lacks_records)
+                (registered, records_lost)
             };
-            life.step(first, now, &mut out);
-            life.step(next, now, &mut out);
-            life.tick(now, &mut out);
+            lifecycle.step(first, now, &mut out);
+            lifecycle.step(next, now, &mut out);
+            lifecycle.tick(now, &mut out);
             // The controller now has epoch 9 instead of the marker's epoch 5.
             assert_eq!(registered_as(&mut out), (second, 5));
         }
@@ -640,45 +640,45 @@ mod tests {
 
     #[test]
     fn a_stopping_broker_waits_only_while_a_controller_responds() {
-        let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        let has_left = |out: &Outbox| out.actions.iter().any(|action| matches!(action, Action::ShutdownApproved));
-        life.step(LifecycleEvent::ControllerReady, now, &mut out);
+        let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+        let is_approved = |out: &Outbox| out.actions.iter().any(|action| matches!(action, Action::ShutdownApproved));
+        lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
         let registered = BrokerRegistrationResponse {
             broker_epoch: 9,
             ..BrokerRegistrationResponse::default()
         };
-        life.step(
+        lifecycle.step(
             LifecycleEvent::Registered(Box::new(registered)),
             now,
             &mut out,
         );
-        life.step(LifecycleEvent::Stop, now, &mut out);
-        let not_yet = LifecycleEvent::HeartbeatResponse(Box::default());
-        life.step(not_yet, Now::from_millis(1_000, 0), &mut out);
-        life.tick(Now::from_millis(3_999, 0), &mut out);
-        assert!(!has_left(&out));
-        assert!(life.deadline() <= Now::from_millis(4_000, 0).mono);
-        life.tick(Now::from_millis(4_000, 0), &mut out);
-        assert!(has_left(&out));
+        lifecycle.step(LifecycleEvent::Stop, now, &mut out);
+        let not_approved = LifecycleEvent::HeartbeatResponse(Box::default());
+        lifecycle.step(not_approved, Now::from_millis(1_000, 0), &mut out);
+        lifecycle.tick(Now::from_millis(3_999, 0), &mut out);
+        assert!(!is_approved(&out));
+        assert!(lifecycle.deadline() <= Now::from_millis(4_000, 0).mono);
+        lifecycle.tick(Now::from_millis(4_000, 0), &mut out);
+        assert!(is_approved(&out));
     }
 
     #[test]
     fn an_unregistered_broker_stops_immediately() {
-        let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        life.step(LifecycleEvent::ControllerReady, now, &mut out);
-        life.step(
-            refused(ErrorCode::DuplicateBrokerRegistration),
+        let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
+        lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
+        lifecycle.step(
+            registration_error(ErrorCode::DuplicateBrokerRegistration),
             now,
             &mut out,
         );
-        assert_eq!(life.state(), LifecycleState::Starting);
-        assert!(life.deadline() > now.mono && life.deadline() < Instant::NEVER);
+        assert_eq!(lifecycle.state(), LifecycleState::Starting);
+        assert!(lifecycle.deadline() > now.mono && lifecycle.deadline() < Instant::NEVER);
         out = Outbox::default();
-        life.step(LifecycleEvent::Stop, now, &mut out);
+        lifecycle.step(LifecycleEvent::Stop, now, &mut out);
         assert!(matches!(out.actions[..], [Action::ShutdownApproved]));
         // A late response changes nothing.
-        life.step(refused(ErrorCode::None), now, &mut out);
-        assert_eq!(life.state(), LifecycleState::Stopped);
+        lifecycle.step(registration_error(ErrorCode::None), now, &mut out);
+        assert_eq!(lifecycle.state(), LifecycleState::Stopped);
         assert_eq!(out.actions.len(), 1);
     }
 }

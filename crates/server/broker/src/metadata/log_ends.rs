@@ -399,7 +399,7 @@ mod tests {
         }
 
         /// The same as Kafka's `LeaderEpochFileCache.endOffsetFor`.
-        fn end_of(&self, requested: i32) -> Option<(i32, i64)> {
+        fn end_offset_for(&self, requested: i32) -> Option<(i32, i64)> {
             let later = self.epochs.iter().position(|(epoch, _)| *epoch > requested);
             let known = self
                 .epochs
@@ -433,10 +433,10 @@ mod tests {
         let header = ResponseHeader { correlation_id: 0 };
         header.encode(&mut w, 1).unwrap();
         body.encode(&mut w, version).unwrap();
-        call.end(Ok(RawResponse::new(version, w.into_bytes().unwrap())))
+        call.complete(Ok(RawResponse::new(version, w.into_bytes().unwrap())))
     }
 
-    fn sent(out: &mut Outbox) -> PeerCall {
+    fn sent_call(out: &mut Outbox) -> PeerCall {
         match (out.actions.pop(), out.actions.is_empty()) {
             (Some(Action::Call(call)), true) => *call,
             other => panic!("one call is made at a time: {other:?}"),
@@ -477,7 +477,7 @@ mod tests {
                 partition_index: id.partition,
                 ..PartitionData::default()
             };
-            match logs[id.partition as usize].end_of(search.probe) {
+            match logs[id.partition as usize].end_offset_for(search.probe) {
                 None => data.error_code = ErrorCode::OffsetOutOfRange.code(),
                 Some((epoch, end_offset)) => {
                     data.diverging_epoch = EpochEndOffset { epoch, end_offset };
@@ -504,7 +504,7 @@ mod tests {
             let mut log_ends = LogEnds::default();
             log_ends.start(query(&logs), now, &mut out);
             let result = (0..18).find_map(|_| {
-                let call = sent(&mut out);
+                let call = sent_call(&mut out);
                 let pending = &log_ends.pending[&call.tag];
                 let response = match pending.step {
                     Step::EndOffsets => respond(&call, &offsets(&logs, |log| log.end), 9),
@@ -530,10 +530,10 @@ mod tests {
             end: 7,
         }];
         log_ends.start(query(&logs), now, &mut out);
-        let end_offsets = respond(&sent(&mut out), &offsets(&logs, |log| log.end), 9);
+        let end_offsets = respond(&sent_call(&mut out), &offsets(&logs, |log| log.end), 9);
         assert_eq!(log_ends.on_response(end_offsets, now, &mut out).unwrap(), None);
-        let call = sent(&mut out);
-        let timeout = || call.end(Err(CallError::TimedOut));
+        let call = sent_call(&mut out);
+        let timeout = || call.complete(Err(CallError::TimedOut));
         let result = log_ends.on_response(timeout(), now, &mut out).unwrap();
         assert_eq!(result, Some((query(&logs), BTreeMap::new())));
         assert!(log_ends.on_response(timeout(), now, &mut out).is_err());

@@ -26,10 +26,10 @@ struct ProbeState {
     /// The connection of its last heartbeat.
     connection: Option<ConnectionId>,
     /// Whether its listener has responded since it started using that connection.
-    reached: bool,
+    is_reachable: bool,
     /// When the connection closed, if no request has arrived since.
     lost_at: Option<Instant>,
-    probed: bool,
+    in_flight: bool,
 }
 
 /// The result of a probe.
@@ -49,11 +49,11 @@ pub(crate) struct Probes(BTreeMap<i32, ProbeState>);
 impl Probes {
     /// Called when this controller becomes active. The previous controller's process may have died, and it may also
     /// have been a broker.
-    pub fn begin(&mut self, former: Option<BrokerId>, now: Now, out: &mut Outbox) {
+    pub fn on_activated(&mut self, former: Option<BrokerId>, now: Now, out: &mut Outbox) {
         self.0.clear();
         if let Some(former) = former {
-            let watched = self.0.entry(former.0).or_default();
-            (watched.reached, watched.lost_at) = (true, Some(now.mono));
+            let state = self.0.entry(former.0).or_default();
+            (state.is_reachable, state.lost_at) = (true, Some(now.mono));
             self.send(former.0, now, out);
         }
     }
@@ -66,39 +66,39 @@ impl Probes {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (ControllerRequest::BrokerHeartbeat(beat), Some(from)) = (request, from) else {
+        let (ControllerRequest::BrokerHeartbeat(heartbeat), Some(from)) = (request, from) else {
             return;
         };
-        let watched = self.0.entry(beat.broker_id).or_default();
-        watched.lost_at = None;
-        if watched.connection.replace(from.connection) != Some(from.connection) {
-            watched.reached = false;
+        let state = self.0.entry(heartbeat.broker_id).or_default();
+        state.lost_at = None;
+        if state.connection.replace(from.connection) != Some(from.connection) {
+            state.is_reachable = false;
         }
-        if !watched.reached {
-            self.send(beat.broker_id, now, out);
+        if !state.is_reachable {
+            self.send(heartbeat.broker_id, now, out);
         }
     }
 
     /// Handles a closed connection on a controller listener.
-    pub fn hung_up(&mut self, connection: ConnectionId, now: Now, out: &mut Outbox) {
+    pub fn on_disconnect(&mut self, connection: ConnectionId, now: Now, out: &mut Outbox) {
         let mut all = self.0.iter_mut();
-        let lost = all.find(|(_, watched)| watched.connection == Some(connection));
-        if let Some((&broker, watched)) = lost {
-            (watched.connection, watched.lost_at) = (None, Some(now.mono));
+        let lost = all.find(|(_, state)| state.connection == Some(connection));
+        if let Some((&broker, state)) = lost {
+            (state.connection, state.lost_at) = (None, Some(now.mono));
             self.send(broker, now, out);
         }
     }
 
     /// Whether the heartbeat connection of the broker's previous process is closed.
-    pub fn has_hung_up(&self, broker: i32) -> bool {
-        let watched = self.0.get(&broker);
-        watched.is_none_or(|watched| watched.connection.is_none())
+    pub fn has_disconnected(&self, broker: i32) -> bool {
+        let state = self.0.get(&broker);
+        state.is_none_or(|state| state.connection.is_none())
     }
 
     /// Sends a probe to a broker, unless one is in flight.
     pub fn send(&mut self, broker: i32, now: Now, out: &mut Outbox) {
-        let watched = self.0.entry(broker).or_default();
-        if std::mem::replace(&mut watched.probed, true) {
+        let state = self.0.entry(broker).or_default();
+        if std::mem::replace(&mut state.in_flight, true) {
             return;
         }
         out.call(PeerCall::new(
@@ -121,12 +121,12 @@ impl Probes {
             return None;
         }
         let broker = (response.tag & u64::from(u32::MAX)) as u32 as i32;
-        let watched = self.0.entry(broker).or_default();
-        watched.probed = false;
-        let lost_at = watched.lost_at.filter(|_| watched.reached);
+        let state = self.0.entry(broker).or_default();
+        state.in_flight = false;
+        let lost_at = state.lost_at.filter(|_| state.is_reachable);
         let expected = matches!(response.result, Err(CallError::Refused));
         match response.result {
-            Ok(_) => (watched.reached, watched.lost_at) = (true, None),
+            Ok(_) => (state.is_reachable, state.lost_at) = (true, None),
             // The previous probe's connection died with the process. A new connection is more conclusive.
             Err(CallError::Unreachable) if lost_at.is_some_and(|at| now.mono < at + TIMEOUT) => {
                 self.send(broker, now, out);
@@ -149,7 +149,7 @@ mod tests {
     use crate::events::mailbox::Action;
     use crate::events::peers::RawResponse;
 
-    fn beat(probes: &mut Probes, connection: u64, at: Now, out: &mut Outbox) {
+    fn heartbeat(probes: &mut Probes, connection: u64, at: Now, out: &mut Outbox) {
         let request = BrokerHeartbeatRequest {
             broker_id: 3,
             ..BrokerHeartbeatRequest::default()
@@ -167,14 +167,14 @@ mod tests {
     }
 
     /// The one probe that was sent.
-    fn sent(out: &mut Outbox) -> PeerCall {
+    fn sent_call(out: &mut Outbox) -> PeerCall {
         match (out.actions.pop(), out.actions.is_empty()) {
             (Some(Action::Call(call)), true) => *call,
             other => panic!("{other:?}"),
         }
     }
 
-    fn there() -> Result<RawResponse, CallError> {
+    fn reachable() -> Result<RawResponse, CallError> {
         Ok(RawResponse::new(4, Default::default()))
     }
 
@@ -182,29 +182,29 @@ mod tests {
     fn a_reachable_broker_is_dead_if_it_refuses_connections_after_disconnecting() {
         let (mut probes, mut out) = (Probes::default(), Outbox::default());
         let at = |ms| Now::from_millis(ms, 0);
-        beat(&mut probes, 7, at(1), &mut out);
-        let first = sent(&mut out);
-        beat(&mut probes, 7, at(2), &mut out);
+        heartbeat(&mut probes, 7, at(1), &mut out);
+        let first = sent_call(&mut out);
+        heartbeat(&mut probes, 7, at(2), &mut out);
         assert!(out.actions.is_empty(), "one is under way");
-        probes.on_response(&first.end(there()), at(3), &mut out);
-        beat(&mut probes, 7, at(4), &mut out);
+        probes.on_response(&first.complete(reachable()), at(3), &mut out);
+        heartbeat(&mut probes, 7, at(4), &mut out);
         assert!(out.actions.is_empty(), "it was reached");
 
-        probes.hung_up(ConnectionId(8), at(5), &mut out);
+        probes.on_disconnect(ConnectionId(8), at(5), &mut out);
         assert!(out.actions.is_empty(), "it is not the owner");
-        probes.hung_up(ConnectionId(7), at(6), &mut out);
-        let second = sent(&mut out);
-        probes.on_response(&second.end(Err(CallError::Unreachable)), at(7), &mut out);
-        let third = sent(&mut out);
-        let refused = third.end(Err(CallError::Refused));
-        let probed = probes.on_response(&refused, at(8), &mut out).unwrap();
+        probes.on_disconnect(ConnectionId(7), at(6), &mut out);
+        let second = sent_call(&mut out);
+        probes.on_response(&second.complete(Err(CallError::Unreachable)), at(7), &mut out);
+        let third = sent_call(&mut out);
+        let refused = third.complete(Err(CallError::Refused));
+        let result = probes.on_response(&refused, at(8), &mut out).unwrap();
         let lost_at = Some(at(6).mono);
         let expected = ProbeResult {
             broker: 3,
             is_refused: true,
             lost_at,
         };
-        assert_eq!(probed, expected);
+        assert_eq!(result, expected);
         let mut other = refused;
         other.tag = 7;
         assert!(probes.on_response(&other, at(9), &mut out).is_none());
@@ -214,24 +214,24 @@ mod tests {
     fn a_live_or_never_reached_broker_is_not_reported_dead() {
         let (mut probes, mut out) = (Probes::default(), Outbox::default());
         let at = |ms| Now::from_millis(ms, 0);
-        beat(&mut probes, 7, at(1), &mut out);
-        let refused = sent(&mut out).end(Err(CallError::Refused));
-        let probed = probes.on_response(&refused, at(2), &mut out).unwrap();
-        assert_eq!((probed.is_refused, probed.lost_at), (true, None));
-        probes.hung_up(ConnectionId(7), at(3), &mut out);
-        let refused = sent(&mut out).end(Err(CallError::Refused));
-        let probed = probes.on_response(&refused, at(4), &mut out).unwrap();
-        assert_eq!(probed.lost_at, None, "it was never reachable from here");
+        heartbeat(&mut probes, 7, at(1), &mut out);
+        let refused = sent_call(&mut out).complete(Err(CallError::Refused));
+        let result = probes.on_response(&refused, at(2), &mut out).unwrap();
+        assert_eq!((result.is_refused, result.lost_at), (true, None));
+        probes.on_disconnect(ConnectionId(7), at(3), &mut out);
+        let refused = sent_call(&mut out).complete(Err(CallError::Refused));
+        let result = probes.on_response(&refused, at(4), &mut out).unwrap();
+        assert_eq!(result.lost_at, None, "it was never reachable from here");
 
-        beat(&mut probes, 8, at(5), &mut out);
-        probes.on_response(&sent(&mut out).end(there()), at(6), &mut out);
-        probes.hung_up(ConnectionId(8), at(7), &mut out);
-        let probe = sent(&mut out);
-        beat(&mut probes, 9, at(8), &mut out);
-        let refused = probe.end(Err(CallError::Refused));
-        let probed = probes.on_response(&refused, at(9), &mut out).unwrap();
+        heartbeat(&mut probes, 8, at(5), &mut out);
+        probes.on_response(&sent_call(&mut out).complete(reachable()), at(6), &mut out);
+        probes.on_disconnect(ConnectionId(8), at(7), &mut out);
+        let probe = sent_call(&mut out);
+        heartbeat(&mut probes, 9, at(8), &mut out);
+        let refused = probe.complete(Err(CallError::Refused));
+        let result = probes.on_response(&refused, at(9), &mut out).unwrap();
         assert_eq!(
-            probed.lost_at, None,
+            result.lost_at, None,
             "it sends heartbeats over another connection"
         );
     }

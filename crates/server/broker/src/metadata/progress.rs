@@ -16,7 +16,7 @@ pub struct Progress {
 pub type ReadProgress = Box<dyn Fn() -> Progress + Send>;
 
 impl Progress {
-    pub(crate) fn of(counts: &QuorumCounts) -> Progress {
+    pub(crate) fn read(counts: &QuorumCounts) -> Progress {
         let metadata = [
             &counts.log_end,
             &counts.high_watermark,
@@ -30,7 +30,7 @@ impl Progress {
 
     /// Whether the broker should keep trying. The metadata of a healthy cluster grows all the time, so that does not
     /// apply to a broker whose registration is being rejected. A new controller may decide differently.
-    pub(super) fn is_beyond(self, earlier: Progress, is_rejected: bool) -> bool {
+    pub(super) fn has_advanced_since(self, earlier: Progress, is_rejected: bool) -> bool {
         self.epoch != earlier.epoch || !is_rejected && self.metadata != earlier.metadata
     }
 }

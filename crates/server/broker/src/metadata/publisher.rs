@@ -14,13 +14,13 @@
 //! 5. The coordinators drop the offsets of the deleted topic. The broker's next heartbeat reports the batch's offset.
 //!
 //! A snapshot also arrives as a delta. So does the complete metadata at startup, which is published once the broker has
-//! caught up (`first`). Its logs are opened in parallel (`ahead`).
+//! caught up (`initial`). Its logs are opened in parallel (`ahead`).
 
-mod again;
-mod ahead;
+mod retry;
+mod preload;
 mod configs;
 mod elections;
-mod first;
+mod initial;
 mod logs;
 mod tiering;
 
@@ -48,7 +48,7 @@ use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
 use crate::events::replication::{FollowersEvent, FollowerAssignment, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
-use crate::events::upkeep::{HousekeepingTask, MovesEvent};
+use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
 use crate::view::topics;
@@ -62,15 +62,15 @@ pub struct Publisher {
     incarnation: Option<Uuid>,
     published_once: bool,
     /// Whether some log ends before an offset that was known to be committed.
-    lacks_records: bool,
+    has_lost_records: bool,
     caught_up: bool,
     /// Logs that were opened in advance, with their directory index.
-    ahead: BTreeMap<TopicIdPartition, (usize, ahead::Opened)>,
+    preloaded: BTreeMap<TopicIdPartition, (usize, preload::Opened)>,
     /// The topic that was looked up last, while one delta is published.
-    topic: Option<(String, Arc<TopicSettings>)>,
+    cached_topic: Option<(String, Arc<TopicSettings>)>,
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
     dir_sizes: Vec<usize>,
-    unopened: again::Retries,
+    retries: retry::Retries,
     /// Directories that were set aside since the last log line about them.
     strays: Vec<PathBuf>,
     /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
@@ -86,12 +86,12 @@ impl Publisher {
             prng,
             incarnation,
             published_once: false,
-            lacks_records: false,
+            has_lost_records: false,
             caught_up: false,
-            ahead: BTreeMap::new(),
-            topic: None,
+            preloaded: BTreeMap::new(),
+            cached_topic: None,
             dir_sizes: Vec::new(),
-            unopened: again::Retries::default(),
+            retries: retry::Retries::default(),
             strays: Vec::new(),
             missing_from_snapshot: BTreeSet::new(),
             stopped: false,
@@ -101,28 +101,28 @@ impl Publisher {
     fn publish(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
         let image = delta.image();
         self.count_elections(delta);
-        self.topic = None;
+        self.cached_topic = None;
         self.reconfigure(delta, now, out);
-        self.open_ahead(delta, now);
-        let named = |change: &PartitionDelta<'_>| {
+        self.preload_logs(delta, now);
+        let id_and_name = |change: &PartitionDelta<'_>| {
             let id = TopicIdPartition::new(change.topic_id, change.partition);
             let name = TopicPartition::new(change.topic.name.as_str(), change.partition);
             (id, name)
         };
         // Deleted partitions are handled first, because a recreated topic needs the directory names of the deleted one.
         for change in delta.partitions() {
-            if !change.new.is_some_and(|assigned| self.is_mine(assigned)) {
-                let (id, name) = named(&change);
+            if !change.new.is_some_and(|assigned| self.is_assigned_here(assigned)) {
+                let (id, name) = id_and_name(&change);
                 self.unassign(id, &name, now, out);
             }
         }
         for change in delta.partitions() {
-            if let Some(assigned) = change.new.filter(|assigned| self.is_mine(assigned)) {
-                let (id, name) = named(&change);
+            if let Some(assigned) = change.new.filter(|assigned| self.is_assigned_here(assigned)) {
+                let (id, name) = id_and_name(&change);
                 self.assign(image, id, &name, assigned, now, out);
             }
         }
-        self.ahead.clear();
+        self.preloaded.clear();
         self.dir_sizes.clear();
         self.broker.view.set_image(image.clone());
         self.notify_role_changes(delta.partitions(), now, out);
@@ -139,10 +139,10 @@ impl Publisher {
         if !deleted.is_empty() {
             out.post(ShareStateEvent::TopicsDeleted(deleted));
         }
-        let me = image.cluster.broker(self.broker.view.node().0);
+        let registration = image.cluster.broker(self.broker.view.node().0);
         out.post(LifecycleEvent::Published {
             offset: image.provenance.offset,
-            is_unfenced: me.is_some_and(|broker| !broker.fenced),
+            is_unfenced: registration.is_some_and(|broker| !broker.fenced),
             cordoned: self
                 .broker
                 .partitions
@@ -152,7 +152,7 @@ impl Publisher {
         if !self.published_once {
             self.published_once = true;
             self.broker.partitions.dirs.set_in_use();
-            if self.lacks_records && self.broker.partitions.dirs.were_clean() {
+            if self.has_lost_records && self.broker.partitions.dirs.were_clean() {
                 reached("a node that was stopped cleanly comes back with less");
                 let key = &self.broker.view.settings.forwarding;
                 let incarnation = key.incarnation(Uuid::random(&mut self.prng));
@@ -163,12 +163,12 @@ impl Publisher {
         }
     }
 
-    fn me(&self) -> BrokerId {
+    fn node_id(&self) -> BrokerId {
         self.broker.view.node()
     }
 
-    fn is_mine(&self, assigned: &Assigned) -> bool {
-        assigned.replicas.contains(&self.me().0)
+    fn is_assigned_here(&self, assigned: &Assigned) -> bool {
+        assigned.replicas.contains(&self.node_id().0)
     }
 
     fn assign(
@@ -181,12 +181,12 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         let assignment = assignment(assigned);
-        let still_unopened = |unopened: &mut UnopenedLog| unopened.assignment = assignment.clone();
+        let update_assignment = |unopened: &mut UnopenedLog| unopened.assignment = assignment.clone();
         if self
             .broker
             .partitions
             .unopened
-            .with(id, still_unopened)
+            .with(id, update_assignment)
             .is_some()
         {
             return;
@@ -201,22 +201,22 @@ impl Publisher {
         if self.broker.partitions.dirs.get(hosted.dir()).is_offline() {
             return; // offline until the next restart
         }
-        if self.broker.partitions.is_silent(&hosted) {
-            return self.unopened.leave(id, now);
+        if self.broker.partitions.is_stalled(&hosted) {
+            return self.retries.defer(id, now);
         }
-        let _begun = self.broker.partitions.begin_in(&hosted);
+        let _io_guard = self.broker.partitions.begin_io(&hosted);
         self.reconcile_directory(id, &hosted, assigned, out);
-        if assignment.leader == self.me() {
+        if assignment.leader == self.node_id() {
             // The ISR may have shrunk, which can complete parked produce requests.
             if hosted.partition.lead(&assignment, now) {
-                self.broker.waiting.high_watermark_moved(id, &hosted, out);
+                self.broker.waiting.on_high_watermark_moved(id, &hosted, out);
             }
         } else {
-            let begins = assignment.leader_epoch > hosted.partition.role().leader_epoch;
+            let is_new_epoch = assignment.leader_epoch > hosted.partition.role().leader_epoch;
             hosted.partition.follow(&assignment);
-            if begins && planted(Plant::Kip101) {
+            if is_new_epoch && planted(Plant::Kip101) {
                 let partition = &hosted.partition;
-                let position = FetchPosition::of(&partition.reader(), assignment.leader_epoch);
+                let position = FetchPosition::from_log(&partition.reader(), assignment.leader_epoch);
                 let _ = partition.truncate_to(position, partition.high_watermark(), now);
             }
         }
@@ -229,9 +229,9 @@ impl Publisher {
         now: Now,
         out: &mut Outbox,
     ) {
-        let silent = |hosted: Arc<Hosted>| self.broker.partitions.is_silent(&hosted);
-        if self.broker.partitions.hosted_open(id).is_some_and(silent) {
-            return self.unopened.leave(id, now);
+        let is_stalled = |hosted: Arc<Hosted>| self.broker.partitions.is_stalled(&hosted);
+        if self.broker.partitions.hosted_open(id).is_some_and(is_stalled) {
+            return self.retries.defer(id, now);
         }
         let kind = if self.missing_from_snapshot.remove(&id) {
             DirectoryKind::Stray
@@ -239,14 +239,14 @@ impl Publisher {
             DirectoryKind::Deleted
         };
         let is_unopened =
-            self.unopened.contains(id) || self.broker.partitions.lies_in(id).is_some();
+            self.retries.contains(id) || self.broker.partitions.dir_index(id).is_some();
         let Some(hosted) = self.broker.partitions.unhost(id) else {
             if is_unopened {
                 self.retire_unopened(id, name, kind, now, out);
             }
             return;
         };
-        let begun = self.broker.partitions.begin_in(&hosted);
+        let io_guard = self.broker.partitions.begin_io(&hosted);
         let delay = hosted
             .partition
             .with_log(|log| log.options().file_delete_delay);
@@ -269,7 +269,7 @@ impl Publisher {
             }),
             Err(fault) => self.broker.partitions.on_fault(fault, out),
         }
-        drop(begun);
+        drop(io_guard);
         self.broker.waiting.wake(id, out);
     }
 
@@ -280,8 +280,8 @@ impl Publisher {
             return;
         }
         for change in delta.partitions() {
-            let is_mine = |p: Option<&Arc<Assigned>>| p.is_some_and(|p| self.is_mine(p));
-            if is_mine(change.old) && !is_mine(change.new) {
+            let is_assigned_here = |p: Option<&Arc<Assigned>>| p.is_some_and(|p| self.is_assigned_here(p));
+            if is_assigned_here(change.old) && !is_assigned_here(change.new) {
                 let id = TopicIdPartition::new(change.topic_id, change.partition);
                 self.missing_from_snapshot.insert(id);
             }
@@ -308,17 +308,17 @@ impl Publisher {
     /// An in-sync follower has to add a partition to its fetch after a change of the leader epoch, and after it has
     /// joined the ISR.
     fn expedite_followers(&self, changes: &[PartitionDelta<'_>], now: Now, out: &mut Outbox) {
-        let me = self.me().0;
+        let node_id = self.node_id().0;
         let mut followers = BTreeSet::new();
         for change in changes {
-            let Some(new) = change.new.filter(|new| new.leader == me) else {
+            let Some(new) = change.new.filter(|new| new.leader == node_id) else {
                 continue;
             };
             let old = change
                 .old
                 .filter(|old| old.leader_epoch == new.leader_epoch);
             for &id in &new.isr {
-                if id != me && old.is_none_or(|old| !old.isr.contains(&id)) {
+                if id != node_id && old.is_none_or(|old| !old.isr.contains(&id)) {
                     followers.insert(BrokerId(id));
                 }
             }
@@ -340,17 +340,17 @@ impl Publisher {
             let hosted = self.broker.partitions.hosted(id);
             let alive =
                 hosted.is_some_and(|h| !self.broker.partitions.dirs.get(h.dir()).is_offline());
-            let here = change.new.filter(|p| alive && self.is_mine(p));
-            let leader = here.filter(|p| p.has_leader() && p.leader != self.me().0);
+            let local = change.new.filter(|p| alive && self.is_assigned_here(p));
+            let leader = local.filter(|p| p.has_leader() && p.leader != self.node_id().0);
             let leader = leader.map(|p| (BrokerId(p.leader), Epoch(p.leader_epoch)));
-            let in_sync = here.is_some_and(|p| p.isr.contains(&self.me().0));
+            let in_sync = local.is_some_and(|p| p.isr.contains(&self.node_id().0));
             all.push(FollowerAssignment {
                 id,
                 leader,
                 in_sync,
             });
             let recovering = LeaderRecoveryState::Recovering;
-            if here.is_some_and(|p| p.leader_recovery_state == recovering && leader.is_none()) {
+            if local.is_some_and(|p| p.leader_recovery_state == recovering && leader.is_none()) {
                 out.post(InSyncEvent::Check(id));
             }
         }
@@ -366,8 +366,8 @@ impl Publisher {
             return;
         }
         let epoch = change.new.map(|p| Epoch(p.leader_epoch));
-        let elected = change.new.filter(|p| p.leader == self.me().0);
-        if elected.is_none() || self.missed_a_leader(change) {
+        let elected = change.new.filter(|p| p.leader == self.node_id().0);
+        if elected.is_none() || self.missed_leader_change(change) {
             let resigned = LogEvent::Resigned { shard, epoch };
             out.actions.extend(topics::coordinator_action(topic, resigned));
         }
@@ -386,8 +386,8 @@ impl Publisher {
 
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
     /// only the last leader.
-    fn missed_a_leader(&self, change: &PartitionDelta<'_>) -> bool {
-        let is_leader = |p: &&Arc<Assigned>| p.leader == self.me().0;
+    fn missed_leader_change(&self, change: &PartitionDelta<'_>) -> bool {
+        let is_leader = |p: &&Arc<Assigned>| p.leader == self.node_id().0;
         match (change.old.filter(is_leader), change.new.filter(is_leader)) {
             (Some(old), Some(new)) => new.leader_epoch > old.leader_epoch + 1,
             _ => false,
@@ -396,10 +396,10 @@ impl Publisher {
 
     /// Group assignments depend on the set of partitions and on their racks.
     fn notify_groups(&self, delta: &Delta, out: &mut Outbox) {
-        let placed = |p: Option<&Arc<Assigned>>| p.map(|p| p.replicas.clone());
+        let replicas = |p: Option<&Arc<Assigned>>| p.map(|p| p.replicas.clone());
         let changed = delta
             .partitions()
-            .filter(|change| placed(change.old) != placed(change.new));
+            .filter(|change| replicas(change.old) != replicas(change.new));
         let names: BTreeSet<Str> = changed.map(|change| change.topic.name.clone()).collect();
         if !names.is_empty() {
             out.post(GroupsEvent::TopicsChanged {
@@ -443,14 +443,14 @@ impl Mailbox for Publisher {
                 .map(|delta| vec![delta]),
             MetadataEvent::CaughtUp => {
                 self.caught_up = true;
-                self.begin(now, out);
+                self.publish_initial(now, out);
                 return self.warn_of_strays();
             }
             MetadataEvent::Responses(responses) => {
                 out.replies.extend(responses);
                 return;
             }
-            MetadataEvent::OpenFailed(id) => return self.unopened.note(id, now),
+            MetadataEvent::OpenFailed(id) => return self.retries.retry_open(id, now),
             MetadataEvent::SnapshotDue => {
                 let image = Box::new(self.loader.image().clone());
                 out.post(QuorumEvent::SnapshotImage(image));
@@ -462,7 +462,7 @@ impl Mailbox for Publisher {
             }
         };
         match loaded {
-            Ok(_) if !self.published_once => self.begin(now, out),
+            Ok(_) if !self.published_once => self.publish_initial(now, out),
             Ok(deltas) => deltas
                 .iter()
                 .for_each(|delta| self.publish(delta, now, out)),
@@ -472,12 +472,12 @@ impl Mailbox for Publisher {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.open_again(now, out);
+        self.retry_due(now, out);
         self.warn_of_strays();
     }
 
     fn deadline(&self) -> Instant {
-        self.unopened.again_at()
+        self.retries.retry_at()
     }
 
     fn is_finished(&self) -> bool {

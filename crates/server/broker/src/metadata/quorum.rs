@@ -3,7 +3,7 @@
 
 mod appending;
 mod change_log;
-mod watching;
+mod metrics;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -26,12 +26,12 @@ use crate::events::mailbox::{Mailbox, Action};
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
-use crate::events::upkeep::HousekeepingTask;
+use crate::events::maintenance::HousekeepingTask;
 use crate::metadata::log_ends::LogEnds;
 use crate::metadata::probes::{ProbeResult, Probes};
 use crate::metadata::raft_calls::RaftCalls;
 use milena_node_dirs::metadata_log::{remove_part, write_quorum_state};
-use watching::MetricsState;
+use metrics::MetricsState;
 
 /// Committed batches are read in pieces of this size.
 const READ_BYTES: usize = 1024 * 1024;
@@ -72,19 +72,19 @@ pub struct Quorum {
     probes: Probes,
     log_ends: LogEnds,
     /// Unclean elections that are waiting for brokers to report their log end offsets.
-    held: Vec<ControllerCall>,
+    pending_elections: Vec<ControllerCall>,
     /// The leader that this node's raft replica followed last.
-    followed: Option<BrokerId>,
+    last_leader: Option<BrokerId>,
     /// Directory of `__cluster_metadata-0`.
     dir: PathBuf,
     snapshots: SnapshotPolicy,
     retention: Retention,
-    snapshot_under_way: bool,
+    snapshot_in_progress: bool,
     needs_flush: bool,
     events_since_flush: u32,
     caught_up: bool,
     /// Notices about other nodes that have already been logged.
-    noticed: BTreeSet<String>,
+    logged_notices: BTreeSet<String>,
     /// A metadata transaction of an earlier controller is still open.
     in_transaction: bool,
     /// When the controller retries its background work after the disk was full.
@@ -92,13 +92,13 @@ pub struct Quorum {
     /// When a stop no longer waits for another voter to take over.
     stop_at: Option<Instant>,
     finished: bool,
-    watch: MetricsState,
+    metrics: MetricsState,
 }
 
 /// The parts that the quorum's mailbox starts with.
 pub struct QuorumParts {
     pub raft: Raft,
-    pub opening: Vec<Effect>,
+    pub initial_effects: Vec<Effect>,
     pub controller: Controller,
     /// Whether this node may become the active controller.
     pub is_controller: bool,
@@ -125,25 +125,25 @@ impl Quorum {
             calls: RaftCalls::default(),
             probes: Probes::default(),
             log_ends: LogEnds::default(),
-            held: Vec::new(),
-            followed: None,
+            pending_elections: Vec::new(),
+            last_leader: None,
             dir: parts.dir,
             snapshots: parts.snapshots,
             retention: parts.retention,
-            snapshot_under_way: false,
+            snapshot_in_progress: false,
             needs_flush: false,
             events_since_flush: 0,
             caught_up: false,
-            noticed: BTreeSet::new(),
+            logged_notices: BTreeSet::new(),
             in_transaction: false,
             resume_at: None,
             stop_at: None,
             finished: false,
-            watch: MetricsState::default(),
+            metrics: MetricsState::default(),
         };
-        let done = quorum.carry_out(parts.opening, now, out);
-        let done = done.and_then(|()| quorum.flush_if_needed(now, out));
-        quorum.halt_on(done, out);
+        let result = quorum.execute(parts.initial_effects, now, out);
+        let result = result.and_then(|()| quorum.flush_if_needed(now, out));
+        quorum.halt_on(result, out);
         quorum
     }
 
@@ -152,14 +152,14 @@ impl Quorum {
         &self.raft
     }
 
-    fn halt_on(&mut self, done: Result<(), Fault>, out: &mut Outbox) {
-        if let Err(fault) = done {
+    fn halt_on(&mut self, result: Result<(), Fault>, out: &mut Outbox) {
+        if let Err(fault) = result {
             self.finished = true;
             out.post(Action::Halt(format!("the metadata log failed: {fault}")));
         }
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn execute(&mut self, effects: Vec<Effect>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         for effect in effects {
             match effect {
                 Effect::Persist(bytes) => self.persist(&bytes)?,
@@ -184,7 +184,7 @@ impl Quorum {
                     self.broker
                         .view
                         .set_kraft_version(self.raft.kraft_version());
-                    self.hand_on(high_watermark, now, out)?;
+                    self.deliver_committed(high_watermark, now, out)?;
                 }
                 Effect::Active { epoch, .. } => self.activate(epoch, now, out)?,
                 Effect::SnapshotLoaded(id) => self.load_snapshot(id, out)?,
@@ -216,9 +216,9 @@ impl Quorum {
 
     /// Logs a notice only once, because it recurs with every retry.
     fn notice(&mut self, text: String) {
-        if self.noticed.len() < NOTICES_MAX && !self.noticed.contains(&text) {
+        if self.logged_notices.len() < NOTICES_MAX && !self.logged_notices.contains(&text) {
             warn!("{text}");
-            self.noticed.insert(text);
+            self.logged_notices.insert(text);
         }
     }
 
@@ -228,21 +228,21 @@ impl Quorum {
 
     /// Handles a leader change. This node's requests are rerouted, or wait if there is no leader.
     fn on_leader(&mut self, leader: LeaderAndEpoch, out: &mut Outbox) {
-        let me = self.broker.view.node();
+        let node_id = self.broker.view.node();
         let id = leader.leader.map_or(-1, |id| id.0);
         self.broker.view.set_active_controller(id);
         if id >= 0 {
-            self.broker.view.counts.quorum.controllers.one();
+            self.broker.view.counts.quorum.controllers.increment();
         }
-        let goes_on = self.active == Some(leader.epoch) && leader.leader == Some(me);
-        if self.active.is_some() && !goes_on {
+        let is_still_active = self.active == Some(leader.epoch) && leader.leader == Some(node_id);
+        if self.active.is_some() && !is_still_active {
             self.step_down(leader.leader.map(|id| id.0), out);
         }
-        if leader.leader == Some(me) {
+        if leader.leader == Some(node_id) {
             // [`Quorum`] announces this once its controller is active.
             return;
         }
-        self.followed = leader.leader.or(self.followed);
+        self.last_leader = leader.leader.or(self.last_leader);
         let peer = leader.leader.and_then(|_| self.raft.leader_peer());
         let active = peer.map(|peer| ActiveController {
             node: peer.id,
@@ -260,52 +260,52 @@ impl Quorum {
         self.controller.on_resigned(leader);
         let parked = std::mem::take(&mut self.parked);
         let parked = parked.into_values().flatten().map(|waiting| waiting.call);
-        let held = std::mem::take(&mut self.held).into_iter().map(Box::new);
-        for call in parked.chain(held) {
-            self.pass_on(call, out);
+        let pending_elections = std::mem::take(&mut self.pending_elections).into_iter().map(Box::new);
+        for call in parked.chain(pending_elections) {
+            self.forward(call, out);
         }
     }
 
     /// Forwards a request that this node's controller cannot handle.
-    fn pass_on(&self, call: Box<ControllerCall>, out: &mut Outbox) {
-        if call.travels && self.stop_at.is_none() {
+    fn forward(&self, call: Box<ControllerCall>, out: &mut Outbox) {
+        if call.is_forwardable && self.stop_at.is_none() {
             return out.post(ToControllerEvent::Call(call));
         }
         match call.reply_to().and_then(|to| Some((to, to.envelope?))) {
             Some((to, envelope)) => {
-                let reply = envelope.refused(ErrorCode::NotController);
+                let reply = envelope.reject(ErrorCode::NotController);
                 out.replies.push((to, reply));
             }
-            None => call.refuse(ErrorCode::NotController, out),
+            None => call.reject(ErrorCode::NotController, out),
         }
     }
 
     /// Committed metadata up to `next`: the published image plus the later batches in the log.
-    fn committed(&mut self, out: &mut Outbox) -> Result<Loader, Fault> {
+    fn committed_metadata(&mut self, out: &mut Outbox) -> Result<Loader, Fault> {
         if let Some(loader) = self.committed.take() {
             return Ok(loader);
         }
         let image = Image::clone(&self.broker.view.image());
-        let mut at = image.provenance.offset + 1;
-        if at < self.raft.log().start_offset() {
+        let mut offset = image.provenance.offset + 1;
+        if offset < self.raft.log().start_offset() {
             let reason = "the published metadata is older than the log";
             out.post(Action::Halt(reason.to_owned()));
             return Err(Fault::corrupt(reason));
         }
         let mut loader = Loader::new(image);
-        while at < self.next {
-            let from = at;
-            for batch in walk(self.raft.log().read(at, READ_BYTES)?) {
+        while offset < self.next {
+            let from = offset;
+            for batch in walk(self.raft.log().read(offset, READ_BYTES)?) {
                 let batch = batch?;
                 if batch.last_offset >= self.next {
                     break;
                 }
-                at = batch.last_offset + 1;
+                offset = batch.last_offset + 1;
                 let records = decode(&batch.values)?;
                 let loaded = loader.load_batch(&records, provenance(&batch));
                 loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
             }
-            if at == from {
+            if offset == from {
                 return Err(Fault::corrupt("a committed batch can't be read"));
             }
         }
@@ -318,14 +318,14 @@ impl Quorum {
     }
 
     /// Drops the second copy of the metadata once the publisher has caught up.
-    fn forget_committed(&mut self) {
+    fn drop_committed(&mut self) {
         if self.is_published_to(self.next) && self.next > Offset::ZERO {
             self.committed = None;
         }
     }
 
     /// Reads newly committed records, passes them to the publisher, and releases the responses that waited for them.
-    fn hand_on(&mut self, high_watermark: Offset, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn deliver_committed(&mut self, high_watermark: Offset, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         let latest = self.raft.log().latest_snapshot();
         if let Some(id) = latest.filter(|id| id.offset > self.next) {
             self.load_snapshot(id, out)?;
@@ -340,7 +340,7 @@ impl Quorum {
                 }
                 self.next = batch.last_offset + 1;
                 if batch.base_offset >= from || batch.last_offset >= from {
-                    self.hand_on_batch(batch, now, out)?;
+                    self.deliver_batch(batch, now, out)?;
                 }
             }
             if self.next == from {
@@ -351,11 +351,11 @@ impl Quorum {
             self.caught_up = true;
             out.post(MetadataEvent::CaughtUp);
         }
-        self.release(out);
+        self.release_committed(out);
         Ok(())
     }
 
-    fn hand_on_batch(
+    fn deliver_batch(
         &mut self,
         batch: MetadataBatch,
         now: Now,
@@ -370,16 +370,16 @@ impl Quorum {
             loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
         let is_snapshot_due = self.snapshots.loaded(batch.bytes as u64, now.mono);
-        let wants_snapshot = is_snapshot_due && !self.snapshot_under_way;
+        let needs_snapshot = is_snapshot_due && !self.snapshot_in_progress;
         // The NoOp records that an idle controller writes twice a second wake no other mailbox.
         let is_no_op = records.iter().all(|r| matches!(r, MetadataRecord::NoOp(_)));
-        if is_no_op && !wants_snapshot && self.is_published_to(batch.base_offset) {
+        if is_no_op && !needs_snapshot && self.is_published_to(batch.base_offset) {
             self.broker.view.set_published(last.offset);
             return Ok(());
         }
         out.post(MetadataEvent::Batch { records, last });
-        if wants_snapshot {
-            self.snapshot_under_way = true;
+        if needs_snapshot {
+            self.snapshot_in_progress = true;
             out.post(MetadataEvent::SnapshotDue);
         }
         Ok(())
@@ -401,15 +401,15 @@ impl Quorum {
         }
         self.next = id.offset;
         info!(offset = id.offset.0, "loaded a metadata snapshot");
-        self.broker.view.counts.quorum.snapshots_loaded.one();
+        self.broker.view.counts.quorum.snapshots_loaded.increment();
         out.post(MetadataEvent::Snapshot { records, last });
         Ok(())
     }
 
     fn activate(&mut self, epoch: Epoch, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         self.active = Some(epoch);
-        self.probes.begin(self.followed.take(), now, out);
-        let committed = self.committed(out)?;
+        self.probes.on_activated(self.last_leader.take(), now, out);
+        let committed = self.committed_metadata(out)?;
         let image = committed.image().clone();
         self.in_transaction = committed.in_transaction();
         self.controller.set_kraft_version(self.raft.kraft_version());
@@ -424,11 +424,11 @@ impl Quorum {
 
     fn on_call(&mut self, mut call: Box<ControllerCall>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         if matches!(call.request, QuorumRequest::Controller(..)) && self.active.is_none() {
-            self.pass_on(call, out);
+            self.forward(call, out);
             return Ok(());
         }
-        if let Err(code) = call.authorise(self.controller.image()) {
-            call.refuse(code, out);
+        if let Err(code) = call.authorize(self.controller.image()) {
+            call.reject(code, out);
             return Ok(());
         }
         let from = call.reply_to();
@@ -436,28 +436,28 @@ impl Quorum {
         self.controller.set_allowance(allowance);
         match &mut call.request {
             QuorumRequest::Controller(request, _)
-                if self.held.len() < PENDING_ELECTIONS_MAX
+                if self.pending_elections.len() < PENDING_ELECTIONS_MAX
                     && self.controller.must_wait_for_log_ends(request, now) =>
             {
-                self.held.push(*call);
+                self.pending_elections.push(*call);
                 Ok(())
             }
             QuorumRequest::Controller(request, context) => {
                 if let ControllerRequest::UpdateFeatures(_) = &**request {
                     let reason = self.raft.dynamic_voters().err();
-                    self.controller.set_static_because(reason);
+                    self.controller.set_kraft_upgrade_blocker(reason);
                 }
                 if let ControllerRequest::UnregisterController(_) = &**request {
                     let voters = self.raft.voters().ids().map(|id| id.0);
                     self.controller.set_latest_voters(voters.collect());
                 }
                 if let ControllerRequest::BrokerRegistration(request) = &**request {
-                    context.earlier_hung_up = self.probes.has_hung_up(request.broker_id);
+                    context.previous_disconnected = self.probes.has_disconnected(request.broker_id);
                 }
                 self.probes.on_request(request, from, now, out);
                 let decision = self.controller.handle(request, context, now);
-                if let Some(left) = self.controller.take_allowance() {
-                    self.broker.view.quotas.settle(&mut call, left, now.mono);
+                if let Some(remaining) = self.controller.take_allowance() {
+                    self.broker.view.quotas.record_mutations(&mut call, remaining, now.mono);
                 }
                 self.append(decision, Some(call), now, out)
             }
@@ -480,17 +480,17 @@ impl Quorum {
         };
         let mut effects = Vec::new();
         self.raft.step(event, now, &mut effects)?;
-        self.carry_out(effects, now, out)
+        self.execute(effects, now, out)
     }
 
     /// Sends the responses whose records are committed. Client responses pass through the publisher after those
     /// records, so a client that creates a topic here sees it in its next request.
-    fn release(&mut self, out: &mut Outbox) {
+    fn release_committed(&mut self, out: &mut Outbox) {
         let Some(committed) = self.raft.high_watermark() else {
             return;
         };
         self.log_committed(committed);
-        let others = out.replies.len();
+        let earlier_replies = out.replies.len();
         while let Some(entry) = self.parked.first_entry()
             && *entry.key() <= committed
         {
@@ -498,7 +498,7 @@ impl Quorum {
                 parked.call.respond(parked.response, out);
             }
         }
-        let responses = out.replies.split_off(others);
+        let responses = out.replies.split_off(earlier_replies);
         if !responses.is_empty() {
             out.post(MetadataEvent::Responses(responses));
         }
@@ -530,24 +530,24 @@ impl Quorum {
             self.events_since_flush = 0;
             let mut effects = Vec::new();
             self.raft.flush(now, &mut effects)?;
-            self.carry_out(effects, now, out)?;
+            self.execute(effects, now, out)?;
         }
         Ok(())
     }
 
     fn begin_snapshot(&mut self, image: Image, now: Now, out: &mut Outbox) {
-        let p = image.provenance;
+        let provenance = image.provenance;
         let id = SnapshotId {
-            offset: p.offset + 1,
-            epoch: p.epoch,
+            offset: provenance.offset + 1,
+            epoch: provenance.epoch,
         };
-        match self.raft.begin_snapshot(id, p.timestamp, now.wall) {
+        match self.raft.begin_snapshot(id, provenance.timestamp, now.wall) {
             Ok(builder) => out.post(HousekeepingTask::Snapshot {
                 builder: Box::new(builder),
                 image: Box::new(image),
             }),
             Err(reason) => {
-                self.snapshot_under_way = false;
+                self.snapshot_in_progress = false;
                 info!("skipping the metadata snapshot at {id}: {reason:?}");
             }
         }
@@ -558,22 +558,22 @@ impl Quorum {
         match event {
             QuorumEvent::Call(call) => self.on_call(call, now, out)?,
             QuorumEvent::Response(response) => {
-                if let Some(probed) = self.probes.on_response(&response, now, out) {
-                    self.probed(&probed, now);
+                if let Some(result) = self.probes.on_response(&response, now, out) {
+                    self.on_probe_result(&result, now);
                 } else if let Some(response) = self.take_log_ends(response, now, out)
                     && let Some(event) = self.calls.on_response(response)
                 {
                     self.raft.step(event, now, &mut effects)?;
                 }
             }
-            QuorumEvent::Disconnected(connection) => self.probes.hung_up(connection, now, out),
+            QuorumEvent::Disconnected(connection) => self.probes.on_disconnect(connection, now, out),
             QuorumEvent::SnapshotImage(image) => self.begin_snapshot(*image, now, out),
             QuorumEvent::SnapshotWritten(id, false) => {
-                self.snapshot_under_way = false;
+                self.snapshot_in_progress = false;
                 remove_part(&*self.broker.partitions.dirs.disk, &self.dir, id);
             }
             QuorumEvent::SnapshotWritten(id, true) => {
-                self.snapshot_under_way = false;
+                self.snapshot_in_progress = false;
                 self.raft
                     .step(Event::SnapshotFrozen(id), now, &mut effects)?;
                 let size = self.raft.log().snapshot_size(id)?.unwrap_or(0) as i64;
@@ -587,13 +587,13 @@ impl Quorum {
                 self.raft.step(Event::Stop, now, &mut effects)?;
             }
         }
-        self.carry_out(effects, now, out)
+        self.execute(effects, now, out)
     }
 
     /// Handles the result of a probe.
-    fn probed(&mut self, probed: &ProbeResult, now: Now) {
-        let (broker, lost_at) = (probed.broker, probed.lost_at);
-        if probed.is_refused
+    fn on_probe_result(&mut self, result: &ProbeResult, now: Now) {
+        let (broker, lost_at) = (result.broker, result.lost_at);
+        if result.is_refused
             && self.active.is_some()
             && self.controller.presume_exited(broker, lost_at, now)
         {
@@ -627,17 +627,17 @@ impl Quorum {
         if let Some(text) = self.controller.take_notice() {
             warn!("{text}");
         }
-        for call in std::mem::take(&mut self.held) {
+        for call in std::mem::take(&mut self.pending_elections) {
             self.on_call(Box::new(call), now, out)?;
         }
         Ok(())
     }
 
-    fn time(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn on_tick(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         let mut effects = Vec::new();
         self.raft.step(Event::Tick, now, &mut effects)?;
-        self.carry_out(effects, now, out)?;
-        self.controller.set_followed(self.raft.is_followed(now));
+        self.execute(effects, now, out)?;
+        self.controller.set_has_followers(self.raft.has_followers(now));
         if self.resume_at.is_some_and(|at| at <= now.mono) {
             self.resume(now, out)?;
         }
@@ -651,10 +651,10 @@ impl Quorum {
             self.compare_logs(now, out)?;
         }
         if self.active.is_some() {
-            let me = self.broker.view.node().0;
+            let node_id = self.broker.view.node().0;
             let silent = self.controller.silent_brokers(now).into_iter();
             silent
-                .filter(|id| *id != me)
+                .filter(|id| *id != node_id)
                 .for_each(|id| self.probes.send(id, now, out));
         }
         if self.stop_at.is_some_and(|at| at <= now.mono) {
@@ -683,22 +683,22 @@ impl Mailbox for Quorum {
 
     fn step(&mut self, event: QuorumEvent, now: Now, out: &mut Outbox) {
         if self.committed.is_some() {
-            self.forget_committed();
+            self.drop_committed();
         }
-        let mut done = self.handle(event, now, out);
+        let mut result = self.handle(event, now, out);
         self.events_since_flush += 1;
         if self.events_since_flush >= EVENTS_BEFORE_FLUSH_MAX {
-            done = done.and_then(|()| self.flush_if_needed(now, out));
+            result = result.and_then(|()| self.flush_if_needed(now, out));
         }
-        self.watch(now);
-        self.halt_on(done, out);
+        self.update_metrics(now);
+        self.halt_on(result, out);
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        let done = self.time(now, out);
-        self.watch_others(now);
-        self.watch(now);
-        self.halt_on(done, out);
+        let result = self.on_tick(now, out);
+        self.update_peer_metrics(now);
+        self.update_metrics(now);
+        self.halt_on(result, out);
     }
 
     fn deadline(&self) -> Instant {

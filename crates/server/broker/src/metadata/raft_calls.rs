@@ -18,9 +18,9 @@ use crate::view::addresses::Controllers;
 /// The in-flight requests, by raft's correlation id.
 #[derive(Debug, Default)]
 pub(crate) struct RaftCalls {
-    sent: BTreeMap<u64, InFlight>,
+    in_flight: BTreeMap<u64, InFlight>,
     /// Peers that were unreachable at their address from ZooKeeper on the last attempt.
-    elsewhere: BTreeSet<i32>,
+    unreachable_via_zk: BTreeSet<i32>,
 }
 
 #[derive(Debug)]
@@ -53,13 +53,13 @@ impl RaftCalls {
         let peer = to.id.0;
         // ApiVersions verifies the endpoint that the voter set will store, so no other address can replace it.
         let is_fixed =
-            matches!(request, RaftRequest::ApiVersions(_)) || self.elsewhere.contains(&peer);
+            matches!(request, RaftRequest::ApiVersions(_)) || self.unreachable_via_zk.contains(&peer);
         let address = zk_address(peer, controllers).filter(|_| !is_fixed);
         let is_zk_address = address.is_some();
         let (host, port) = address.cloned().unwrap_or((to.host, to.port));
         let call = PeerCall {
             to: PeerAddress::Endpoint { host, port },
-            lane: PeerChannel::Quorum,
+            channel: PeerChannel::Quorum,
             request: Box::new(QuorumRequest::Quorum(request)),
             version_max: i16::MAX,
             deadline,
@@ -71,14 +71,14 @@ impl RaftCalls {
             peer,
             is_zk_address,
         };
-        self.sent.insert(correlation, sent);
+        self.in_flight.insert(correlation, sent);
         out.call(call);
     }
 
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
         let correlation = response.tag;
-        let InFlight { api, peer, is_zk_address } = self.sent.remove(&correlation)?;
+        let InFlight { api, peer, is_zk_address } = self.in_flight.remove(&correlation)?;
         let result = decode(api, response).map_err(|error| match error {
             CallError::UnsupportedVersion => RaftCallError::UnsupportedVersion,
             CallError::Refused => RaftCallError::Refused,
@@ -86,9 +86,9 @@ impl RaftCalls {
         });
         if matches!(result, Err(RaftCallError::Refused | RaftCallError::Unreachable)) {
             if is_zk_address {
-                self.elsewhere.insert(peer)
+                self.unreachable_via_zk.insert(peer)
             } else {
-                self.elsewhere.remove(&peer)
+                self.unreachable_via_zk.remove(&peer)
             };
         }
         Some(Event::Response {

@@ -44,7 +44,7 @@ pub struct ToController {
     /// The node whose controller was active last.
     last_active: Option<BrokerId>,
     waiting: VecDeque<QueuedCall>,
-    sent: BTreeMap<u64, Box<ControllerCall>>,
+    in_flight: BTreeMap<u64, Box<ControllerCall>>,
     next_tag: u64,
     stopped: bool,
 }
@@ -56,7 +56,7 @@ impl ToController {
             active: None,
             last_active: None,
             waiting: VecDeque::new(),
-            sent: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             next_tag: 0,
             stopped: false,
         }
@@ -64,7 +64,7 @@ impl ToController {
 
     fn enqueue(&mut self, mut call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
         if self.waiting.len() >= WAITING_MAX {
-            return call.refuse(ErrorCode::RequestTimedOut, out);
+            return call.reject(ErrorCode::RequestTimedOut, out);
         }
         if call.deadline == Instant::NEVER {
             call.deadline = now.mono + self.time_limit(&call);
@@ -76,7 +76,7 @@ impl ToController {
 
     /// The total timeout of a request, including retries.
     fn time_limit(&self, call: &ControllerCall) -> Duration {
-        match (lane(call.request.api()), call.request.api()) {
+        match (channel_for(call.request.api()), call.request.api()) {
             // An older heartbeat is useless, because the broker sends a new one.
             (PeerChannel::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
             (_, ApiKey::AlterPartition) => ISR_CHANGE_TIMEOUT,
@@ -112,17 +112,17 @@ impl ToController {
             port: active.port,
         };
         let deadline = call.deadline.min(now.mono + ATTEMPT_TIMEOUT);
-        let call = match &call.client {
+        let peer_call = match &call.client {
             Some(client) => {
                 let Ok(envelope) = envelope(&call, &client.caller) else {
-                    return call.refuse(ErrorCode::UnsupportedVersion, out);
+                    return call.reject(ErrorCode::UnsupportedVersion, out);
                 };
-                let (lane, requester) = (PeerChannel::Forwarding, Requester::TO_CONTROLLER);
-                PeerCall::new(to, lane, envelope, deadline, requester, tag)
+                let (channel, requester) = (PeerChannel::Forwarding, Requester::TO_CONTROLLER);
+                PeerCall::new(to, channel, envelope, deadline, requester, tag)
             }
             None => PeerCall {
                 to,
-                lane: lane(call.request.api()),
+                channel: channel_for(call.request.api()),
                 request: Box::new(call.request.clone()),
                 version_max: i16::MAX,
                 deadline,
@@ -130,34 +130,34 @@ impl ToController {
                 tag,
             },
         };
-        self.sent.insert(tag, call);
-        out.call(call);
+        self.in_flight.insert(tag, call);
+        out.call(peer_call);
     }
 
     fn on_response(&mut self, peer_response: PeerResponse, now: Now, out: &mut Outbox) {
-        let Some(call) = self.sent.remove(&peer_response.tag) else {
+        let Some(call) = self.in_flight.remove(&peer_response.tag) else {
             return;
         };
         let enveloped = call.client.is_some();
-        let taken = match peer_response.result {
+        let result = match peer_response.result {
             Err(CallError::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
             Err(CallError::Overloaded) => Err(ErrorCode::RequestTimedOut),
             Err(reason) => {
                 debug!(api = %call.request.api(), "why" = ?reason, "the controller did not respond");
-                return self.again(call, now, out);
+                return self.retry(call, now, out);
             }
             Ok(raw) if enveloped => open_envelope(raw, &call),
             Ok(raw) => body(raw, call.request.api()),
         };
-        match taken {
-            Err(ErrorCode::NotController) => self.again(call, now, out),
-            Err(code) => call.refuse(code, out),
-            Ok((version, body)) => self.hand_back(call, version, body, now, out),
+        match result {
+            Err(ErrorCode::NotController) => self.retry(call, now, out),
+            Err(code) => call.reject(code, out),
+            Ok((version, body)) => self.deliver(call, version, body, now, out),
         }
     }
 
     /// Delivers the response body to the requesting client or mailbox.
-    fn hand_back(
+    fn deliver(
         &mut self,
         mut call: Box<ControllerCall>,
         version: i16,
@@ -168,7 +168,7 @@ impl ToController {
         if let (Some(client), None) = (&call.client, &call.callback)
             && client.filters.is_empty()
             && client.caller.to.throttle_time_ms == 0
-            && !may_hold_back(call.request.api())
+            && !may_be_throttled(call.request.api())
         {
             let to = client.caller.to;
             let reply = to.respond_with(|w| {
@@ -179,31 +179,31 @@ impl ToController {
             return;
         }
         match ControllerResponse::decode(call.request.api(), body, version) {
-            Ok(Some(response)) if response.is_not_controller() => self.again(call, now, out),
+            Ok(Some(response)) if response.is_not_controller() => self.retry(call, now, out),
             Ok(Some(response)) => {
-                call.hold_back(response.throttle_time_ms());
+                call.throttle(response.throttle_time_ms());
                 call.respond(response, out);
             }
-            Ok(None) | Err(_) => call.refuse(ErrorCode::UnknownServerError, out),
+            Ok(None) | Err(_) => call.reject(ErrorCode::UnknownServerError, out),
         }
     }
 
     /// Resends in-flight requests after a controller change. The previous controller may never respond (a paused
     /// process keeps its connections), and it can no longer commit anything.
-    fn leave(&mut self, active: BrokerId) {
+    fn on_controller_change(&mut self, active: BrokerId) {
         if self.last_active == Some(active) {
             return;
         }
         self.last_active = Some(active);
-        for call in std::mem::take(&mut self.sent).into_values() {
+        for call in std::mem::take(&mut self.in_flight).into_values() {
             let not_before = Instant::ZERO;
             self.waiting.push_back(QueuedCall { call, not_before });
         }
     }
 
-    fn again(&mut self, call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
+    fn retry(&mut self, call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
         if call.deadline <= now.mono {
-            return call.refuse(ErrorCode::RequestTimedOut, out);
+            return call.reject(ErrorCode::RequestTimedOut, out);
         }
         let not_before = now.mono + RETRY_AFTER;
         self.waiting.push_front(QueuedCall { call, not_before });
@@ -217,7 +217,7 @@ impl ToController {
         for waiting in std::mem::take(&mut self.waiting) {
             if due(&waiting) {
                 let code = ErrorCode::RequestTimedOut;
-                waiting.call.refuse(code, out);
+                waiting.call.reject(code, out);
             } else {
                 self.waiting.push_back(waiting)
             }
@@ -226,14 +226,14 @@ impl ToController {
 }
 
 /// Whether the controller mutation quota applies to this API.
-fn may_hold_back(api: ApiKey) -> bool {
+fn may_be_throttled(api: ApiKey) -> bool {
     matches!(
         api,
         ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions
     )
 }
 
-fn lane(api: ApiKey) -> PeerChannel {
+fn channel_for(api: ApiKey) -> PeerChannel {
     match api {
         ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat | ApiKey::ControllerRegistration => {
             PeerChannel::Heartbeat
@@ -279,9 +279,9 @@ fn open_envelope(raw: RawResponse, call: &ControllerCall) -> Result<(i16, Bytes)
         Some(code) => return Err(code),
         None => return Err(malformed),
     }
-    let response = envelope.response_data.ok_or(malformed)?;
+    let data = envelope.response_data.ok_or(malformed)?;
     let version = call.reply_to().ok_or(malformed)?.version;
-    let body = call::body(response, call.request.api(), version);
+    let body = call::body(data, call.request.api(), version);
     body.map(|body| (version, body)).map_err(|_| malformed)
 }
 
@@ -292,13 +292,13 @@ impl Mailbox for ToController {
         match event {
             ToControllerEvent::Call(call) => self.enqueue(call, now, out),
             ToControllerEvent::Active(active) => {
-                let known = active.is_some();
+                let has_controller = active.is_some();
                 if let Some(active) = &active {
-                    self.leave(active.node);
+                    self.on_controller_change(active.node);
                 }
                 self.active = active;
                 self.send_due(now, out);
-                if known {
+                if has_controller {
                     out.post(LifecycleEvent::ControllerReady);
                 }
             }
@@ -316,9 +316,9 @@ impl Mailbox for ToController {
     }
 
     fn deadline(&self) -> Instant {
-        let known = self.active.is_some();
+        let has_controller = self.active.is_some();
         let due = self.waiting.iter().map(|waiting| {
-            if known {
+            if has_controller {
                 waiting.not_before.min(waiting.call.deadline)
             } else {
                 waiting.call.deadline

@@ -144,13 +144,13 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         }
         sink.series(&[], counts.total(*field, &topics) as f64);
         // As in Kafka, a topic gets a series only once its count is nonzero.
-        let seen = topics.iter().map(|topic| (topic, topic.sum(*field)));
-        for (topic, count) in seen.filter(|(_, count)| *count > 0) {
+        let totals = topics.iter().map(|topic| (topic, topic.sum(*field)));
+        for (topic, count) in totals.filter(|(_, count)| *count > 0) {
             sink.series(&[("topic", Label::Text(topic.name()))], count as f64);
         }
     }
     let replicated_in = counts.total(|traffic| &traffic.replicated_in, &topics);
-    sink.one(&REPLICATED_IN, replicated_in as f64);
+    sink.single(&REPLICATED_IN, replicated_in as f64);
     let replicated_out = counts.total(|traffic| &traffic.replicated_out, &topics);
-    sink.one(&REPLICATED_OUT, replicated_out as f64);
+    sink.single(&REPLICATED_OUT, replicated_out as f64);
 }

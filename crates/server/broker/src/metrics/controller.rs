@@ -147,23 +147,23 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     }
     let counts = &view.counts;
     let is_active = view.active_controller() == view.node().0;
-    sink.one(&ACTIVE, is_active.into());
-    sink.one(&CONTROLLERS, counts.quorum.controllers.get() as f64);
+    sink.single(&ACTIVE, is_active.into());
+    sink.single(&CONTROLLERS, counts.quorum.controllers.get() as f64);
     // The high watermark is the offset after the last committed record.
-    sink.one(&COMMITTED, (counts.quorum.high_watermark.get() - 1) as f64);
-    sink.one(&APPLIED, view.published().0 as f64);
-    let written = counts.quorum.committed_at.get();
-    sink.one(&APPLIED_TIMESTAMP, written as f64);
-    sink.one(&APPLIED_LAG, (now.wall.0 - written).max(0) as f64);
+    sink.single(&COMMITTED, (counts.quorum.high_watermark.get() - 1) as f64);
+    sink.single(&APPLIED, view.published().0 as f64);
+    let committed_at = counts.quorum.committed_at.get();
+    sink.single(&APPLIED_TIMESTAMP, committed_at as f64);
+    sink.single(&APPLIED_LAG, (now.wall.0 - committed_at).max(0) as f64);
     // These count this node's own elections, so their sum is correct whichever controller is active.
-    sink.one(&UNCLEAN, counts.elections.unclean.get() as f64);
-    sink.one(&ELIGIBLE, counts.elections.eligible.get() as f64);
+    sink.single(&UNCLEAN, counts.elections.unclean.get() as f64);
+    sink.single(&ELIGIBLE, counts.elections.eligible.get() as f64);
     if !is_active {
         return;
     }
     let image = view.image();
     for (family, value) in &CLUSTER_GAUGES {
-        sink.one(family, value(&image) as f64);
+        sink.single(family, value(&image) as f64);
     }
     if sink.family(&HEARTBEAT) {
         let heartbeats = counts.quorum.heartbeats.lock();

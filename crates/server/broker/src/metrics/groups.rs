@@ -10,47 +10,47 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use crate::broker::Broker;
 use crate::survey::{GroupPosition, Survey};
 
-static MEMBERS: Family = Family::own(
+static MEMBERS: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_members",
     "Members of a group.",
 );
-static REBALANCES: Family = Family::own(
+static REBALANCES: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_rebalances_last_hour",
     "Rebalances of a classic group in the last hour.",
 );
-static CURRENT_OFFSET: Family = Family::own(
+static CURRENT_OFFSET: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_current_offset",
     "Committed offset of a group. For a share group, the first unprocessed offset.",
 );
-static CURRENT_OFFSET_SUM: Family = Family::own(
+static CURRENT_OFFSET_SUM: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_current_offset_sum",
     "The sum of the offsets that a group has committed for a topic.",
 );
-static LAG: Family = Family::own(
+static LAG: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_lag",
     "Lag of a group on a partition, in records.",
 );
-static LAG_SUM: Family = Family::own(
+static LAG_SUM: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_lag_sum",
     "Lag of a group on a topic, in records.",
 );
-static LAG_SECONDS: Family = Family::own(
+static LAG_SECONDS: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_group_lag_seconds",
     "Age of the oldest record that a group has not committed, by the broker's clock.",
 );
-static BEYOND_END: Family = Family::own(
+static BEYOND_END: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_consumergroup_offsets_beyond_end",
     "Partitions in which the committed offset of a group exceeds the end offset.",
 );
-static OPEN_TRANSACTION: Family = Family::own(
+static OPEN_TRANSACTION: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_transaction_oldest_open_seconds",
     "Age of the oldest open transaction that this broker coordinates, or 0 if there is none.",
@@ -123,8 +123,8 @@ const fn classic(name: &'static str, bean: &'static str, help: &'static str) -> 
 }
 
 /// Whether any requested metric needs a survey.
-pub fn wants_survey(takes: impl Fn(&str) -> bool) -> bool {
-    let of_groups = [
+pub fn needs_survey(is_requested: impl Fn(&str) -> bool) -> bool {
+    let group_families = [
         &MEMBERS,
         &REBALANCES,
         &CURRENT_OFFSET,
@@ -135,12 +135,12 @@ pub fn wants_survey(takes: impl Fn(&str) -> bool) -> bool {
     ];
     let others = [&LAG_SECONDS, &OPEN_TRANSACTION, &GROUPS, &OFFSETS, &BY_KIND];
     let by_state = BY_STATE.iter().map(|(_, family)| family);
-    let mut all = of_groups.into_iter().chain(others).chain(by_state);
-    all.any(|family| takes(family.name))
+    let mut all = group_families.into_iter().chain(others).chain(by_state);
+    all.any(|family| is_requested(family.name))
 }
 
 pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
-    let Some(survey) = broker.surveyed.newest() else {
+    let Some(survey) = broker.samples.newest() else {
         return;
     };
     coordinator(&survey, sink);
@@ -158,18 +158,18 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
             }
         }
     }
-    let offset = |place: &GroupPosition<'_>| Some(place.offset as f64);
-    let lag = |place: &GroupPosition<'_>| place.lag.map(|lag| lag as f64);
-    each_partition(&CURRENT_OFFSET, &survey, now, offset, sink);
-    each_topic(&CURRENT_OFFSET_SUM, &survey, now, offset, sink);
-    each_partition(&LAG, &survey, now, lag, sink);
-    each_topic(&LAG_SUM, &survey, now, lag, sink);
-    each_partition(&LAG_SECONDS, &survey, now, |place| place.lag_seconds, sink);
+    let offset = |position: &GroupPosition<'_>| Some(position.offset as f64);
+    let lag = |position: &GroupPosition<'_>| position.lag.map(|lag| lag as f64);
+    collect_by_partition(&CURRENT_OFFSET, &survey, now, offset, sink);
+    collect_by_topic(&CURRENT_OFFSET_SUM, &survey, now, offset, sink);
+    collect_by_partition(&LAG, &survey, now, lag, sink);
+    collect_by_topic(&LAG_SUM, &survey, now, lag, sink);
+    collect_by_partition(&LAG_SECONDS, &survey, now, |position| position.lag_seconds, sink);
     beyond_end(&survey, now, sink);
     let open = survey
-        .open_since
+        .oldest_txn_start
         .map_or(0, |since| (now.wall.0 - since.0).max(0));
-    sink.one(&OPEN_TRANSACTION, open as f64 / 1_000.0);
+    sink.single(&OPEN_TRANSACTION, open as f64 / 1_000.0);
 }
 
 fn beyond_end(survey: &Survey, now: Now, sink: &mut dyn Sink) {
@@ -177,37 +177,37 @@ fn beyond_end(survey: &Survey, now: Now, sink: &mut dyn Sink) {
         return;
     }
     let mut counts: BTreeMap<&str, f64> = BTreeMap::new();
-    for place in survey.places(now) {
-        *counts.entry(place.group).or_default() += f64::from(place.is_beyond_end);
+    for position in survey.group_positions(now) {
+        *counts.entry(position.group).or_default() += f64::from(position.is_beyond_end);
     }
     for (group, count) in counts {
         sink.series(&[("consumergroup", group.into())], count);
     }
 }
 
-fn of_kind<'a>(survey: &'a Survey, kind: &'a str) -> impl Iterator<Item = &'a GroupSummary> {
+fn groups_of_kind<'a>(survey: &'a Survey, kind: &'a str) -> impl Iterator<Item = &'a GroupSummary> {
     survey.groups.iter().filter(move |group| group.kind == kind)
 }
 
 fn coordinator(survey: &Survey, sink: &mut dyn Sink) {
-    sink.one(&GROUPS, of_kind(survey, "classic").count() as f64);
+    sink.single(&GROUPS, groups_of_kind(survey, "classic").count() as f64);
     let offsets: usize = survey.offsets.iter().map(|table| table.len()).sum();
-    sink.one(&OFFSETS, offsets as f64);
+    sink.single(&OFFSETS, offsets as f64);
     for (state, family) in &BY_STATE {
-        let groups = of_kind(survey, "classic").filter(|group| group.state == *state);
-        sink.one(family, groups.count() as f64);
+        let groups = groups_of_kind(survey, "classic").filter(|group| group.state == *state);
+        sink.single(family, groups.count() as f64);
     }
     if sink.family(&BY_KIND) {
         for kind in KINDS {
             sink.series(
                 &[("protocol", kind.into())],
-                of_kind(survey, kind).count() as f64,
+                groups_of_kind(survey, kind).count() as f64,
             );
         }
     }
 }
 
-fn each_partition(
+fn collect_by_partition(
     family: &Family<'_>,
     survey: &Survey,
     now: Now,
@@ -217,12 +217,12 @@ fn each_partition(
     if !sink.family(family) {
         return;
     }
-    for place in survey.places(now) {
-        if let Some(value) = value(&place) {
+    for position in survey.group_positions(now) {
+        if let Some(value) = value(&position) {
             let labels = [
-                ("consumergroup", Label::Text(place.group)),
-                ("topic", Label::Text(place.topic)),
-                ("partition", Label::Number(place.partition.into())),
+                ("consumergroup", Label::Text(position.group)),
+                ("topic", Label::Text(position.topic)),
+                ("partition", Label::Number(position.partition.into())),
             ];
             sink.series(&labels, value);
         }
@@ -230,7 +230,7 @@ fn each_partition(
 }
 
 /// Sums over the partitions of each topic.
-fn each_topic(
+fn collect_by_topic(
     family: &Family<'_>,
     survey: &Survey,
     now: Now,
@@ -241,9 +241,9 @@ fn each_topic(
         return;
     }
     let mut sums: BTreeMap<(&str, &str), f64> = BTreeMap::new();
-    for place in survey.places(now) {
-        if let Some(value) = value(&place) {
-            *sums.entry((place.group, place.topic)).or_default() += value;
+    for position in survey.group_positions(now) {
+        if let Some(value) = value(&position) {
+            *sums.entry((position.group, position.topic)).or_default() += value;
         }
     }
     for ((group, topic), sum) in sums {

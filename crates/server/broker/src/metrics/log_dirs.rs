@@ -66,25 +66,25 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         (&OFFLINE_COUNT, &OFFLINE, Dir::is_offline),
         (&CORDONED_COUNT, &CORDONED, Dir::is_cordoned),
     ];
-    for (count, each, holds) in states {
-        sink.one(count, dirs.iter().filter(|dir| holds(dir)).count() as f64);
-        if sink.family(each) {
+    for (count, per_dir, predicate) in states {
+        sink.single(count, dirs.iter().filter(|dir| predicate(dir)).count() as f64);
+        if sink.family(per_dir) {
             for (dir, path) in dirs.iter().zip(&paths) {
                 let labels = [("logDirectory", Label::Text(path))];
-                sink.series(&labels, holds(dir).into());
+                sink.series(&labels, predicate(dir).into());
             }
         }
     }
     let cleaner = &broker.view.counts.cleaner;
-    let found = cleaner.found();
+    let report = cleaner.report();
     if sink.family(&UNCLEANABLE) {
         for (index, path) in paths.iter().enumerate() {
-            let count = found.uncleanable.get(&index).copied().unwrap_or(0);
+            let count = report.uncleanable.get(&index).copied().unwrap_or(0);
             sink.series(&[("logDirectory", Label::Text(path))], count as f64);
         }
     }
-    sink.one(&SINCE_LAST_SCAN, now.since(found.looked).as_millis() as f64);
-    sink.one(&DIRTIEST, cleaner.dirtiest_percent.get() as f64);
-    sink.one(&LAST_SECONDS, cleaner.last_seconds.get() as f64);
-    sink.one(&LAST_RETAINED, cleaner.last_kept_percent.get() as f64);
+    sink.single(&SINCE_LAST_SCAN, now.since(report.scanned_at).as_millis() as f64);
+    sink.single(&DIRTIEST, cleaner.dirtiest_percent.get() as f64);
+    sink.single(&LAST_SECONDS, cleaner.last_seconds.get() as f64);
+    sink.single(&LAST_RETAINED, cleaner.last_retained_percent.get() as f64);
 }

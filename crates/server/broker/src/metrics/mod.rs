@@ -25,13 +25,13 @@ mod shares;
 mod tiering;
 mod topics;
 mod waiting;
-mod watched;
+mod alerts;
 
 use milena_base::Now;
 use milena_metrics::Sink;
 
 use crate::broker::Broker;
-pub use groups::wants_survey;
+pub use groups::needs_survey;
 pub use server::is_ready;
 
 /// Collects all metrics. This never blocks requests: expensive values are computed from copies, without holding locks.
@@ -47,7 +47,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     broker_topics::collect(broker, sink);
     remote_reads::collect(broker, now.mono, sink);
     log_dirs::collect(broker, now.mono, sink);
-    let replicas = replicas::look(broker);
+    let replicas = replicas::snapshot(broker);
     replica_manager::collect(broker, &replicas, sink);
     partitions::collect(&replicas, sink);
     followers::collect(broker, sink);
@@ -59,6 +59,6 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     backup::collect(broker, now.wall, sink);
     topics::collect(broker, sink);
     groups::collect(broker, now, sink);
-    watched::collect(broker, sink);
-    broker.telemetry.clients.show(now.mono, sink);
+    alerts::collect(broker, sink);
+    broker.telemetry.clients.collect(now.mono, sink);
 }

@@ -109,7 +109,7 @@ static RATE_METRICS: [RateMetric; 8] = [
         "failed_authentication",
         "failed-authentication",
         "Failed authentications and TLS handshakes",
-        |traffic| traffic.refused_logins
+        |traffic| traffic.failed_logins
     ),
 ];
 
@@ -157,11 +157,11 @@ static MEMORY_USED: Family<'static> = Family::gauge(
     "Bytes of queued.max.request.bytes that are in use.",
 );
 
-fn listeners(broker: &Broker, machine: &SystemStats, sink: &mut dyn Sink) {
+fn listeners(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
     let names = broker.view.settings.listeners.iter();
-    let mut show = |family, value: &dyn Fn(usize) -> f64| {
+    let mut emit = |family, value: &dyn Fn(usize) -> f64| {
         if sink.family(family) {
-            for (index, listener) in names.clone().enumerate().take(machine.listeners.len()) {
+            for (index, listener) in names.clone().enumerate().take(stats.listeners.len()) {
                 let labels = [
                     ("listener", Label::Text(&listener.name)),
                     ("networkProcessor", Label::Number(0)),
@@ -170,32 +170,32 @@ fn listeners(broker: &Broker, machine: &SystemStats, sink: &mut dyn Sink) {
             }
         }
     };
-    let now = &machine.listeners;
-    show(&CONNECTIONS, &|index| now[index].connections as f64);
-    let (time, before) = &machine.listeners_before;
-    for counted in &RATE_METRICS {
-        let value = |index: usize| (counted.value)(&now[index]);
-        show(&counted.total, &|index| value(index) as f64);
-        show(&counted.rate, &|index| {
-            let before = before.get(index).map_or(0, counted.value);
-            let more = value(index).saturating_sub(before) as f64;
-            more / time.as_secs_f64().max(1.0)
+    let current = &stats.listeners;
+    emit(&CONNECTIONS, &|index| current[index].connections as f64);
+    let (time, before) = &stats.listeners_baseline;
+    for metric in &RATE_METRICS {
+        let value = |index: usize| (metric.value)(&current[index]);
+        emit(&metric.total, &|index| value(index) as f64);
+        emit(&metric.rate, &|index| {
+            let before = before.get(index).map_or(0, metric.value);
+            let increase = value(index).saturating_sub(before) as f64;
+            increase / time.as_secs_f64().max(1.0)
         });
     }
 }
 
-pub(super) fn collect(broker: &Broker, machine: &SystemStats, sink: &mut dyn Sink) {
-    listeners(broker, machine, sink);
-    if let Some(idle) = machine.network_idle {
-        sink.one(&NETWORK_IDLE, idle);
+pub(super) fn collect(broker: &Broker, stats: &SystemStats, sink: &mut dyn Sink) {
+    listeners(broker, stats, sink);
+    if let Some(idle) = stats.network_idle {
+        sink.single(&NETWORK_IDLE, idle);
         if sink.family(&PROCESSOR_IDLE) {
             sink.series(&[("networkProcessor", Label::Number(0))], idle);
         }
     }
-    sink.one(&HANDLERS_IDLE, machine.handlers_idle);
-    sink.one(&BROKER_HANDLERS_IDLE, machine.handlers_idle);
-    sink.one(&REQUESTS_QUEUED, machine.requests_queued as f64);
-    let (whole, free) = machine.request_memory.unwrap_or((0, i64::MAX as usize));
-    sink.one(&MEMORY_AVAILABLE, free as f64);
-    sink.one(&MEMORY_USED, whole.saturating_sub(free) as f64);
+    sink.single(&HANDLERS_IDLE, stats.handlers_idle);
+    sink.single(&BROKER_HANDLERS_IDLE, stats.handlers_idle);
+    sink.single(&REQUESTS_QUEUED, stats.requests_queued as f64);
+    let (limit, free) = stats.request_memory.unwrap_or((0, i64::MAX as usize));
+    sink.single(&MEMORY_AVAILABLE, free as f64);
+    sink.single(&MEMORY_USED, limit.saturating_sub(free) as f64);
 }

@@ -6,13 +6,13 @@ use crate::counts::machine::Process;
 
 type Value = fn(&Process) -> Option<f64>;
 
-fn whole(number: Option<u64>) -> Option<f64> {
+fn as_f64(number: Option<u64>) -> Option<f64> {
     number.map(|number| number as f64)
 }
 
 static FAMILIES: [(Family<'static>, Value); 9] = [
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "process_start_time_seconds",
             "When the node started, in seconds since 1970.",
@@ -20,7 +20,7 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
         |process| Some(process.started.0 as f64 / 1000.0),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Counter,
             "process_cpu_seconds_total",
             "CPU time used by the process, in seconds.",
@@ -28,40 +28,40 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
         |process| process.cpu_seconds,
     ),
     (
-        Family::own(Kind::Gauge, "process_open_fds", "Open files and sockets."),
-        |process| whole(process.open_files),
+        Family::without_bean(Kind::Gauge, "process_open_fds", "Open files and sockets."),
+        |process| as_f64(process.open_files),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "process_max_fds",
             "Maximum number of open files and sockets.",
         ),
-        |process| whole(process.open_files_max),
+        |process| as_f64(process.open_files_max),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "process_virtual_memory_bytes",
             "Virtual memory of the process.",
         ),
-        |process| whole(process.virtual_bytes),
+        |process| as_f64(process.virtual_bytes),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "process_resident_memory_bytes",
             "Resident memory of the process.",
         ),
-        |process| whole(process.resident_bytes),
+        |process| as_f64(process.resident_bytes),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "jvm_threads_current",
             "Threads. There is no JVM.",
         ),
-        |process| whole(process.threads),
+        |process| as_f64(process.threads),
     ),
     (
         Family::gauge(
@@ -69,7 +69,7 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
             "kafka.server:type=KafkaServer,name=linux-disk-read-bytes",
             "Bytes that the process has read from disks.",
         ),
-        |process| whole(process.disk_read_bytes),
+        |process| as_f64(process.disk_read_bytes),
     ),
     (
         Family::gauge(
@@ -77,11 +77,11 @@ static FAMILIES: [(Family<'static>, Value); 9] = [
             "kafka.server:type=KafkaServer,name=linux-disk-write-bytes",
             "Bytes that the process has written to disks.",
         ),
-        |process| whole(process.disk_written_bytes),
+        |process| as_f64(process.disk_written_bytes),
     ),
 ];
 
-static MEMORY_USED: Family<'static> = Family::own(
+static MEMORY_USED: Family<'static> = Family::without_bean(
     Kind::Gauge,
     "jvm_memory_used_bytes",
     "Resident memory of the process. There is no JVM: heap is anonymous memory, and nonheap is file-backed memory.",
@@ -90,13 +90,13 @@ static MEMORY_USED: Family<'static> = Family::own(
 pub(super) fn collect(process: &Process, sink: &mut dyn Sink) {
     for (family, value) in &FAMILIES {
         if let Some(value) = value(process) {
-            sink.one(family, value);
+            sink.single(family, value);
         }
     }
-    if let (Some(all), Some(own)) = (process.resident_bytes, process.own_bytes)
+    if let (Some(all), Some(anonymous)) = (process.resident_bytes, process.anonymous_bytes)
         && sink.family(&MEMORY_USED)
     {
-        let areas = [("heap", own), ("nonheap", all.saturating_sub(own))];
+        let areas = [("heap", anonymous), ("nonheap", all.saturating_sub(anonymous))];
         for (area, bytes) in areas {
             sink.series(&[("area", Label::Text(area))], bytes as f64);
         }

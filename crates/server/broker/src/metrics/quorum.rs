@@ -274,61 +274,61 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
         sink.series(&[("current_state", role.into())], 1.0);
     }
     for (family, value) in &REPLICA_GAUGES {
-        sink.one(family, value(counts) as f64);
+        sink.single(family, value(counts) as f64);
     }
     if role == Some("leader") {
         for (family, value) in &LEADER_GAUGES {
-            sink.one(family, value(counts) as f64);
+            sink.single(family, value(counts) as f64);
         }
     }
-    sink.one(&APPENDED, counts.appended.per_second(now.mono));
-    sink.one(&FETCHED, counts.fetched.per_second(now.mono));
+    sink.single(&APPENDED, counts.appended.per_second(now.mono));
+    sink.single(&FETCHED, counts.fetched.per_second(now.mono));
     for ([average, max], recent) in [(&COMMIT, &counts.commits), (&ELECTION, &counts.elections)] {
         if let (Some(mean), Some(peak)) = (recent.average(now.mono), recent.max(now.mono)) {
-            sink.one(average, mean);
-            sink.one(max, peak);
+            sink.single(average, mean);
+            sink.single(max, peak);
         }
     }
-    sink.one(&CONNECTIONS, counts.channel.connections.get() as f64);
+    sink.single(&CONNECTIONS, counts.channel.connections.get() as f64);
     for (family, value) in &CHANNEL_COUNTERS {
-        sink.one(family, value(counts) as f64);
+        sink.single(family, value(counts) as f64);
     }
     metadata(broker, now, sink);
 }
 
 fn metadata(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     let (view, counts) = (&broker.view, &broker.view.counts.quorum);
-    let written = counts.committed_at.get();
-    sink.one(&APPLIED_OFFSET, view.published().0 as f64);
-    sink.one(&APPLIED_TIMESTAMP, written as f64);
-    sink.one(&APPLIED_LAG, (now.wall.0 - written).max(0) as f64);
+    let committed_at = counts.committed_at.get();
+    sink.single(&APPLIED_OFFSET, view.published().0 as f64);
+    sink.single(&APPLIED_TIMESTAMP, committed_at as f64);
+    sink.single(&APPLIED_LAG, (now.wall.0 - committed_at).max(0) as f64);
     let features = &view.image().features;
     let version = features.level("metadata.version");
-    sink.one(&METADATA_VERSION, version.into());
-    sink.one(&CONTROLLER, view.active_controller().into());
-    sink.one(&SNAPSHOTS_LOADED, counts.snapshots_loaded.get() as f64);
+    sink.single(&METADATA_VERSION, version.into());
+    sink.single(&CONTROLLER, view.active_controller().into());
+    sink.single(&SNAPSHOTS_LOADED, counts.snapshots_loaded.get() as f64);
     if sink.family(&FINALIZED) {
         let others = FEATURES.iter().filter(|f| f.name != "kraft.version");
         let names = others.map(|feature| feature.name);
         for name in std::iter::once("metadata.version").chain(names) {
-            let label = in_one_word(name);
+            let label = camel_case(name);
             let labels = [("featureName", Label::Text(&label))];
             sink.series(&labels, features.level(name).into());
         }
     }
-    sink.one(&SNAPSHOT_BYTES, counts.snapshot_bytes.get() as f64);
+    sink.single(&SNAPSHOT_BYTES, counts.snapshot_bytes.get() as f64);
     let age = now.mono.as_millis() as i64 - counts.snapshot_at.get();
-    sink.one(&SNAPSHOT_AGE, age as f64);
+    sink.single(&SNAPSHOT_AGE, age as f64);
 }
 
 /// Converts a feature name to the camel case of Kafka's MBeans, such as `metadataVersion`.
-fn in_one_word(name: &str) -> String {
+fn camel_case(name: &str) -> String {
     let mut word = String::new();
-    let mut begins = false;
+    let mut capitalize = false;
     for letter in name.chars() {
         match letter {
-            '.' => begins = true,
-            letter if std::mem::take(&mut begins) => word.extend(letter.to_uppercase()),
+            '.' => capitalize = true,
+            letter if std::mem::take(&mut capitalize) => word.extend(letter.to_uppercase()),
             letter => word.push(letter),
         }
     }

@@ -6,19 +6,19 @@ use milena_metrics::{Family, Kind as FamilyKind, Label, Sink};
 use crate::broker::Broker;
 use crate::view::quotas::Kind;
 
-static BYTE_RATE: Family<'static> = Family::own(
+static BYTE_RATE: Family<'static> = Family::without_bean(
     FamilyKind::Gauge,
     "kafka_server_quota_byte_rate",
     "Bytes per second that clients with a quota produce or fetch.",
 );
-static REQUEST_TIME: Family<'static> = Family::own(
+static REQUEST_TIME: Family<'static> = Family::without_bean(
     FamilyKind::Gauge,
     "kafka_server_quota_request_time",
     "Percentage of a thread used by the requests of clients with a quota.",
 );
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
-    let used = broker.view.quotas.used(now);
+    let used = broker.view.quotas.usage(now);
     for (family, kinds) in [
         (&BYTE_RATE, &[Kind::Produced, Kind::Fetched][..]),
         (&REQUEST_TIME, &[Kind::Time]),
@@ -26,15 +26,15 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         if !sink.family(family) {
             continue;
         }
-        for (kind, of, rate) in used.iter().filter(|(kind, ..)| kinds.contains(kind)) {
+        for (kind, entity, rate) in used.iter().filter(|(kind, ..)| kinds.contains(kind)) {
             let resource = match kind {
                 Kind::Produced => "Produce",
                 Kind::Fetched => "Fetch",
                 _ => "Request",
             };
             let mut labels = vec![("resource", Label::Text(resource))];
-            labels.extend(of.user.as_ref().map(|user| ("user", Label::Text(user))));
-            let client = of.client_id.as_ref();
+            labels.extend(entity.user.as_ref().map(|user| ("user", Label::Text(user))));
+            let client = entity.client_id.as_ref();
             labels.extend(client.map(|id| ("clientId", Label::Text(id))));
             sink.series(&labels, *rate);
         }

@@ -37,9 +37,9 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         return;
     }
     let waits = &broker.view.counts.waits;
-    sink.one(&EXPIRED_FETCHES, waits.expired_remote_fetches.get() as f64);
-    sink.one(&EXPIRED_LOOKUPS, waits.expired_remote_lookups.get() as f64);
+    sink.single(&EXPIRED_FETCHES, waits.expired_remote_fetches.get() as f64);
+    sink.single(&EXPIRED_LOOKUPS, waits.expired_remote_lookups.get() as f64);
     let throttled = &broker.remote_reads.throttle_time_ms;
-    sink.one(&THROTTLE_TIME_AVG, throttled.average(now).unwrap_or(0.0));
-    sink.one(&THROTTLE_TIME_MAX, throttled.max(now).unwrap_or(0.0));
+    sink.single(&THROTTLE_TIME_AVG, throttled.average(now).unwrap_or(0.0));
+    sink.single(&THROTTLE_TIME_MAX, throttled.max(now).unwrap_or(0.0));
 }

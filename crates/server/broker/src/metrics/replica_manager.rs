@@ -101,25 +101,25 @@ pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink
     let open = replicas.iter().map(|replica| replica.hosted.dir());
     let offline = open.chain(unopened.iter().copied());
     let offline = offline.filter(|dir| dirs.get(*dir).is_offline()).count();
-    sink.one(&PARTITION_COUNT, (replicas.len() + unopened.len()) as f64);
-    sink.one(&OFFLINE, offline as f64);
-    for (family, holds) in &LEADER_GAUGES {
-        let leader = replicas.iter().filter_map(|replica| replica.leads.as_ref());
-        sink.one(family, leader.filter(|leader| holds(leader)).count() as f64);
+    sink.single(&PARTITION_COUNT, (replicas.len() + unopened.len()) as f64);
+    sink.single(&OFFLINE, offline as f64);
+    for (family, predicate) in &LEADER_GAUGES {
+        let leader = replicas.iter().filter_map(|replica| replica.leader.as_ref());
+        sink.single(family, leader.filter(|leader| predicate(leader)).count() as f64);
     }
     if sink.family(&PRODUCERS) {
         // A log on an unresponsive device may stay locked for a long time.
         let partitions = &broker.partitions;
         let hosted = replicas.iter().map(|replica| &replica.hosted);
-        let quick = hosted.filter(|hosted| !partitions.is_slow(hosted));
-        let known = quick.filter_map(|hosted| {
+        let responsive = hosted.filter(|hosted| !partitions.is_slow(hosted));
+        let producer_counts = responsive.filter_map(|hosted| {
             let count = |log: &mut Log| log.active_producers().len();
             hosted.partition.with_log(count)
         });
-        sink.series(&[], known.sum::<usize>() as f64);
+        sink.series(&[], producer_counts.sum::<usize>() as f64);
     }
     let isr = &broker.view.counts.isr;
-    sink.one(&ISR_EXPANDS, isr.expands.get() as f64);
-    sink.one(&ISR_SHRINKS, isr.shrinks.get() as f64);
-    sink.one(&FAILED_ISR_UPDATES, isr.failed.get() as f64);
+    sink.single(&ISR_EXPANDS, isr.expands.get() as f64);
+    sink.single(&ISR_SHRINKS, isr.shrinks.get() as f64);
+    sink.single(&FAILED_ISR_UPDATES, isr.failed.get() as f64);
 }

@@ -11,7 +11,7 @@ use crate::partitions::hosted::Hosted;
 pub(super) struct Replica {
     pub hosted: Arc<Hosted>,
     /// Set if this replica is the leader.
-    pub leads: Option<LeaderState>,
+    pub leader: Option<LeaderState>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,13 +26,13 @@ pub(super) struct LeaderState {
 }
 
 impl LeaderState {
-    fn of(assigned: &Assigned, in_sync_min: i32) -> LeaderState {
-        let stays = |id: &&i32| !assigned.adding_replicas.contains(id);
+    fn new(assigned: &Assigned, in_sync_min: i32) -> LeaderState {
+        let is_not_adding = |id: &&i32| !assigned.adding_replicas.contains(id);
         let missing = |id: &i32| !assigned.isr.contains(id);
         LeaderState {
             in_sync: assigned.isr.len(),
-            replicas: assigned.replicas.iter().filter(stays).count(),
-            is_under_replicated: assigned.replicas.iter().filter(stays).any(missing),
+            replicas: assigned.replicas.iter().filter(is_not_adding).count(),
+            is_under_replicated: assigned.replicas.iter().filter(is_not_adding).any(missing),
             is_reassigning: !assigned.adding_replicas.is_empty()
                 || !assigned.removing_replicas.is_empty(),
             in_sync_min: (in_sync_min.max(0) as usize).min(assigned.replicas.len()),
@@ -49,14 +49,14 @@ impl LeaderState {
 }
 
 /// Logs that are not open yet are omitted, because a scrape must not open them.
-pub(super) fn look(broker: &Broker) -> Vec<Replica> {
-    let (image, me) = (broker.view.image(), broker.view.node().0);
+pub(super) fn snapshot(broker: &Broker) -> Vec<Replica> {
+    let (image, node_id) = (broker.view.image(), broker.view.node().0);
     let all = broker.partitions.all_open().into_iter();
     all.map(|(id, hosted)| {
         let assigned = image.topics.partition(id.topic_id, id.partition);
-        let as_leader = assigned.filter(|assigned| assigned.leader == me);
+        let as_leader = assigned.filter(|assigned| assigned.leader == node_id);
         Replica {
-            leads: as_leader.map(|assigned| LeaderState::of(assigned, hosted.rules().in_sync_min)),
+            leader: as_leader.map(|assigned| LeaderState::new(assigned, hosted.rules().in_sync_min)),
             hosted,
         }
     })

@@ -128,13 +128,13 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         .iter()
         .map(|(name, _)| [("request", Label::Text(name))])
         .collect();
-    for (distribution, of) in &DISTRIBUTIONS {
+    for (distribution, histogram) in &DISTRIBUTIONS {
         let rows = labels.iter().zip(&all).zip(&versions);
         let rows = rows.map(|((labels, (_, kind)), (_, versions))| {
             // Timings are sampled, but the count covers all requests.
             let count = versions.iter().map(|(_, count)| count).sum();
-            (&labels[..], of(&kind.times), count)
+            (&labels[..], histogram(&kind.times), count)
         });
-        distribution.sampled(sink, &rows.collect::<Vec<_>>(), now);
+        distribution.report_sampled(sink, &rows.collect::<Vec<_>>(), now);
     }
 }

@@ -17,22 +17,22 @@ pub fn is_ready(broker: &Broker) -> bool {
     if !broker.view.layers().current().is_broker() {
         return broker.view.published() >= Offset::ZERO;
     }
-    state(broker) == 3 && !broker.partitions.unopened.are_any() && !broker.partitions.is_stopping()
+    state(broker) == 3 && !broker.partitions.unopened.has_any() && !broker.partitions.is_stopping()
 }
 
 /// The value of Kafka's `BrokerState`.
 fn state(broker: &Broker) -> i32 {
     let image = broker.view.image();
-    let own = image.cluster.broker(broker.view.node().0);
-    match own.filter(|own| own.epoch == broker.view.broker_epoch() && !own.fenced) {
+    let registration = image.cluster.broker(broker.view.node().0);
+    match registration.filter(|registration| registration.epoch == broker.view.broker_epoch() && !registration.fenced) {
         None => 1,
-        Some(own) if own.in_controlled_shutdown => 6,
+        Some(registration) if registration.in_controlled_shutdown => 6,
         Some(_) => 3,
     }
 }
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     if broker.view.layers().current().is_broker() {
-        sink.one(&STATE, state(broker).into());
+        sink.single(&STATE, state(broker).into());
     }
 }

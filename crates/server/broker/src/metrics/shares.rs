@@ -23,8 +23,8 @@ static ACKNOWLEDGED: Family = Family::meter(
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let (sessions, partitions) = broker.shares.sessions.counts();
-    sink.one(&SESSIONS, sessions as f64);
-    sink.one(&PARTITIONS, partitions as f64);
+    sink.single(&SESSIONS, sessions as f64);
+    sink.single(&PARTITIONS, partitions as f64);
     if sink.family(&ACKNOWLEDGED) {
         let counters = &broker.view.counts.shares.0;
         for (ack_type, counter) in ACK_TYPES.iter().zip(counters) {

@@ -116,7 +116,7 @@ static GAUGES: [Column<TierStats>; 7] = [
 
 static STORE: [Column<OperationCounts>; 4] = [
     (
-        Family::own(
+        Family::without_bean(
             Kind::Counter,
             "milena_remote_storage_requests_total",
             "Calls to the object store. An upload in parts counts once, and retries do not count.",
@@ -124,7 +124,7 @@ static STORE: [Column<OperationCounts>; 4] = [
         |counts| counts.requests,
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Counter,
             "milena_remote_storage_errors_total",
             "Calls to the object store that failed.",
@@ -132,7 +132,7 @@ static STORE: [Column<OperationCounts>; 4] = [
         |counts| counts.errors,
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Counter,
             "milena_remote_storage_bytes_total",
             "Bytes sent to or received from the object store.",
@@ -140,7 +140,7 @@ static STORE: [Column<OperationCounts>; 4] = [
         |counts| counts.bytes,
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "milena_remote_storage_failing",
             "1 if the last call to the object store failed.",
@@ -168,12 +168,12 @@ static THROTTLE_MAX: Family = Family::attribute(
     "remote-copy-throttle-time-max",
     "The longest recent wait for the copy quota, in milliseconds.",
 );
-static OUTAGE: Family = Family::own(
+static OUTAGE: Family = Family::without_bean(
     Kind::Gauge,
     "milena_remote_storage_outage_seconds",
     "How long an activity of tiered storage has been failing; 0 if its last attempt succeeded.",
 );
-static LOADING: Family = Family::own(
+static LOADING: Family = Family::without_bean(
     Kind::Gauge,
     "milena_remote_storage_loading_partitions",
     "Tiered partitions that wait for their remote segment metadata.",
@@ -201,7 +201,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let (loading, idle_ratio) = (state.loading, state.idle_ratio);
     drop(state);
     for (family, value) in &METERS {
-        let topics = topics.iter().map(|(name, of)| (&**name, value(of)));
+        let topics = topics.iter().map(|(name, traffic)| (&**name, value(traffic)));
         by_topic(sink, family, value(&total), topics);
     }
     for (family, value) in &GAUGES {
@@ -211,11 +211,11 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         }
         by_topic(sink, family, sums.values().sum(), sums.into_iter());
     }
-    sink.one(&IDLE, idle_ratio);
+    sink.single(&IDLE, idle_ratio);
     let average = throttled.total / throttled.count.max(1);
-    sink.one(&THROTTLE_AVG, average.as_millis() as f64);
-    sink.one(&THROTTLE_MAX, throttled.longest.as_millis() as f64);
-    sink.one(&LOADING, loading as f64);
+    sink.single(&THROTTLE_AVG, average.as_millis() as f64);
+    sink.single(&THROTTLE_MAX, throttled.longest.as_millis() as f64);
+    sink.single(&LOADING, loading as f64);
     if sink.family(&OUTAGE) {
         for (activity, name) in ACTIVITIES {
             let outage = health.outage(activity, now);

@@ -8,13 +8,13 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use crate::broker::Broker;
 use crate::view::settings::ListenerKind;
 
-static BROKERS: Family = Family::own(Kind::Gauge, "kafka_brokers", "Brokers that serve clients.");
-static BROKER_INFO: Family = Family::own(
+static BROKERS: Family = Family::without_bean(Kind::Gauge, "kafka_brokers", "Brokers that serve clients.");
+static BROKER_INFO: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_broker_info",
     "1 for each broker that serves clients, with its first advertised address.",
 );
-static PARTITIONS: Family = Family::own(
+static PARTITIONS: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_topic_partitions",
     "Partitions of a topic.",
@@ -23,63 +23,63 @@ type PartitionGauge = (Family<'static>, fn(&ExportedPartition<'_>) -> Option<f64
 /// The metrics of each partition.
 static PARTITION_GAUGES: [PartitionGauge; 7] = [
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "kafka_topic_partition_current_offset",
             "End offset of a partition as seen by consumers.",
         ),
-        |shown| Some(shown.offsets?.1 as f64),
+        |exported| Some(exported.offsets?.1 as f64),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "kafka_topic_partition_oldest_offset",
             "Log start offset of a partition.",
         ),
-        |shown| Some(shown.offsets?.0 as f64),
+        |exported| Some(exported.offsets?.0 as f64),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "kafka_topic_partition_leader",
             "The broker that leads a partition.",
         ),
-        |shown| {
-            let leads = shown.assigned.has_leader();
-            leads.then_some(shown.assigned.leader.into())
+        |exported| {
+            let is_leader = exported.assigned.has_leader();
+            is_leader.then_some(exported.assigned.leader.into())
         },
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "kafka_topic_partition_replicas",
             "Replicas of a partition.",
         ),
-        |shown| Some(shown.assigned.replicas.len() as f64),
+        |exported| Some(exported.assigned.replicas.len() as f64),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "kafka_topic_partition_in_sync_replica",
             "Replicas of a partition that are in sync.",
         ),
-        |shown| Some(shown.assigned.isr.len() as f64),
+        |exported| Some(exported.assigned.isr.len() as f64),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "kafka_topic_partition_leader_is_preferred",
             "1 if a partition is led by its preferred replica.",
         ),
-        |shown| Some(shown.assigned.has_preferred_leader().into()),
+        |exported| Some(exported.assigned.has_preferred_leader().into()),
     ),
     (
-        Family::own(
+        Family::without_bean(
             Kind::Gauge,
             "kafka_topic_partition_under_replicated_partition",
             "1 if a partition is under-replicated.",
         ),
-        |shown| Some((shown.assigned.isr.len() < shown.assigned.replicas.len()).into()),
+        |exported| Some((exported.assigned.isr.len() < exported.assigned.replicas.len()).into()),
     ),
 ];
 
@@ -93,35 +93,35 @@ struct ExportedPartition<'a> {
 }
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
-    let (image, me) = (broker.view.image(), broker.view.node().0);
+    let (image, node_id) = (broker.view.image(), broker.view.node().0);
     let mut serving = image.cluster.brokers.values().filter(|b| !b.fenced);
-    let speaks = serving.next().is_some_and(|first| first.id == me);
-    if speaks {
-        sink.one(&BROKERS, 1.0 + serving.count() as f64);
+    let is_lowest_broker = serving.next().is_some_and(|first| first.id == node_id);
+    if is_lowest_broker {
+        sink.single(&BROKERS, 1.0 + serving.count() as f64);
     }
     broker_info(broker, &image, sink);
     if sink.family(&PARTITIONS) {
         for topic in image.topics.by_name() {
             let mut leaders = topic.partitions.values().map(|p| p.leader);
-            let shows = leaders
+            let is_exporter = leaders
                 .find(|leader| *leader >= 0)
-                .map_or(speaks, |id| id == me);
-            if shows {
+                .map_or(is_lowest_broker, |id| id == node_id);
+            if is_exporter {
                 let labels = [("topic", Label::Text(&topic.name))];
                 sink.series(&labels, topic.partitions.len() as f64);
             }
         }
     }
-    let all = std::cell::LazyCell::new(|| shown(broker, &image, speaks));
+    let all = std::cell::LazyCell::new(|| exported_partitions(broker, &image, is_lowest_broker));
     for (family, value) in &PARTITION_GAUGES {
         if !sink.family(family) {
             continue;
         }
-        for shown in all.iter() {
-            if let Some(value) = value(shown) {
+        for exported in all.iter() {
+            if let Some(value) = value(exported) {
                 let labels = [
-                    ("topic", Label::Text(shown.topic)),
-                    ("partition", Label::Number(shown.partition.into())),
+                    ("topic", Label::Text(exported.topic)),
+                    ("partition", Label::Number(exported.partition.into())),
                 ];
                 sink.series(&labels, value);
             }
@@ -130,33 +130,33 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
 }
 
 fn broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
-    let me = broker.view.node().0;
-    let serves = image.cluster.broker(me).is_some_and(|b| !b.fenced);
+    let node_id = broker.view.node().0;
+    let is_serving = image.cluster.broker(node_id).is_some_and(|b| !b.fenced);
     let mut listeners = broker.view.settings.listeners.iter();
     let first = listeners.find(|listener| listener.kind == ListenerKind::Broker);
-    if let Some(first) = first.filter(|_| serves)
+    if let Some(first) = first.filter(|_| is_serving)
         && sink.family(&BROKER_INFO)
     {
         let address = format!("{}:{}", first.advertised_host, first.advertised_port);
         let labels = [
-            ("id", Label::Number(me.into())),
+            ("id", Label::Number(node_id.into())),
             ("address", Label::Text(&address)),
         ];
         sink.series(&labels, 1.0);
     }
 }
 
-fn shown<'a>(broker: &Broker, image: &'a Image, speaks: bool) -> Vec<ExportedPartition<'a>> {
-    let me = broker.view.node().0;
+fn exported_partitions<'a>(broker: &Broker, image: &'a Image, is_lowest_broker: bool) -> Vec<ExportedPartition<'a>> {
+    let node_id = broker.view.node().0;
     let mut all = Vec::new();
     for topic in image.topics.by_name() {
         for (partition, assigned) in &topic.partitions {
-            let leads = assigned.leader == me;
-            if !leads && (assigned.has_leader() || !speaks) {
+            let is_leader = assigned.leader == node_id;
+            if !is_leader && (assigned.has_leader() || !is_lowest_broker) {
                 continue;
             }
             let id = milena_base::TopicIdPartition::new(topic.id, *partition);
-            let hosted = leads.then(|| broker.partitions.hosted(id)).flatten();
+            let hosted = is_leader.then(|| broker.partitions.hosted(id)).flatten();
             let offsets = hosted.map(|hosted| hosted.partition.offsets());
             all.push(ExportedPartition {
                 topic: &topic.name,

@@ -51,7 +51,7 @@ fn name(operation: DelayedOperation) -> Label<'static> {
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let delayed = broker.waiting.delayed();
-    let mut show = |family, value: fn(&DelayedCounts) -> usize| {
+    let mut emit = |family, value: fn(&DelayedCounts) -> usize| {
         if sink.family(family) {
             for (operation, delayed) in &delayed {
                 let labels = [("delayedOperation", name(*operation))];
@@ -59,8 +59,8 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             }
         }
     };
-    show(&OPERATIONS, |delayed| delayed.operations);
-    show(&WATCH_ENTRIES, |delayed| delayed.causes);
+    emit(&OPERATIONS, |delayed| delayed.operations);
+    emit(&WATCH_ENTRIES, |delayed| delayed.watch_keys);
     let waits = &broker.view.counts.waits;
     if sink.family(&EXPIRED_FETCHES) {
         for (fetcher, count) in [
@@ -70,9 +70,9 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             sink.series(&[("fetcherType", Label::Text(fetcher))], count.get() as f64);
         }
     }
-    sink.one(&EXPIRED_PRODUCES, waits.expired_produces.get() as f64);
-    let sessions = broker.waiting.sessions.seen();
-    sink.one(&SESSIONS, sessions.sessions as f64);
-    sink.one(&SESSION_PARTITIONS, sessions.partitions as f64);
-    sink.one(&SESSIONS_EVICTED, sessions.evicted as f64);
+    sink.single(&EXPIRED_PRODUCES, waits.expired_produces.get() as f64);
+    let sessions = broker.waiting.sessions.stats();
+    sink.single(&SESSIONS, sessions.sessions as f64);
+    sink.single(&SESSION_PARTITIONS, sessions.partitions as f64);
+    sink.single(&SESSIONS_EVICTED, sessions.evicted as f64);
 }

@@ -12,7 +12,7 @@ pub(crate) struct CheckpointRow {
     pub hosted: Arc<Hosted>,
     /// Index of that directory.
     pub dir: usize,
-    pub end: Closed,
+    pub offsets: Closed,
     pub high_watermark: Offset,
 }
 
@@ -20,7 +20,7 @@ impl CheckpointRow {
     /// Returns `None` if the partition has left the directory since its offsets were read, because another may have its
     /// name now.
     pub(crate) fn entry(&self, offset: Offset) -> Option<(&TopicPartition, Offset)> {
-        let is_here = self.hosted.lies_in(self.dir);
+        let is_here = self.hosted.is_in_dir(self.dir);
         is_here.then_some((&self.hosted.partition.name, offset))
     }
 }
@@ -35,15 +35,15 @@ pub(crate) fn write_checkpoints(dir: &LogDir, rows: &[CheckpointRow]) -> Result<
 pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     dir.write_recovery_points(
         rows.iter()
-            .filter_map(|row| row.entry(row.end.recovery_point)),
+            .filter_map(|row| row.entry(row.offsets.recovery_point)),
     )
 }
 
 pub(crate) fn write_log_starts(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let moved = rows
         .iter()
-        .filter(|row| row.end.is_tiered || row.end.log_start > row.end.first_segment_base);
-    dir.write_log_starts(moved.filter_map(|row| row.entry(row.end.log_start)))
+        .filter(|row| row.offsets.is_tiered || row.offsets.log_start > row.offsets.first_segment_base);
+    dir.write_log_starts(moved.filter_map(|row| row.entry(row.offsets.log_start)))
 }
 
 pub(crate) fn write_high_watermarks(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
@@ -51,8 +51,8 @@ pub(crate) fn write_high_watermarks(dir: &LogDir, rows: &[CheckpointRow]) -> Res
 }
 
 pub(crate) fn write_cleaned_to(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
-    let here = rows.iter().filter(|row| row.hosted.dir() == row.dir);
-    dir.write_cleaner_offsets(here.filter_map(|row| row.entry(row.hosted.cleaned_to()?)))
+    let current = rows.iter().filter(|row| row.hosted.dir() == row.dir);
+    dir.write_cleaner_offsets(current.filter_map(|row| row.entry(row.hosted.cleaned_to()?)))
 }
 
 /// The rows of one directory's checkpoints, for these partitions.
@@ -71,7 +71,7 @@ pub(crate) fn rows(all: Vec<(TopicIdPartition, Arc<Hosted>)>, dir: usize) -> Vec
 
 fn row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
     let dir = hosted.dir();
-    let end = hosted.partition.with_log(|log| Closed {
+    let offsets = hosted.partition.with_log(|log| Closed {
         log_start: log.log_start(),
         first_segment_base: log.first_segment_base(),
         recovery_point: log.recovered_from(),
@@ -81,7 +81,7 @@ fn row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
     Some(CheckpointRow {
         hosted: hosted.clone(),
         dir,
-        end,
+        offsets,
         high_watermark: hosted.partition.high_watermark(),
     })
 }
@@ -91,7 +91,7 @@ fn future_row(hosted: &Arc<Hosted>, future: &FutureReplica) -> CheckpointRow {
     CheckpointRow {
         hosted: hosted.clone(),
         dir: future.dir,
-        end: Closed {
+        offsets: Closed {
             log_start: reader.log_start(),
             first_segment_base: reader.segment_base_of(Offset::ZERO),
             recovery_point: reader.recovered_from(),

@@ -29,31 +29,31 @@ struct ClosingLog {
 }
 
 impl ClosingLog {
-    fn row(hosted: Arc<Hosted>, dir: usize, high_watermark: Offset, end: Closed) -> CheckpointRow {
+    fn row(hosted: Arc<Hosted>, dir: usize, high_watermark: Offset, offsets: Closed) -> CheckpointRow {
         CheckpointRow {
             hosted,
             dir,
-            end,
+            offsets,
             high_watermark,
         }
     }
 
     fn close(self, now: Now) -> Result<CheckpointRow, Fault> {
-        let end = self.log.close(now)?;
-        Ok(ClosingLog::row(self.hosted, self.dir, self.high_watermark, end))
+        let offsets = self.log.close(now)?;
+        Ok(ClosingLog::row(self.hosted, self.dir, self.high_watermark, offsets))
     }
 
     fn close_unsynced(self) -> Result<(Unsynced, CheckpointRow), Fault> {
         let unsynced = self.log.close_unsynced()?;
-        let end = unsynced.closed;
-        let row = ClosingLog::row(self.hosted, self.dir, self.high_watermark, end);
+        let offsets = unsynced.closed;
+        let row = ClosingLog::row(self.hosted, self.dir, self.high_watermark, offsets);
         Ok((unsynced, row))
     }
 }
 
 /// Fails if the next start has to rebuild files that did not fit on the disk.
 fn check_complete(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
-    let incomplete = rows.iter().filter(|row| !row.end.is_complete).count();
+    let incomplete = rows.iter().filter(|row| !row.offsets.is_complete).count();
     if incomplete == 0 {
         return Ok(());
     }
@@ -72,13 +72,13 @@ impl Partitions {
     /// left to recovery.
     pub fn close(&self, now: Now) {
         if !self.dirs.is_in_use() {
-            return self.leave_as_found();
+            return self.keep_clean_markers();
         }
         let mut open: Vec<Vec<ClosingLog>> = Vec::new();
         open.resize_with(self.dirs.all().len(), Vec::new);
-        let silent = self.dirs.silent();
+        let stalled = self.dirs.stalled();
         let mut all = self.all_hosted();
-        all.retain(|(_, hosted)| !silent.contains(&hosted.dir()));
+        all.retain(|(_, hosted)| !stalled.contains(&hosted.dir()));
         let unopened = self.unopened.dirs();
         for (_, hosted) in all {
             let high_watermark = hosted.partition.high_watermark();
@@ -95,7 +95,7 @@ impl Partitions {
             }
         }
         for ((index, dir), logs) in self.dirs.all().iter().enumerate().zip(open) {
-            if silent.contains(&index) {
+            if stalled.contains(&index) {
                 continue; // shutdown does not wait for an unresponsive device; the next startup recovers it
             }
             let closed = self.close_logs(&dir.log_dir, logs, now);
@@ -106,28 +106,28 @@ impl Partitions {
                 write_checkpoints(&dir.log_dir, &rows)?;
                 check_complete(&dir.log_dir, &rows)
             });
-            self.mark(dir, written);
+            self.mark_clean(dir, written);
         }
     }
 
     /// No log was opened, so each directory keeps its previous clean or unclean state.
-    fn leave_as_found(&self) {
+    fn keep_clean_markers(&self) {
         let all = self.dirs.all().iter();
         let was_clean = |dir: &Dir| dir.log_dir.was_clean() || planted(Plant::Kafka10471);
         let clean = all.filter(|dir| !dir.is_offline() && was_clean(dir));
-        clean.for_each(|dir| self.mark(dir, Ok(())));
+        clean.for_each(|dir| self.mark_clean(dir, Ok(())));
     }
 
     /// Writes a directory's clean shutdown marker, or logs why it gets none.
-    fn mark(&self, dir: &Dir, closed: Result<(), Fault>) {
+    fn mark_clean(&self, dir: &Dir, closed: Result<(), Fault>) {
         let epoch = match self.view.broker_epoch() {
             // The broker never registered, so the controller still has the epoch of its previous process.
             -1 => dir.log_dir.clean_broker_epoch().unwrap_or(-1),
             epoch => epoch,
         };
         let closed = closed.and_then(|()| dir.check_syncs());
-        let left = closed.and_then(|()| dir.log_dir.write_clean_shutdown(epoch));
-        if let Err(fault) = left {
+        let written = closed.and_then(|()| dir.log_dir.write_clean_shutdown(epoch));
+        if let Err(fault) = written {
             reached("a clean stop leaves a directory unclean");
             warn!("the log directory was not shut down cleanly: {fault}");
         }
@@ -137,18 +137,18 @@ impl Partitions {
     fn close_logs(&self, dir: &LogDir, logs: Vec<ClosingLog>, now: Now) -> Result<Vec<CheckpointRow>, Fault> {
         let dirty: usize = logs.iter().map(|open| open.log.dirty_segments()).sum();
         if dirty <= INDIVIDUAL_SYNCS_MAX || !dir.can_sync_file_system() {
-            let closed = self.side_by_side(logs, |open| open.close(now));
+            let closed = self.parallel_map(logs, |open| open.close(now));
             return closed.into_iter().collect();
         }
         reached("many logs are closed together");
-        let written = self.side_by_side(logs, ClosingLog::close_unsynced);
+        let written = self.parallel_map(logs, ClosingLog::close_unsynced);
         let written: Vec<(Unsynced, CheckpointRow)> = written.into_iter().collect::<Result<_, Fault>>()?;
         dir.sync()?;
-        let mut placed = false;
+        let mut is_renamed = false;
         for (unsynced, _) in &written {
-            placed |= unsynced.rename_staged()?;
+            is_renamed |= unsynced.rename_staged()?;
         }
-        if placed {
+        if is_renamed {
             dir.sync()?;
         }
         Ok(written.into_iter().map(|(_, row)| row).collect())

@@ -20,9 +20,9 @@ use super::Partitions;
 use crate::events::mailbox::Action;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::MovesEvent;
+use crate::events::maintenance::MovesEvent;
 use crate::partitions::reclaim::ReclaimedSpace;
-use crate::partitions::pace::IoHealth;
+use crate::partitions::io_health::IoHealth;
 use crate::partitions::reserve::{Reserve, ReservingDisk};
 
 /// A log gets its own log line only if recovery verified at least this many bytes of it.
@@ -46,12 +46,12 @@ pub struct Dir {
     /// Whether it is closed to new replicas (KIP-1066).
     cordoned: AtomicBool,
     /// Whether its device is responsive.
-    pub pace: IoHealth,
+    pub health: IoHealth,
     /// Held by the thread that writes the directory's checkpoints.
-    writing: Mutex<()>,
+    checkpoint_lock: Mutex<()>,
     pub(super) reserve: Arc<Reserve>,
     /// Held by the thread that makes room for `retention.on.full`.
-    pub(super) freeing: Mutex<ReclaimedSpace>,
+    pub(super) reclaimed: Mutex<ReclaimedSpace>,
     /// The error of a sync that failed while a log was opened. Some callers only try again later, and then the
     /// operating system would report success for the pages that it has dropped.
     failed_sync: OnceLock<String>,
@@ -60,8 +60,8 @@ pub struct Dir {
 impl Dir {
     /// Locks the directory's checkpoints. The lock is taken before reading the logs, so that an older checkpoint never
     /// overwrites a newer one.
-    pub(crate) fn write_checkpoints_alone(&self) -> MutexGuard<'_, ()> {
-        self.writing.lock().expect("no panic while held")
+    pub(crate) fn lock_checkpoints(&self) -> MutexGuard<'_, ()> {
+        self.checkpoint_lock.lock().expect("no panic while held")
     }
 
     /// Fails if a sync has failed while a log was opened.
@@ -72,9 +72,9 @@ impl Dir {
         })
     }
 
-    fn note_if_sync(&self, fault: &Fault) {
+    fn record_sync_failure(&self, fault: &Fault) {
         let op = DiskError::of(&fault.source).map(|error| error.op);
-        if matches!(op, Some(Op::Sync | Op::SyncDir)) && !fault.may_pass() {
+        if matches!(op, Some(Op::Sync | Op::SyncDir)) && !fault.is_transient() {
             self.failed_sync.get_or_init(|| fault.source.to_string());
         }
     }
@@ -119,15 +119,15 @@ impl Dirs {
             id,
             offline: AtomicBool::new(log_dir.is_failed()),
             reserve: Arc::clone(
-                disk.of(log_dir.path())
+                disk.reserve_for(log_dir.path())
                     .expect("every log directory has a reserve"),
             ),
-            freeing: Mutex::default(),
+            reclaimed: Mutex::default(),
             failed_sync: OnceLock::new(),
             log_dir,
             cordoned: AtomicBool::new(false),
-            pace: IoHealth::default(),
-            writing: Mutex::default(),
+            health: IoHealth::default(),
+            checkpoint_lock: Mutex::default(),
         });
         Dirs {
             dirs: dirs.collect(),
@@ -165,10 +165,10 @@ impl Dirs {
     }
 
     /// The directories whose devices are currently unresponsive.
-    pub(crate) fn silent(&self) -> BTreeSet<usize> {
+    pub(crate) fn stalled(&self) -> BTreeSet<usize> {
         let all = self.dirs.iter().enumerate();
-        let silent = all.filter(|(_, dir)| dir.pace.is_silent());
-        silent.map(|(index, _)| index).collect()
+        let stalled = all.filter(|(_, dir)| dir.health.is_stalled());
+        stalled.map(|(index, _)| index).collect()
     }
 
     pub fn any_online(&self) -> bool {
@@ -186,7 +186,7 @@ impl Dirs {
     pub(crate) fn at_path(&self, path: &str) -> Option<usize> {
         let paths = self.dirs.iter().map(|dir| dir.log_dir.path());
         let mut all = paths.enumerate();
-        all.find(|(_, known)| known.as_os_str() == path)
+        all.find(|(_, dir_path)| dir_path.as_os_str() == path)
             .map(|(index, _)| index)
     }
 
@@ -202,20 +202,20 @@ impl Dirs {
     /// Removes and returns the preferred directory of a new replica.
     fn take_preferred(&self, partition: &TopicPartition, topic: Uuid) -> Option<usize> {
         let mut preferred = self.preferred.lock().expect("no panic while held");
-        let (of_topic, index) = preferred.remove(partition)?;
-        let is_meant = of_topic.is_none_or(|id| id == topic);
-        (is_meant && !self.dirs[index].is_offline()).then_some(index)
+        let (topic_id, index) = preferred.remove(partition)?;
+        let is_same_topic = topic_id.is_none_or(|id| id == topic);
+        (is_same_topic && !self.dirs[index].is_offline()).then_some(index)
     }
 
-    fn holds(&self, index: usize, partition: &TopicPartition) -> bool {
+    fn contains_partition(&self, index: usize, partition: &TopicPartition) -> bool {
         let path = self.dirs[index].log_dir.partition_path(partition);
         matches!(self.disk.stat(&path), Ok(Some(stat)) if stat.is_dir)
     }
 
     /// Whether a partition can be nowhere but in this directory.
-    pub(crate) fn surely_holds(&self, index: usize, partition: &TopicPartition) -> bool {
+    pub(crate) fn must_contain(&self, index: usize, partition: &TopicPartition) -> bool {
         let is_online = !self.dirs[index].is_offline();
-        is_online && (self.dirs.len() == 1 || self.holds(index, partition))
+        is_online && (self.dirs.len() == 1 || self.contains_partition(index, partition))
     }
 
     /// Opens or creates a partition's log.
@@ -229,7 +229,7 @@ impl Dirs {
         let dir = &self.dirs[index];
         dir.check_syncs()?;
         let opened = self.open_log(index, partition, options, now);
-        opened.inspect_err(|fault| dir.note_if_sync(fault))
+        opened.inspect_err(|fault| dir.record_sync_failure(fault))
     }
 
     fn open_log(
@@ -252,8 +252,8 @@ impl Dirs {
         if planted(Plant::Kafka16814) && !opened.created && log.topic_id().is_none() {
             return Err(Fault::new(&log.dir(), std::io::ErrorKind::NotFound.into()));
         }
-        let is_news = opened.truncated_bytes > 0 || opened.dropped_segments > 0;
-        if is_news || opened.recovered_bytes >= RECOVERED_BYTES_LOGGED {
+        let has_lost_data = opened.truncated_bytes > 0 || opened.dropped_segments > 0;
+        if has_lost_data || opened.recovered_bytes >= RECOVERED_BYTES_LOGGED {
             info!(
                 %partition,
                 segments = opened.recovered_segments,
@@ -281,7 +281,7 @@ impl Dirs {
     }
 
     /// Logs a shortage of file descriptors or memory, on the 1st, 2nd, 4th, 8th… failure.
-    fn note_exhausted(&self, fault: &Fault) {
+    fn log_exhausted(&self, fault: &Fault) {
         let times = self.exhausted.fetch_add(1, Ordering::AcqRel) + 1;
         if times.is_power_of_two() {
             warn!(
@@ -301,7 +301,7 @@ impl Dirs {
 impl Partitions {
     /// The directory that holds or will hold a replica's log. `assigned` comes from the metadata. Returns `None` if its
     /// directory has failed, or all have.
-    pub(crate) fn place(
+    pub(crate) fn choose_dir(
         &self,
         partition: &TopicPartition,
         topic: Uuid,
@@ -310,22 +310,22 @@ impl Partitions {
     ) -> Result<Option<usize>, Fault> {
         let dirs = &self.dirs;
         let preferred = dirs.take_preferred(partition, topic);
-        let lies_in_failed = !assigned.is_reserved_directory() && dirs.index_of(assigned).is_none();
+        let is_in_failed_dir = !assigned.is_reserved_directory() && dirs.index_of(assigned).is_none();
         let assigned = dirs.index_of(assigned);
         let online = |index: &usize| !dirs.get(*index).is_offline();
         if dirs.dirs.len() == 1 {
             return Ok(Some(0).filter(online));
         }
         let all = assigned.into_iter().chain(0..dirs.dirs.len());
-        if let Some(holder) = all.filter(online).find(|i| dirs.holds(*i, partition)) {
-            return Ok(Some(holder));
+        if let Some(existing) = all.filter(online).find(|i| dirs.contains_partition(*i, partition)) {
+            return Ok(Some(existing));
         }
         if let Some(index) = assigned
             && (!online(&index) || dirs.get(index).log_dir.adopt_future(partition)?)
         {
             return Ok(Some(index).filter(online));
         }
-        if lies_in_failed && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234) {
+        if is_in_failed_dir && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234) {
             reached("a replica lies in a directory that has failed");
             return Ok(None); // a new log would duplicate the one in a directory that may come back
         }
@@ -377,8 +377,8 @@ impl Partitions {
         let hosted = self.hosted.read().expect("no panic while held").len();
         let partitions = hosted + self.unopened.len();
         for dir in self.dirs.all() {
-            if !dir.is_offline() && !dir.pace.is_silent() {
-                let _begun = dir.pace.begin();
+            if !dir.is_offline() && !dir.health.is_stalled() {
+                let _io_guard = dir.health.begin();
                 dir.reserve.resize_for(partitions);
             }
         }
@@ -390,10 +390,10 @@ impl Partitions {
         let cordoned = layers.current().list("cordoned.log.dirs");
         for dir in self.dirs.all() {
             let path = dir.log_dir.path().as_os_str();
-            let named = cordoned
+            let is_cordoned = cordoned
                 .iter()
                 .any(|name| name == "*" || path == name.as_str());
-            dir.cordoned.store(named, Ordering::Release);
+            dir.cordoned.store(is_cordoned, Ordering::Release);
         }
     }
 
@@ -416,8 +416,8 @@ impl Partitions {
     }
 
     /// The error code and message for a rejected append.
-    pub(crate) fn refusal(&self, refused: AppendFailure, out: &mut Outbox) -> (ErrorCode, String) {
-        match refused {
+    pub(crate) fn append_error(&self, error: AppendFailure, out: &mut Outbox) -> (ErrorCode, String) {
+        match error {
             AppendFailure::Rejected(code, reason) => (code, reason),
             AppendFailure::Fault(fault) => {
                 self.on_fault(fault, out);
@@ -433,7 +433,7 @@ impl Partitions {
             return; // already logged in `reserve`
         }
         if fault.is_exhausted() {
-            self.dirs.note_exhausted(&fault);
+            self.dirs.log_exhausted(&fault);
             return;
         }
         reached("a log directory failed while it was used");

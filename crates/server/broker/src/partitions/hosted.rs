@@ -63,9 +63,9 @@ impl Hosted {
     }
 
     /// Whether this directory holds the partition or its future replica.
-    pub(crate) fn lies_in(&self, dir: usize) -> bool {
-        let is_copied_there = || self.future().is_some_and(|future| future.dir == dir);
-        !self.is_removed.load(Ordering::Acquire) && (self.dir() == dir || is_copied_there())
+    pub(crate) fn is_in_dir(&self, dir: usize) -> bool {
+        let has_future_there = || self.future().is_some_and(|future| future.dir == dir);
+        !self.is_removed.load(Ordering::Acquire) && (self.dir() == dir || has_future_there())
     }
 
     pub(super) fn set_removed(&self) {

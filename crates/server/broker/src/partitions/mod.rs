@@ -5,7 +5,7 @@ mod closing;
 pub(crate) mod dirs;
 pub(crate) mod hosted;
 mod reclaim;
-pub(crate) mod pace;
+pub(crate) mod io_health;
 pub(crate) mod permit;
 pub(crate) mod recovery_points;
 pub(crate) mod reserve;
@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard};
 
 use milena_base::{ErrorCode, TopicIdPartition};
 
-use crate::stripes::{Stripes, key_of};
+use crate::stripes::{Stripes, stripe_key};
 use crate::view::View;
 use dirs::Dirs;
 use hosted::Hosted;
@@ -68,7 +68,7 @@ impl Partitions {
 
     /// The partition, if this broker holds it and its log is open.
     pub(crate) fn hosted_open(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
-        let stripe = self.lookup.of(key_of(id)).read();
+        let stripe = self.lookup.get(stripe_key(id)).read();
         stripe.expect("no panic while held").get(&id).cloned()
     }
 
@@ -103,11 +103,11 @@ impl Partitions {
 
     /// All hosted partitions whose logs are open.
     pub fn all_open(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
-        self.open_where(|_| true)
+        self.filter_open(|_| true)
     }
 
     /// The open partitions that match a predicate, which must be fast and take no lock.
-    pub(crate) fn open_where(
+    pub(crate) fn filter_open(
         &self,
         predicate: impl Fn(&Hosted) -> bool,
     ) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
@@ -118,10 +118,10 @@ impl Partitions {
 
     /// Visits all hosted partitions in order. The callback must be fast and take no lock, because it blocks adding and
     /// removing partitions.
-    pub(crate) fn look_at_all(&self, look: impl FnMut((&TopicIdPartition, &Arc<Hosted>))) {
+    pub(crate) fn for_each_hosted(&self, visit: impl FnMut((&TopicIdPartition, &Arc<Hosted>))) {
         self.open_all_now();
         let hosted = self.hosted.read().expect("no panic while held");
-        hosted.iter().for_each(look);
+        hosted.iter().for_each(visit);
     }
 
     pub(crate) fn host(&self, id: TopicIdPartition, partition: Arc<Hosted>) {
@@ -135,7 +135,7 @@ impl Partitions {
     }
 
     pub(crate) fn unhost(&self, id: TopicIdPartition) -> Option<Arc<Hosted>> {
-        if self.unopened.are_any() {
+        if self.unopened.has_any() {
             self.open_now(id);
             self.unopened.remove(id);
         }
@@ -147,7 +147,7 @@ impl Partitions {
     }
 
     fn lookup_mut(&self, id: TopicIdPartition) -> RwLockWriteGuard<'_, HostedById> {
-        let stripe = self.lookup.of(key_of(id));
+        let stripe = self.lookup.get(stripe_key(id));
         stripe.write().expect("no panic while held")
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct ReadPermit<'a> {
 impl<'a> ReadPermit<'a> {
     /// Requires `READ` on the topic.
     pub fn for_consumer(caller: &'a Caller, topic: &'a str) -> Result<Self, ErrorCode> {
-        caller.need(Operation::Read, Resource::Topic(topic))?;
+        caller.authorize(Operation::Read, Resource::Topic(topic))?;
         Ok(ReadPermit { topic: Some(topic) })
     }
 
@@ -34,7 +34,7 @@ impl<'a> ReadPermit<'a> {
         group: &str,
         topic: &'a str,
     ) -> Result<Self, ErrorCode> {
-        let allowed = caller.need(Operation::Read, Resource::Group(group));
+        let allowed = caller.authorize(Operation::Read, Resource::Group(group));
         // Clients do not expect GROUP_AUTHORIZATION_FAILED for a single partition.
         allowed.map_err(|_| ErrorCode::TopicAuthorizationFailed)?;
         ReadPermit::for_consumer(caller, topic)
@@ -42,7 +42,7 @@ impl<'a> ReadPermit<'a> {
 
     /// Requires `CLUSTER_ACTION` on the cluster.
     pub fn for_follower(caller: &'a Caller) -> Result<Self, ErrorCode> {
-        caller.need(Operation::ClusterAction, Resource::Cluster)?;
+        caller.authorize(Operation::ClusterAction, Resource::Cluster)?;
         Ok(ReadPermit { topic: None })
     }
 
@@ -66,13 +66,13 @@ impl<'a> ReadPermit<'a> {
         self,
         partition: &Partition,
         request: PartitionRead,
-        note: &FollowerFetch,
+        state: &FollowerFetch,
         now: Now,
     ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
         if self.topic.is_some() {
             return Err(ReadFailure::Code(ErrorCode::TopicAuthorizationFailed));
         }
-        partition.read_as_follower(request, note, now)
+        partition.read_as_follower(request, state, now)
     }
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct WritePermit<'a> {
 impl<'a> WritePermit<'a> {
     /// Requires `WRITE` on the topic.
     pub fn for_producer(caller: &'a Caller, topic: &'a str) -> Result<Self, ErrorCode> {
-        caller.need(Operation::Write, Resource::Topic(topic))?;
+        caller.authorize(Operation::Write, Resource::Topic(topic))?;
         Ok(WritePermit { topic })
     }
 

@@ -73,7 +73,7 @@ impl ReclaimedSpace {
             return Ok(false);
         }
         if dir.log_dir.can_sync_file_system() {
-            milena_disk::wait(|| dir.log_dir.sync())?;
+            milena_disk::run_blocking(|| dir.log_dir.sync())?;
         }
         self.update(usage(dir)?, now);
         if self.bytes > 0 {
@@ -107,21 +107,21 @@ impl Partitions {
         if !is_full(&appended) {
             return appended;
         }
-        let droppable = self.view.topics_to_drop_from();
+        let droppable = self.view.droppable_topics();
         if !droppable.contains(&id.topic_id) {
             return appended;
         }
         let index = hosted.dir();
         // One thread makes room at a time. The others try their append again first, since there may be room by then.
-        let freeing = &self.dirs.get(index).freeing;
-        let mut freeing = milena_disk::wait(|| freeing.lock().expect("no panic while held"));
+        let reclaimed = &self.dirs.get(index).reclaimed;
+        let mut reclaimed = milena_disk::run_blocking(|| reclaimed.lock().expect("no panic while held"));
         loop {
             let appended = append();
             if !is_full(&appended) {
                 return appended;
             }
-            let made = self.reclaim(&droppable, index, &mut freeing, now);
-            if !made.map_err(AppendFailure::Fault)? {
+            let should_retry = self.reclaim(&droppable, index, &mut reclaimed, now);
+            if !should_retry.map_err(AppendFailure::Fault)? {
                 return appended;
             }
         }
@@ -132,21 +132,21 @@ impl Partitions {
         &self,
         droppable: &BTreeSet<Uuid>,
         index: usize,
-        freeing: &mut ReclaimedSpace,
+        reclaimed: &mut ReclaimedSpace,
         now: Now,
     ) -> Result<bool, Fault> {
         let dir = self.dirs.get(index);
         let before = usage(dir)?;
-        freeing.update(before, now.mono);
-        if freeing.is_enough(before) {
-            return freeing.sync_if_late(dir, now.mono);
+        reclaimed.update(before, now.mono);
+        if reclaimed.is_enough(before) {
+            return reclaimed.sync_if_late(dir, now.mono);
         }
         let Some(bytes) = self.remove_oldest(droppable, index, now)? else {
             return Ok(false);
         };
-        freeing.add(bytes, before, now.mono);
+        reclaimed.add(bytes, before, now.mono);
         // Most file systems free the space at once. This is noted before other writers can use it.
-        freeing.update(usage(dir)?, now.mono);
+        reclaimed.update(usage(dir)?, now.mono);
         Ok(true)
     }
 
@@ -157,15 +157,15 @@ impl Partitions {
         index: usize,
         now: Now,
     ) -> Result<Option<u64>, Fault> {
-        let mut theirs = self.open_where(|hosted| hosted.dir() == index);
-        theirs.retain(|(id, hosted)| {
+        let mut candidates = self.filter_open(|hosted| hosted.dir() == index);
+        candidates.retain(|(id, hosted)| {
             droppable.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
         });
         // First remove segments that are already deleted and are waiting for `file.delete.delay.ms`.
-        if let Some(bytes) = theirs.iter().find_map(|(_, it)| self.remove_deleted(it)) {
+        if let Some(bytes) = candidates.iter().find_map(|(_, it)| self.remove_deleted(it)) {
             return Ok(Some(bytes));
         }
-        let aged = theirs.into_iter().filter_map(|(_, hosted)| {
+        let aged = candidates.into_iter().filter_map(|(_, hosted)| {
             let age = oldest(&hosted)?;
             Some((age, hosted))
         });
@@ -217,7 +217,7 @@ fn log_dropped(hosted: &Hosted, dropped: Dropped) {
         bytes,
         is_uploaded,
     } = dropped;
-    let what = if is_uploaded {
+    let description = if is_uploaded {
         "the local copy of an uploaded segment"
     } else {
         "the oldest segment"
@@ -228,6 +228,6 @@ fn log_dropped(hosted: &Hosted, dropped: Dropped) {
         first_offset = first.0,
         last_offset = last.0,
         bytes,
-        "the disk is full: dropped {what} (retention.on.full)"
+        "the disk is full: dropped {description} (retention.on.full)"
     );
 }

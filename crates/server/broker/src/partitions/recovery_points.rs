@@ -20,13 +20,13 @@ impl LoweredRecoveryPoints {
     }
 
     /// Runs a truncation.
-    pub(crate) fn by<T>(&mut self, hosted: &Hosted, truncate: impl FnOnce() -> T) -> T {
+    pub(crate) fn track<T>(&mut self, hosted: &Hosted, truncate: impl FnOnce() -> T) -> T {
         let before = hosted.partition.reader().recovery_point();
-        let done = truncate();
+        let result = truncate();
         if hosted.partition.reader().recovery_point() < before {
             self.0.insert(hosted.dir());
         }
-        done
+        result
     }
 }
 
@@ -41,8 +41,8 @@ impl Partitions {
             if dir.is_offline() {
                 continue;
             }
-            let _begun = dir.pace.begin();
-            let _writing = dir.write_checkpoints_alone();
+            let _io_guard = dir.health.begin();
+            let _checkpoint_lock = dir.lock_checkpoints();
             let points = self.recovery_points(*index);
             let rows = points.iter().map(|(name, offset)| (name, *offset));
             if let Err(fault) = dir.log_dir.write_recovery_points(rows) {
@@ -56,16 +56,16 @@ impl Partitions {
     fn recovery_points(&self, dir: usize) -> BTreeMap<TopicPartition, Offset> {
         let mut points = BTreeMap::new();
         for id in self.unopened.all() {
-            let known = self.unopened.with(id, |unopened| {
+            let hint = self.unopened.with(id, |unopened| {
                 let hints = self.dirs.get(unopened.dir).log_dir.hints(&unopened.name);
                 (unopened.dir, unopened.name.clone(), hints.recovery_point)
             });
-            if let Some((_, name, point)) = known.filter(|(of, ..)| *of == dir) {
+            if let Some((_, name, point)) = hint.filter(|(log_dir, ..)| *log_dir == dir) {
                 points.insert(name, point.max(Offset::ZERO));
             }
         }
         for row in rows(self.all_open(), dir) {
-            if let Some((name, point)) = row.entry(row.end.recovery_point) {
+            if let Some((name, point)) = row.entry(row.offsets.recovery_point) {
                 points.insert(name.clone(), point);
             }
         }

@@ -75,7 +75,7 @@ pub(super) struct Reserve {
     /// The full size of the file.
     bytes: AtomicU64,
     /// Whether some of the empty files are missing.
-    lacks_spares: AtomicBool,
+    spares_missing: AtomicBool,
     /// Records are refused until there is room.
     is_full: AtomicBool,
     /// The size of the largest write that failed for lack of space.
@@ -83,7 +83,7 @@ pub(super) struct Reserve {
     /// Bytes of all records that were written.
     written: Stripes<AtomicU64>,
     /// The length of the file, or `None` until it is first read.
-    kept: Mutex<Option<u64>>,
+    file_len: Mutex<Option<u64>>,
 }
 
 impl Reserve {
@@ -93,11 +93,11 @@ impl Reserve {
             dir,
             size,
             bytes: AtomicU64::new(size.bytes),
-            lacks_spares: AtomicBool::new(false),
+            spares_missing: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             failed_write_max: AtomicU64::new(0),
             written: Stripes::default(),
-            kept: Mutex::new(None),
+            file_len: Mutex::new(None),
         }
     }
 
@@ -118,14 +118,14 @@ impl Reserve {
     }
 
     /// The file's length, and the lock on it.
-    fn kept(&self) -> (u64, MutexGuard<'_, Option<u64>>) {
-        let mut kept = self.kept.lock().expect("no panic while held");
-        let len = kept.unwrap_or_else(|| {
-            let there = self.disk.stat(&self.path()).ok().flatten();
-            there.map_or(0, |there| there.len)
+    fn lock_len(&self) -> (u64, MutexGuard<'_, Option<u64>>) {
+        let mut cached_len = self.file_len.lock().expect("no panic while held");
+        let len = cached_len.unwrap_or_else(|| {
+            let stat = self.disk.stat(&self.path()).ok().flatten();
+            stat.map_or(0, |stat| stat.len)
         });
-        *kept = Some(len);
-        (len, kept)
+        *cached_len = Some(len);
+        (len, cached_len)
     }
 
     /// The size of the reserve on a node with this many partitions.
@@ -139,7 +139,7 @@ impl Reserve {
     }
 
     /// Creates the reserve, once the directory is known to belong to this node.
-    fn take(&self, partitions: usize) {
+    fn allocate(&self, partitions: usize) {
         let bytes = self.bytes_for(partitions);
         self.set_bytes(bytes);
         if bytes == 0 {
@@ -149,9 +149,9 @@ impl Reserve {
         }
         if !self.restore(FREE_BYTES_MIN) {
             // Space that a previous process released is still needed for data other than records.
-            self.note_full("cannot allocate the reserve (log.dir.reserve.bytes)");
+            self.mark_full("cannot allocate the reserve (log.dir.reserve.bytes)");
         }
-        self.lacks_spares.store(true, Ordering::Release);
+        self.spares_missing.store(true, Ordering::Release);
         let _ = self.restore_spares(); // the next new file tries again
     }
 
@@ -172,26 +172,26 @@ impl Reserve {
     }
 
     fn set_bytes(&self, bytes: u64) {
-        let (len, mut kept) = self.kept();
+        let (len, mut cached_len) = self.lock_len();
         self.bytes.store(bytes, Ordering::Release);
         if len > bytes {
-            *kept = self.cut_to(bytes).ok().map(|()| bytes);
+            *cached_len = self.truncate_to(bytes).ok().map(|()| bytes);
         }
     }
 
-    fn cut_to(&self, len: u64) -> io::Result<()> {
+    fn truncate_to(&self, len: u64) -> io::Result<()> {
         let file = self.disk.open(&self.path(), OpenMode::ReadWrite)?;
         file.set_len(len)
     }
 
     /// Restores the file to its full size if that leaves `margin` bytes free, and returns whether it does.
     fn restore(&self, margin: u64) -> bool {
-        let (len, mut kept) = self.kept();
+        let (len, mut cached_len) = self.lock_len();
         let missing = self.bytes().saturating_sub(len);
         if self.free() < missing + margin {
             return false;
         }
-        *kept = None;
+        *cached_len = None;
         missing == 0 || self.write(len).is_ok()
     }
 
@@ -216,8 +216,8 @@ impl Reserve {
     }
 
     /// The part of the reserve that this use must leave.
-    fn floor(&self, used: Purpose) -> u64 {
-        self.bytes() / 8 * used as u64
+    fn floor(&self, purpose: Purpose) -> u64 {
+        self.bytes() / 8 * purpose as u64
     }
 
     /// The file shrinks gradually, because other processes may be filling the disk.
@@ -226,28 +226,28 @@ impl Reserve {
     }
 
     /// Shrinks the file by one step. Returns false if this use may take no more.
-    fn release(&self, used: Purpose) -> bool {
-        let (len, mut kept) = self.kept();
-        let floor = self.floor(used);
+    fn release(&self, purpose: Purpose) -> bool {
+        let (len, mut cached_len) = self.lock_len();
+        let floor = self.floor(purpose);
         if len <= floor {
             return false;
         }
-        let less = len.saturating_sub(self.step()).max(floor);
-        let cut = self.cut_to(less);
-        *kept = Some(if cut.is_ok() { less } else { 0 });
-        cut.is_ok()
+        let new_len = len.saturating_sub(self.step()).max(floor);
+        let truncated = self.truncate_to(new_len);
+        *cached_len = Some(if truncated.is_ok() { new_len } else { 0 });
+        truncated.is_ok()
     }
 
     /// Fails if this use may not take `len` bytes of a full disk. Without this check, it could take the rest of each
     /// piece that was released for a more important one.
-    fn admit(&self, used: Purpose, len: u64) -> io::Result<()> {
-        let floor = self.floor(used);
+    fn admit(&self, purpose: Purpose, len: u64) -> io::Result<()> {
+        let floor = self.floor(purpose);
         if floor == 0 || !self.is_full() {
             return Ok(());
         }
-        let (kept, _guard) = self.kept();
+        let (reserved, _guard) = self.lock_len();
         let free = self.free().saturating_sub(self.step());
-        if kept.saturating_add(free) >= floor + len {
+        if reserved.saturating_add(free) >= floor + len {
             return Ok(());
         }
         let reason = format!("no space in {}", self.dir.display());
@@ -259,41 +259,41 @@ impl Reserve {
     }
 
     /// Removes one of the empty files. Returns false if this use may take no more.
-    fn release_spare(&self, used: Purpose) -> bool {
-        let count = match used {
+    fn release_spare(&self, purpose: Purpose) -> bool {
+        let count = match purpose {
             Purpose::Metadata => SPARE_FILES,
             Purpose::Maintenance => SPARE_FILES / 2,
             _ => return false,
         };
         let is_released = (0..count).any(|index| self.disk.remove_file(&self.spare(index)).is_ok());
-        self.lacks_spares.fetch_or(is_released, Ordering::AcqRel);
+        self.spares_missing.fetch_or(is_released, Ordering::AcqRel);
         is_released
     }
 
     fn restore_spares(&self) -> io::Result<()> {
-        if !self.lacks_spares.swap(false, Ordering::AcqRel) {
+        if !self.spares_missing.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
         let create = |index| self.disk.open(&self.spare(index), OpenMode::Create);
         let restored = (0..SPARE_FILES)
             .rev()
             .try_for_each(|index| create(index).map(drop));
-        restored.inspect_err(|_| self.lacks_spares.store(true, Ordering::Release))
+        restored.inspect_err(|_| self.spares_missing.store(true, Ordering::Release))
     }
 
     /// Creates a file or directory. Partitions get a new inode only while all spare ones exist.
-    fn create<T>(&self, used: Purpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        if !matches!(used, Purpose::Metadata | Purpose::Maintenance) {
+    fn create<T>(&self, purpose: Purpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        if !matches!(purpose, Purpose::Metadata | Purpose::Maintenance) {
             let restored = self.restore_spares();
             if let Some(error) = restored.err().filter(is_full) {
-                self.note_full(&error);
+                self.mark_full(&error);
                 return Err(error);
             }
         }
-        self.retry(create, || self.release_spare(used) || self.release(used))
+        self.retry(create, || self.release_spare(purpose) || self.release(purpose))
     }
 
-    fn note_full(&self, reason: impl Display) {
+    fn mark_full(&self, reason: impl Display) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             error!(
                 "no space in {}: {reason}. Records are rejected until space is freed; reads, deletions and metadata \
@@ -304,8 +304,8 @@ impl Reserve {
     }
 
     /// Runs a write. If the disk is full, the reserve shrinks to make room, as far as this use allows.
-    fn write_or_release<T>(&self, used: Purpose, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        self.retry(work, || self.release(used))
+    fn write_or_release<T>(&self, purpose: Purpose, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        self.retry(work, || self.release(purpose))
     }
 
     /// Repeats a write that finds the disk full for as long as `release` frees something.
@@ -315,13 +315,13 @@ impl Reserve {
         release: impl Fn() -> bool,
     ) -> io::Result<T> {
         loop {
-            let done = work();
-            match &done {
-                Err(error) if is_full(error) => self.note_full(error),
-                _ => return done,
+            let result = work();
+            match &result {
+                Err(error) if is_full(error) => self.mark_full(error),
+                _ => return result,
             }
             if !release() {
-                return done;
+                return result;
             }
         }
     }
@@ -337,16 +337,16 @@ impl Reserve {
             let reason = format!("no space in {} for records", self.dir.display());
             return Err(io::Error::new(ErrorKind::StorageFull, reason));
         }
-        let done = write();
-        match &done {
-            Ok(()) => _ = self.written.of(stripe).fetch_add(len, Ordering::Relaxed),
+        let result = write();
+        match &result {
+            Ok(()) => _ = self.written.get(stripe).fetch_add(len, Ordering::Relaxed),
             Err(reason) if is_full(reason) => {
                 self.failed_write_max.fetch_max(len, Ordering::AcqRel);
-                self.note_full(reason);
+                self.mark_full(reason);
             }
             Err(_) => {}
         }
-        done
+        result
     }
 
     /// The free space that must be left beside the reserve before records are accepted again.
@@ -356,8 +356,8 @@ impl Reserve {
 
     /// Measures the space for records in this directory.
     pub(super) fn usage(&self) -> io::Result<Usage> {
-        let (kept, _guard) = self.kept();
-        let available = self.disk.space(&self.dir)?.free + kept;
+        let (reserved, _guard) = self.lock_len();
+        let available = self.disk.space(&self.dir)?.free + reserved;
         Ok(Usage {
             available,
             shortfall: (self.bytes() + self.free_bytes_needed()).saturating_sub(available),

@@ -42,13 +42,13 @@ impl Throttle {
         rate.record(bytes as f64, self.windows, now.mono);
     }
 
-    pub fn is_spent(&self, now: Now) -> bool {
+    pub fn is_exceeded(&self, now: Now) -> bool {
         let quota = self.quota.load(Ordering::Acquire);
         if quota == i64::MAX {
             return false;
         }
         let mut rate = self.rate.lock().expect("no panic while held");
-        !rate.wait(quota as f64, self.windows, now.mono).is_zero()
+        !rate.throttle_time(quota as f64, self.windows, now.mono).is_zero()
     }
 
     /// The bytes that one read may return: none if the rate is exceeded, and otherwise the unused part of the quota
@@ -58,12 +58,12 @@ impl Throttle {
         if quota == i64::MAX {
             return usize::MAX;
         }
-        if self.is_spent(now) {
+        if self.is_exceeded(now) {
             return 0;
         }
         let mut rate = self.rate.lock().expect("no panic while held");
         let remaining = rate.remaining(quota as f64, self.windows, now.mono);
-        let window = quota as f64 * self.windows.each.as_secs_f64();
+        let window = quota as f64 * self.windows.size.as_secs_f64();
         ((remaining + window) as usize).max(1)
     }
 }
@@ -100,8 +100,8 @@ impl Throttles {
     }
 
     /// Whether fetching for this replica is currently throttled, unless it is in sync.
-    pub(crate) fn holds_follower_back(&self, hosted: &Hosted, now: Now) -> bool {
-        hosted.rules().throttled_follower && self.follower.is_spent(now)
+    pub(crate) fn is_follower_throttled(&self, hosted: &Hosted, now: Now) -> bool {
+        hosted.rules().throttled_follower && self.follower.is_exceeded(now)
     }
 
     /// The bytes that this broker may now fetch for its throttled replicas.
@@ -110,7 +110,7 @@ impl Throttles {
     }
 
     /// Records bytes fetched by a local follower.
-    pub(crate) fn note_copied(&self, hosted: &Hosted, bytes: usize, now: Now) {
+    pub(crate) fn record_fetched(&self, hosted: &Hosted, bytes: usize, now: Now) {
         if bytes > 0 && hosted.rules().throttled_follower {
             self.follower.record(bytes, now);
         }
@@ -126,7 +126,7 @@ impl Throttles {
     }
 
     /// Records bytes read for a remote follower.
-    pub(crate) fn note_read(&self, hosted: &Hosted, bytes: usize, now: Now) {
+    pub(crate) fn record_read(&self, hosted: &Hosted, bytes: usize, now: Now) {
         if bytes > 0 && hosted.rules().throttled_leader {
             self.leader.record(bytes, now);
         }
@@ -142,28 +142,28 @@ mod tests {
     #[test]
     fn a_rate_is_bytes_over_the_last_windows() {
         let each = Duration::from_secs(1);
-        let throttle = Throttle::new(Windows { count: 11, each });
+        let throttle = Throttle::new(Windows { count: 11, size: each });
         let at = |ms| Now::from_millis(ms, 0);
         throttle.record(1 << 40, at(0));
-        assert!(!throttle.is_spent(at(1)), "no rate is set");
+        assert!(!throttle.is_exceeded(at(1)), "no rate is set");
         throttle.set_rate(1000);
-        assert!(!throttle.is_spent(at(1)), "nothing was measured");
+        assert!(!throttle.is_exceeded(at(1)), "nothing was measured");
         throttle.record(1 << 40, at(0));
-        assert!(throttle.is_spent(at(1)));
-        assert!(!throttle.is_spent(at(11_000)), "it is long ago");
+        assert!(throttle.is_exceeded(at(1)));
+        assert!(!throttle.is_exceeded(at(11_000)), "it is long ago");
         throttle.record(10_000, at(12_000));
         assert!(
-            !throttle.is_spent(at(12_000)),
+            !throttle.is_exceeded(at(12_000)),
             "1000 a second over ten seconds"
         );
         throttle.record(501, at(12_500));
-        assert!(throttle.is_spent(at(12_500)));
+        assert!(throttle.is_exceeded(at(12_500)));
     }
 
     #[test]
     fn a_read_may_exceed_the_quota_by_one_window() {
         let each = Duration::from_secs(1);
-        let throttle = Throttle::new(Windows { count: 11, each });
+        let throttle = Throttle::new(Windows { count: 11, size: each });
         let now = Now::from_millis(0, 0);
         assert_eq!(throttle.allowance(now), usize::MAX);
         throttle.set_rate(1000);

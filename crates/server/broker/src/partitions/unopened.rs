@@ -34,7 +34,7 @@ type Slot = Arc<Mutex<Option<UnopenedLog>>>;
 /// All partitions whose logs are not open.
 #[derive(Default)]
 pub(crate) struct UnopenedLogs {
-    are_any: AtomicBool,
+    has_any: AtomicBool,
     slots: RwLock<BTreeMap<TopicIdPartition, Slot>>,
 }
 
@@ -43,17 +43,17 @@ impl UnopenedLogs {
         let slot = Arc::new(Mutex::new(Some(unopened)));
         let mut slots = self.slots.write().expect("no panic while held");
         slots.insert(id, slot);
-        self.are_any.store(true, Ordering::Release);
+        self.has_any.store(true, Ordering::Release);
     }
 
-    pub(crate) fn are_any(&self) -> bool {
-        self.are_any.load(Ordering::Acquire)
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Acquire)
     }
 
     pub(crate) fn remove(&self, id: TopicIdPartition) {
         let mut slots = self.slots.write().expect("no panic while held");
         slots.remove(&id);
-        self.are_any.store(!slots.is_empty(), Ordering::Release);
+        self.has_any.store(!slots.is_empty(), Ordering::Release);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -66,7 +66,7 @@ impl UnopenedLogs {
     }
 
     fn slot(&self, id: TopicIdPartition) -> Option<Slot> {
-        if !self.are_any() {
+        if !self.has_any() {
             return None;
         }
         let slots = self.slots.read().expect("no panic while held");
@@ -103,7 +103,7 @@ impl Partitions {
             self.open_slot(id, &slot)
         } else {
             // its tail is recovered first
-            milena_disk::wait(|| self.open_slot(id, &slot))
+            milena_disk::run_blocking(|| self.open_slot(id, &slot))
         }
     }
 
@@ -120,8 +120,8 @@ impl Partitions {
 
     /// Opens all logs that are not open yet.
     pub(crate) fn open_all_now(&self) {
-        if self.unopened.are_any() {
-            milena_disk::wait(|| self.side_by_side(self.unopened.all(), |id| self.open_now(id)));
+        if self.unopened.has_any() {
+            milena_disk::run_blocking(|| self.parallel_map(self.unopened.all(), |id| self.open_now(id)));
         }
     }
 
@@ -136,7 +136,7 @@ impl Partitions {
             opened.inspect_err(|fault| warn!(partition = %name, "failed to open the log: {fault}"));
         let mut opened = opened.ok()?;
         opened.log.assign_topic_id(id.topic_id).ok()?;
-        let hosted = self.take_up(id, name, unopened.dir, opened, &unopened.settings);
+        let hosted = self.new_hosted(id, name, unopened.dir, opened, &unopened.settings);
         if unopened.assignment.leader == self.view.node() {
             // no request can be waiting for it yet
             _ = hosted.partition.lead(&unopened.assignment, now);
@@ -147,7 +147,7 @@ impl Partitions {
     }
 
     /// Wraps an open log in a partition that has no role yet.
-    pub(crate) fn take_up(
+    pub(crate) fn new_hosted(
         &self,
         id: TopicIdPartition,
         name: &TopicPartition,
@@ -163,7 +163,7 @@ impl Partitions {
         let partition = Partition::new(id, name.clone(), self.view.node(), log, high_watermark);
         partition.set_min_insync(settings.min_insync_replicas);
         let rules = topic_rules::rules(settings, id.partition, self.view.node());
-        let traffic = self.view.counts.topics.of(&name.topic, name.partition);
+        let traffic = self.view.counts.topics.for_partition(&name.topic, name.partition);
         Hosted::new(partition, rules, dir, cleaned_to, traffic)
     }
 
@@ -175,13 +175,13 @@ impl Partitions {
         name: &TopicPartition,
     ) -> Option<usize> {
         self.dirs.all().iter().position(|dir| {
-            let is_usable = !dir.is_offline() && !dir.pace.is_silent();
+            let is_usable = !dir.is_offline() && !dir.health.is_stalled();
             is_usable && dir.log_dir.topic_id_of(name) == Some(id.topic_id)
         })
     }
 
     /// The log directory of a partition that this broker holds.
-    pub(crate) fn lies_in(&self, id: TopicIdPartition) -> Option<usize> {
+    pub(crate) fn dir_index(&self, id: TopicIdPartition) -> Option<usize> {
         let open = self.hosted_open(id).map(|hosted| hosted.dir());
         open.or_else(|| self.unopened.with(id, |unopened| unopened.dir))
     }

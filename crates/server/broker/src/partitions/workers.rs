@@ -6,21 +6,21 @@ use super::Partitions;
 
 /// A thread pool for work on many logs, provided by the I/O layer. Without one, the work runs sequentially.
 pub trait Workers: Send + Sync {
-    /// Calls `piece` with each number below `count`, in any order and at most `at_once` at the same time. Returns when all
+    /// Calls `job` with each number below `count`, in any order and at most `parallelism` at the same time. Returns when all
     /// are done.
-    fn each(&self, at_once: usize, count: usize, piece: &(dyn Fn(usize) + Sync));
+    fn run(&self, parallelism: usize, count: usize, job: &(dyn Fn(usize) + Sync));
 }
 
 impl Partitions {
     /// Installs the thread pool. Called once by the I/O layer.
-    pub fn work_by(&self, workers: Arc<dyn Workers>) {
-        let known = self.workers.set(workers).is_err();
-        assert!(!known, "a node gets its workers once");
+    pub fn set_workers(&self, workers: Arc<dyn Workers>) {
+        let was_set = self.workers.set(workers).is_err();
+        assert!(!was_set, "a node gets its workers once");
     }
 
     /// Maps `work` over the items, preserving their order. It runs `num.recovery.threads.per.data.dir` items in
     /// parallel per directory.
-    pub(crate) fn side_by_side<T: Send, R: Send>(
+    pub(crate) fn parallel_map<T: Send, R: Send>(
         &self,
         items: Vec<T>,
         work: impl Fn(T) -> R + Sync,
@@ -30,13 +30,13 @@ impl Partitions {
         };
         let slots: Vec<_> = items.into_iter().map(|item| Slot::new(item)).collect();
         let layers = self.view.layers();
-        let of_each = layers
+        let per_dir = layers
             .current()
             .int("num.recovery.threads.per.data.dir")
             .max(1) as usize;
-        let at_once = of_each * self.dirs.all().len();
-        workers.each(at_once, slots.len(), &|index| slots[index].work(&work));
-        slots.into_iter().filter_map(Slot::into_done).collect()
+        let parallelism = per_dir * self.dirs.all().len();
+        workers.run(parallelism, slots.len(), &|index| slots[index].work(&work));
+        slots.into_iter().filter_map(Slot::into_result).collect()
     }
 }
 
@@ -53,7 +53,7 @@ impl<T, R> Slot<T, R> {
         slot.1 = slot.0.take().map(work);
     }
 
-    fn into_done(self) -> Option<R> {
+    fn into_result(self) -> Option<R> {
         self.0.into_inner().expect("a panic has ended the work").1
     }
 }
@@ -68,7 +68,7 @@ mod tests {
         for index in [2, 0, 3, 1] {
             slots[index].work(|item| item * 10);
         }
-        let done: Vec<i32> = slots.into_iter().filter_map(Slot::into_done).collect();
-        assert_eq!(done, [0, 10, 20, 30]);
+        let results: Vec<i32> = slots.into_iter().filter_map(Slot::into_result).collect();
+        assert_eq!(results, [0, 10, 20, 30]);
     }
 }

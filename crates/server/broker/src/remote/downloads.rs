@@ -50,7 +50,7 @@ impl Finished {
             .map_or(0, |download| download.batches.len())
     }
 
-    fn applies(&self, now: Instant) -> bool {
+    fn is_current(&self, now: Instant) -> bool {
         self.result.is_ok() || now < self.at + BACKOFF
     }
 }
@@ -66,14 +66,14 @@ impl Downloads {
     /// The result of a read, unless it is a failure whose backoff has passed.
     pub fn result(&self, key: ReadKey, now: Instant) -> Option<DownloadResult> {
         let finished = self.finished.get(&key)?;
-        finished.applies(now).then(|| finished.result.clone())
+        finished.is_current(now).then(|| finished.result.clone())
     }
 
     /// The error of a read of this partition that has just failed.
     pub fn recent_failure(&self, partition: TopicIdPartition, now: Instant) -> Option<ErrorCode> {
         let all = self.finished.iter();
         let mut recent =
-            all.filter(|(key, finished)| key.partition == partition && finished.applies(now));
+            all.filter(|(key, finished)| key.partition == partition && finished.is_current(now));
         recent.find_map(|(_, finished)| finished.result.as_ref().err().copied())
     }
 

@@ -18,16 +18,16 @@ pub(crate) type LookupOutcome = Result<Option<LookupResult>, ReadFailure>;
 pub(crate) struct RemoteLookup {
     hosted: Arc<Hosted>,
     lookup: Lookup,
-    by: LookupRequester,
+    requester: LookupRequester,
     leader_epoch: i32,
 }
 
 impl RemoteLookup {
     /// `None` if the local log alone has the result, or if the replica refuses the lookup anyway.
-    pub fn of(
+    pub fn if_needed(
         hosted: &Arc<Hosted>,
         lookup: Lookup,
-        by: LookupRequester,
+        requester: LookupRequester,
         leader_epoch: i32,
     ) -> Option<RemoteLookup> {
         let (partition, log) = (&hosted.partition, hosted.partition.reader());
@@ -35,12 +35,12 @@ impl RemoteLookup {
         let is_needed = is_by_time
             && log.local_start() > log.log_start()
             && partition
-                .look_up(Lookup::Earliest, by, leader_epoch)
+                .look_up(Lookup::Earliest, requester, leader_epoch)
                 .is_ok();
         is_needed.then(|| RemoteLookup {
             hosted: hosted.clone(),
             lookup,
-            by,
+            requester,
             leader_epoch,
         })
     }
@@ -72,11 +72,11 @@ impl RemoteReads {
             let log = LogReader::clone(&partition.reader());
             let to = log.local_start();
             let remote = match request.lookup {
-                Lookup::Timestamp(time) => self.first_at(partition.id, &log, time, to).await?,
-                _ => self.newest(partition.id, &log, to).await?,
+                Lookup::Timestamp(time) => self.find_by_timestamp(partition.id, &log, time, to).await?,
+                _ => self.find_max_timestamp(partition.id, &log, to).await?,
             };
             let outcome =
-                partition.look_up_with(request.lookup, request.by, request.leader_epoch, remote);
+                partition.look_up_with(request.lookup, request.requester, request.leader_epoch, remote);
             // Otherwise local retention has deleted a segment that neither search has seen.
             if log.local_start() == to {
                 return Ok(outcome);
@@ -85,7 +85,7 @@ impl RemoteReads {
     }
 
     /// The first record below `to` with at least this timestamp.
-    async fn first_at(
+    async fn find_by_timestamp(
         &self,
         id: TopicIdPartition,
         log: &LogReader,
@@ -94,7 +94,7 @@ impl RemoteReads {
     ) -> Result<Option<FoundOffset>, RemoteReadError> {
         let mut from = log.log_start();
         while from < to {
-            let SegmentRange { segment, end } = self.piece(id, log, from)?;
+            let SegmentRange { segment, end } = self.segment_range(id, log, from)?;
             if segment.max_timestamp >= time {
                 let found = self.storage()?.find_timestamp(&segment, time, from).await?;
                 if let Some(found) = found.filter(|found| found.offset < end) {
@@ -107,7 +107,7 @@ impl RemoteReads {
     }
 
     /// The first record below `to` with the largest timestamp, unless a local record has a larger one.
-    async fn newest(
+    async fn find_max_timestamp(
         &self,
         id: TopicIdPartition,
         log: &LogReader,
@@ -115,7 +115,7 @@ impl RemoteReads {
     ) -> Result<Option<FoundOffset>, RemoteReadError> {
         let (mut from, mut largest) = (log.log_start(), Timestamp::NONE);
         while from < to {
-            let piece = self.piece(id, log, from)?;
+            let piece = self.segment_range(id, log, from)?;
             largest = largest.max(piece.segment.max_timestamp);
             from = piece.end;
         }
@@ -124,6 +124,6 @@ impl RemoteReads {
         if largest == Timestamp::NONE || local.is_some_and(|local| local.timestamp > largest) {
             return Ok(None);
         }
-        self.first_at(id, log, largest, to).await
+        self.find_by_timestamp(id, log, largest, to).await
     }
 }

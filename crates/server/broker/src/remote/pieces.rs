@@ -33,7 +33,7 @@ impl RemoteReadError {
     }
 
     /// Whether this is part of normal operation, and so is neither logged nor counted.
-    pub fn is_ordinary(&self) -> bool {
+    pub fn is_expected(&self) -> bool {
         matches!(
             self,
             RemoteReadError::NotLoaded | RemoteReadError::Remote(RemoteError::Busy)
@@ -57,7 +57,7 @@ impl SegmentRange {
         offset: Offset,
     ) -> Result<SegmentRange, RemoteReadError> {
         let remote = catalog.log(id).ok_or(RemoteReadError::NotLoaded)?;
-        let piece = remote.piece_at(&log.epochs(), offset);
+        let piece = remote.readable_segment_at(&log.epochs(), offset);
         let (entry, end) = piece.ok_or(RemoteReadError::NoSegment(offset))?;
         let segment = remote.metadata(entry);
         Ok(SegmentRange { segment, end })

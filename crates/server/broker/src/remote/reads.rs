@@ -48,7 +48,7 @@ pub(crate) enum RemoteRead {
     Failed(ErrorCode),
 }
 
-/// Whole batches from remote storage. The caller reports those that it sends with [`RemoteReads::sent`].
+/// Whole batches from remote storage. The caller reports those that it sends with [`RemoteReads::record_sent`].
 #[derive(Debug)]
 pub(crate) struct RemoteBatches {
     pub key: ReadKey,
@@ -101,7 +101,7 @@ impl RemoteReads {
             throttle_time_ms: WindowedStat::default(),
             windows: Windows {
                 count: window("num").max(1) as usize,
-                each: Duration::from_secs(window("size.seconds").max(1) as u64),
+                size: Duration::from_secs(window("size.seconds").max(1) as u64),
             },
             quiet_until: Mutex::new(Instant::ZERO),
             view,
@@ -116,7 +116,7 @@ impl RemoteReads {
         self.remote.storage.as_deref().ok_or(RemoteReadError::NoStorage)
     }
 
-    pub(super) fn piece(
+    pub(super) fn segment_range(
         &self,
         id: TopicIdPartition,
         log: &LogReader,
@@ -150,7 +150,7 @@ impl RemoteReads {
                 .min(read.remote_bytes_max)
                 .min(READ_BYTES_MAX);
             let has_capacity = read.remote_bytes_max > 0 && (bytes_max > 0 || read.request.at_least_one);
-            if !has_capacity || self.is_quota_spent(read.now) {
+            if !has_capacity || self.is_quota_exceeded(read.now) {
                 return Ok((result, Some(RemoteRead::Skipped)));
             }
             let range = RecordRange {
@@ -197,8 +197,8 @@ impl RemoteReads {
             hosted.partition.id,
             LogReader::clone(&hosted.partition.reader()),
         );
-        let failed = |error: RemoteReadError| RemoteRead::Failed(self.failed(hosted, &error, now));
-        let SegmentRange { segment, end } = self.piece(id, &log, range.offset).map_err(failed)?;
+        let failed = |error: RemoteReadError| RemoteRead::Failed(self.record_failure(hosted, &error, now));
+        let SegmentRange { segment, end } = self.segment_range(id, &log, range.offset).map_err(failed)?;
         let key = ReadKey {
             partition: id,
             offset: range.offset,
@@ -215,7 +215,7 @@ impl RemoteReads {
         }
         drop(downloads);
         range.bound = range.bound.min(end);
-        let next = log.is_remote(end).then(|| self.piece(id, &log, end).ok());
+        let next = log.is_remote(end).then(|| self.segment_range(id, &log, end).ok());
         let next = next.flatten().map(|piece| piece.segment);
         let storage = self.storage().map_err(failed)?;
         if storage.is_short_of_memory() {
@@ -260,7 +260,7 @@ impl RemoteReads {
             None => {
                 let read = self.storage()?.read(&segment, next.as_ref(), range).await;
                 if let Err(RemoteError::Store(StoreError::NotFound(_))) = read {
-                    self.view.counts.tiering.lock().suspect = Some(segment);
+                    self.view.counts.tiering.lock().missing_segment = Some(segment);
                 }
                 read?
             }
@@ -297,7 +297,7 @@ impl RemoteReads {
                     return Ok(aborted);
                 }
             }
-            let SegmentRange { segment, end } = self.piece(id, log, from)?;
+            let SegmentRange { segment, end } = self.segment_range(id, log, from)?;
             if !segment.is_txn_index_empty {
                 let all = self.storage()?.aborted(&segment).await?;
                 for txn in all
@@ -324,7 +324,7 @@ impl RemoteReads {
         now: Now,
         out: &mut Outbox,
     ) {
-        let result = result.map_err(|error| self.failed(hosted, &error, now));
+        let result = result.map_err(|error| self.record_failure(hosted, &error, now));
         self.downloads().finish(key, result, now.mono);
         if let Some(waiting) = self.waiting.upgrade() {
             waiting.wake(key.partition, out);
@@ -332,21 +332,21 @@ impl RemoteReads {
     }
 
     /// Counts and logs a failed read, and returns its error code.
-    fn failed(&self, hosted: &Hosted, error: &RemoteReadError, now: Now) -> ErrorCode {
-        if !error.is_ordinary() {
-            hosted.traffic.remote_fetches.one();
-            hosted.traffic.failed_remote_fetches.one();
+    fn record_failure(&self, hosted: &Hosted, error: &RemoteReadError, now: Now) -> ErrorCode {
+        if !error.is_expected() {
+            hosted.traffic.remote_fetches.increment();
+            hosted.traffic.failed_remote_fetches.increment();
         }
         self.report(hosted, "read from remote storage", error, now);
         error.code()
     }
 
     /// Logs a failure, unless another one was logged recently.
-    pub(crate) fn report(&self, hosted: &Hosted, what: &str, error: &RemoteReadError, now: Now) {
+    pub(crate) fn report(&self, hosted: &Hosted, action: &str, error: &RemoteReadError, now: Now) {
         let mut quiet_until = self.quiet_until.lock().expect("no panic while held");
-        if !error.is_ordinary() && now.mono >= *quiet_until {
+        if !error.is_expected() && now.mono >= *quiet_until {
             *quiet_until = now.mono + WARN_INTERVAL;
-            warn!(partition = %hosted.partition.name, "cannot {what}: {error}");
+            warn!(partition = %hosted.partition.name, "cannot {action}: {error}");
         }
     }
 
@@ -356,15 +356,15 @@ impl RemoteReads {
     }
 
     /// Records that `bytes` of a read were sent, and releases its result.
-    pub(crate) fn sent(&self, hosted: &Hosted, key: ReadKey, bytes: usize, now: Now) {
+    pub(crate) fn record_sent(&self, hosted: &Hosted, key: ReadKey, bytes: usize, now: Now) {
         self.downloads().remove(key);
-        hosted.traffic.remote_fetches.one();
+        hosted.traffic.remote_fetches.increment();
         hosted.traffic.remote_bytes.add(bytes as u64);
         let mut rate = self.rate.lock().expect("no panic while held");
         rate.record(bytes as f64, self.windows, now.mono);
     }
 
-    fn is_quota_spent(&self, now: Now) -> bool {
+    fn is_quota_exceeded(&self, now: Now) -> bool {
         let quota = self
             .view
             .layers()
@@ -374,7 +374,7 @@ impl RemoteReads {
             return false;
         }
         let mut rate = self.rate.lock().expect("no panic while held");
-        let wait = rate.wait(quota as f64, self.windows, now.mono);
+        let wait = rate.throttle_time(quota as f64, self.windows, now.mono);
         if !wait.is_zero() {
             self.throttle_time_ms
                 .record(wait.as_millis() as f64, now.mono);
@@ -419,8 +419,8 @@ mod tests {
     fn a_result_is_cut_to_whole_batches() {
         let mut builder = BatchBuilder::new(Codec::NONE);
         builder.append(NewRecord::default()).expect("it fits");
-        let one = builder.build().to_bytes();
-        let (three, size) = (Bytes::from(one.repeat(3)), one.len());
+        let batch = builder.build().to_bytes();
+        let (three, size) = (Bytes::from(batch.repeat(3)), batch.len());
         assert_eq!(whole_batches(&three, 3 * size, false).len(), 3 * size);
         assert_eq!(whole_batches(&three, 3 * size - 1, true).len(), 2 * size);
         assert_eq!(whole_batches(&three, 1, true).len(), size);

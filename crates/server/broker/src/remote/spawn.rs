@@ -40,7 +40,7 @@ impl<F: FnOnce(Now, &mut Outbox) + Send> Deferred for Continuation<F> {
         Some(self.dir)
     }
 
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         (self.callback)(now, out);
     }
 }

@@ -7,7 +7,7 @@
 
 mod responses;
 mod catch_up;
-mod copier;
+mod replica_fetcher;
 mod remote_start;
 mod requests;
 mod retry;
@@ -23,7 +23,7 @@ use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent, FollowerAssignment, Leader};
 use crate::events::reply::Outbox;
 pub use catch_up::CatchUp;
-use copier::{ReplicaFetcher, Role};
+use replica_fetcher::{ReplicaFetcher, Role};
 
 /// The replicas delegated to the catch-up mailbox.
 #[derive(Default)]
@@ -31,14 +31,14 @@ struct OutOfSyncReplicas(BTreeMap<TopicIdPartition, Leader>);
 
 impl OutOfSyncReplicas {
     /// Applies a replica's metadata, and returns the update for the catch-up mailbox, if any.
-    fn update(&mut self, following: FollowerAssignment) -> Option<(TopicIdPartition, Option<Leader>)> {
-        let id = following.id;
-        let behind = following.leader.filter(|_| !following.in_sync);
-        let before = match behind {
+    fn update(&mut self, assignment: FollowerAssignment) -> Option<(TopicIdPartition, Option<Leader>)> {
+        let id = assignment.id;
+        let out_of_sync = assignment.leader.filter(|_| !assignment.in_sync);
+        let before = match out_of_sync {
             Some(leader) => self.0.insert(id, leader),
             None => self.0.remove(&id),
         };
-        (behind.is_some() || before.is_some()).then_some((id, behind))
+        (out_of_sync.is_some() || before.is_some()).then_some((id, out_of_sync))
     }
 
     /// Handles a replica that caught up in this epoch. Returns `None` if it has a new leader or is already in sync.
@@ -50,35 +50,35 @@ impl OutOfSyncReplicas {
 
 /// The mailbox that fetches for in-sync replicas.
 pub struct Followers {
-    copier: ReplicaFetcher,
-    behind: OutOfSyncReplicas,
+    fetcher: ReplicaFetcher,
+    out_of_sync: OutOfSyncReplicas,
     stopped: bool,
 }
 
 impl Followers {
     fn new(broker: Broker, owner: Owner) -> Followers {
         Followers {
-            copier: ReplicaFetcher::new(broker, Role::InSync, owner),
-            behind: OutOfSyncReplicas::default(),
+            fetcher: ReplicaFetcher::new(broker, Role::InSync, owner),
+            out_of_sync: OutOfSyncReplicas::default(),
             stopped: false,
         }
     }
 
     fn assign(&mut self, all: Vec<FollowerAssignment>, now: Now, out: &mut Outbox) {
-        let for_other: Vec<_> = all.iter().filter_map(|f| self.behind.update(*f)).collect();
-        if !for_other.is_empty() {
-            out.post(CatchUpEvent::Assigned(for_other));
+        let for_catch_up: Vec<_> = all.iter().filter_map(|f| self.out_of_sync.update(*f)).collect();
+        if !for_catch_up.is_empty() {
+            out.post(CatchUpEvent::Assigned(for_catch_up));
         }
-        let here = |f: FollowerAssignment| (f.id, f.leader.filter(|_| f.in_sync));
-        self.follow_all(all.into_iter().map(here), now, out);
+        let in_sync_leader = |f: FollowerAssignment| (f.id, f.leader.filter(|_| f.in_sync));
+        self.follow_all(all.into_iter().map(in_sync_leader), now, out);
     }
 
-    fn take_over(&mut self, caught_up: Vec<(TopicIdPartition, Epoch)>, now: Now, out: &mut Outbox) {
+    fn on_caught_up(&mut self, caught_up: Vec<(TopicIdPartition, Epoch)>, now: Now, out: &mut Outbox) {
         let caught_up = caught_up.into_iter();
-        let taken =
-            caught_up.filter_map(|(id, epoch)| Some((id, Some(self.behind.take(id, epoch)?))));
-        let taken: Vec<_> = taken.collect();
-        self.follow_all(taken, now, out);
+        let resumed =
+            caught_up.filter_map(|(id, epoch)| Some((id, Some(self.out_of_sync.take(id, epoch)?))));
+        let resumed: Vec<_> = resumed.collect();
+        self.follow_all(resumed, now, out);
     }
 
     fn follow_all(
@@ -87,8 +87,8 @@ impl Followers {
         now: Now,
         out: &mut Outbox,
     ) {
-        self.copier.hurries = !self.behind.0.is_empty();
-        self.copier.follow_all(all, now, out);
+        self.fetcher.shortens_wait = !self.out_of_sync.0.is_empty();
+        self.fetcher.follow_all(all, now, out);
     }
 }
 
@@ -98,22 +98,22 @@ impl Mailbox for Followers {
     fn step(&mut self, event: FollowersEvent, now: Now, out: &mut Outbox) {
         match event {
             FollowersEvent::Assigned(all) => self.assign(all, now, out),
-            FollowersEvent::CaughtUp(caught_up) => self.take_over(caught_up, now, out),
+            FollowersEvent::CaughtUp(caught_up) => self.on_caught_up(caught_up, now, out),
             FollowersEvent::Reconfigured => {
-                self.copier.reconfigured(now, out);
+                self.fetcher.reconfigure(now, out);
                 out.post(CatchUpEvent::Reconfigured);
             }
-            FollowersEvent::Response(response) => drop(self.copier.on_response(response, now, out)),
+            FollowersEvent::Response(response) => drop(self.fetcher.on_response(response, now, out)),
             FollowersEvent::Stop => self.stopped = true,
         }
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.copier.pump(now, out);
+        self.fetcher.send_requests(now, out);
     }
 
     fn deadline(&self) -> Instant {
-        self.copier.deadline()
+        self.fetcher.deadline()
     }
 
     fn is_finished(&self) -> bool {
@@ -133,7 +133,7 @@ mod tests {
     const FIRST: Leader = (BrokerId(2), Epoch(3));
     const SECOND: Leader = (BrokerId(1), Epoch(4));
 
-    fn following(leader: Option<Leader>, in_sync: bool) -> FollowerAssignment {
+    fn assignment(leader: Option<Leader>, in_sync: bool) -> FollowerAssignment {
         FollowerAssignment {
             id: ID,
             leader,
@@ -143,24 +143,24 @@ mod tests {
 
     #[test]
     fn a_lagging_replica_stays_in_the_catch_up_mailbox_until_it_has_caught_up() {
-        let mut behind = OutOfSyncReplicas::default();
-        assert_eq!(behind.update(following(Some(FIRST), true)), None);
+        let mut out_of_sync = OutOfSyncReplicas::default();
+        assert_eq!(out_of_sync.update(assignment(Some(FIRST), true)), None);
         assert_eq!(
-            behind.update(following(Some(FIRST), false)),
+            out_of_sync.update(assignment(Some(FIRST), false)),
             Some((ID, Some(FIRST)))
         );
-        assert_eq!(behind.take(ID, FIRST.1), Some(FIRST));
-        assert_eq!(behind.take(ID, FIRST.1), None);
-        assert_eq!(behind.update(following(Some(FIRST), true)), None);
+        assert_eq!(out_of_sync.take(ID, FIRST.1), Some(FIRST));
+        assert_eq!(out_of_sync.take(ID, FIRST.1), None);
+        assert_eq!(out_of_sync.update(assignment(Some(FIRST), true)), None);
     }
 
     #[test]
     fn a_replica_that_caught_up_with_an_earlier_leader_is_still_behind() {
-        let mut behind = OutOfSyncReplicas::default();
-        behind.update(following(Some(FIRST), false));
-        behind.update(following(Some(SECOND), false));
-        assert_eq!(behind.take(ID, FIRST.1), None);
-        assert_eq!(behind.update(following(None, false)), Some((ID, None)));
-        assert_eq!(behind.take(ID, SECOND.1), None);
+        let mut out_of_sync = OutOfSyncReplicas::default();
+        out_of_sync.update(assignment(Some(FIRST), false));
+        out_of_sync.update(assignment(Some(SECOND), false));
+        assert_eq!(out_of_sync.take(ID, FIRST.1), None);
+        assert_eq!(out_of_sync.update(assignment(None, false)), Some((ID, None)));
+        assert_eq!(out_of_sync.take(ID, SECOND.1), None);
     }
 }

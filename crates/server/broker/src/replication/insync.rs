@@ -45,9 +45,9 @@ type Proposals = BTreeMap<TopicIdPartition, IsrProposal>;
 /// The mailbox that keeps the in-sync replicas.
 pub struct InSync {
     broker: Broker,
-    waiting: Proposals,
+    queued: Proposals,
     /// Partitions whose high watermark is waiting for a nearly caught-up follower, ordered by deadline.
-    held_back: BTreeSet<(Instant, TopicIdPartition)>,
+    follower_waits: BTreeSet<(Instant, TopicIdPartition)>,
     /// The in-flight AlterPartition request and its deadline.
     in_flight: Option<(Proposals, Instant)>,
     /// The number of the latest request.
@@ -62,8 +62,8 @@ impl InSync {
         let next_sweep = now.mono + broker.view.settings.replica_lag_time_max / 2;
         InSync {
             broker,
-            waiting: BTreeMap::new(),
-            held_back: BTreeSet::new(),
+            queued: BTreeMap::new(),
+            follower_waits: BTreeSet::new(),
             in_flight: None,
             request_number: 0,
             not_before: Instant::ZERO,
@@ -72,7 +72,7 @@ impl InSync {
         }
     }
 
-    fn look(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+    fn check(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
         let Some(hosted) = self.broker.partitions.hosted(id) else {
             return;
         };
@@ -81,8 +81,8 @@ impl InSync {
         }
         let image = self.broker.view.image();
         let eligible = |broker: BrokerId, epoch: i64| {
-            let known = image.cluster.broker(broker.0);
-            known.is_some_and(|b| {
+            let registration = image.cluster.broker(broker.0);
+            registration.is_some_and(|b| {
                 let is_live = !b.fenced && !b.in_controlled_shutdown;
                 (is_live || planted(Plant::Kip841)) && (epoch == -1 || epoch == b.epoch)
             })
@@ -93,17 +93,17 @@ impl InSync {
             if proposal.isr.len() > proposal.isr_size_before {
                 self.expedite_out_of_sync(id, now, out);
             }
-            self.waiting.insert(id, proposal);
+            self.queued.insert(id, proposal);
             return;
         }
         let waits = hosted.partition.wait_for_followers(lag_max, eligible, now);
         if let Some(until) = waits.until
-            && self.held_back.insert((until, id))
+            && self.follower_waits.insert((until, id))
         {
             self.expedite_out_of_sync(id, now, out);
         }
         if waits.high_watermark_moved {
-            self.broker.waiting.high_watermark_moved(id, &hosted, out);
+            self.broker.waiting.on_high_watermark_moved(id, &hosted, out);
         }
     }
 
@@ -122,12 +122,12 @@ impl InSync {
     }
 
     /// Rechecks the partitions whose high watermark has waited long enough.
-    fn end_waits(&mut self, now: Now, out: &mut Outbox) {
-        while let Some(&(until, id)) = self.held_back.first()
+    fn expire_waits(&mut self, now: Now, out: &mut Outbox) {
+        while let Some(&(until, id)) = self.follower_waits.first()
             && until <= now.mono
         {
-            self.held_back.pop_first();
-            self.look(id, now, out);
+            self.follower_waits.pop_first();
+            self.check(id, now, out);
         }
     }
 
@@ -135,13 +135,13 @@ impl InSync {
     fn sweep(&mut self, now: Now, out: &mut Outbox) {
         self.next_sweep = now.mono + self.broker.view.settings.replica_lag_time_max / 2;
         let may_change = |hosted: &Hosted| hosted.partition.role().isr_may_change;
-        for (id, _) in self.broker.partitions.open_where(may_change) {
-            self.look(id, now, out);
+        for (id, _) in self.broker.partitions.filter_open(may_change) {
+            self.check(id, now, out);
         }
     }
 
     fn send(&mut self, now: Now, out: &mut Outbox) {
-        if self.in_flight.is_some() || self.waiting.is_empty() || now.mono < self.not_before {
+        if self.in_flight.is_some() || self.queued.is_empty() || now.mono < self.not_before {
             return;
         }
         let broker = &self.broker;
@@ -150,7 +150,7 @@ impl InSync {
             let role = hosted.and_then(|h| h.partition.leader_view().ok());
             role.is_some_and(|role| role.leader_epoch == proposal.leader_epoch)
         };
-        let mut proposals = std::mem::take(&mut self.waiting);
+        let mut proposals = std::mem::take(&mut self.queued);
         proposals.retain(|id, proposal| is_still_leader(id, proposal));
         if proposals.is_empty() {
             return;
@@ -167,8 +167,8 @@ impl InSync {
             return; // the request has already timed out
         };
         if response.error_code != 0 {
-            warn!("AlterPartition was refused: {}", name(response.error_code));
-            return self.again(proposals, now);
+            warn!("AlterPartition was refused: {}", error_name(response.error_code));
+            return self.retry(proposals, now);
         }
         let mut results = BTreeMap::new();
         for topic in &response.topics {
@@ -185,13 +185,13 @@ impl InSync {
                 .get(&id)
                 .filter(|_| !self.broker.partitions.is_slow(&hosted))
             {
-                Some(data) => self.settle(id, &hosted, proposal, data, now, out),
-                None => self.again(BTreeMap::from([(id, proposal)]), now),
+                Some(data) => self.apply_result(id, &hosted, proposal, data, now, out),
+                None => self.retry(BTreeMap::from([(id, proposal)]), now),
             }
         }
     }
 
-    fn settle(
+    fn apply_result(
         &mut self,
         id: TopicIdPartition,
         hosted: &Hosted,
@@ -204,10 +204,10 @@ impl InSync {
         let partition = &hosted.partition.name;
         let counts = &self.broker.view.counts.isr;
         match code {
-            ErrorCode::None if data.isr.len() > proposal.isr_size_before => counts.expands.one(),
-            ErrorCode::None if data.isr.len() < proposal.isr_size_before => counts.shrinks.one(),
+            ErrorCode::None if data.isr.len() > proposal.isr_size_before => counts.expands.increment(),
+            ErrorCode::None if data.isr.len() < proposal.isr_size_before => counts.shrinks.increment(),
             ErrorCode::None => {}
-            _ => counts.failed.one(),
+            _ => counts.failed.increment(),
         }
         let result = match code {
             ErrorCode::None => {
@@ -223,46 +223,46 @@ impl InSync {
                 IsrResult::Failed(code)
             }
         };
-        let (moved, again) = hosted.partition.on_isr_result(&proposal, &result);
+        let (moved, should_retry) = hosted.partition.on_isr_result(&proposal, &result);
         // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
         // replicas.
         if moved {
-            self.broker.waiting.high_watermark_moved(id, hosted, out);
+            self.broker.waiting.on_high_watermark_moved(id, hosted, out);
         } else {
             self.broker.waiting.wake(id, out);
         }
-        if again {
-            self.again(BTreeMap::from([(id, proposal)]), now);
+        if should_retry {
+            self.retry(BTreeMap::from([(id, proposal)]), now);
         } else if code.is_none() {
-            self.look(id, now, out);
+            self.check(id, now, out);
         }
     }
 
-    fn again(&mut self, proposals: Proposals, now: Now) {
+    fn retry(&mut self, proposals: Proposals, now: Now) {
         self.not_before = now.mono + RETRY_BACKOFF;
         for (id, proposal) in proposals {
             // An already queued proposal is based on newer metadata, so it wins. Without any, the leader would wait
             // forever.
-            self.waiting.entry(id).or_insert(proposal);
+            self.queued.entry(id).or_insert(proposal);
         }
     }
 
-    fn give_up(&mut self, now: Now) {
+    fn on_timeout(&mut self, now: Now) {
         if let Some((proposals, _)) = self.in_flight.take() {
-            self.again(proposals, now);
+            self.retry(proposals, now);
         }
     }
 }
 
-fn name(code: i16) -> &'static str {
+fn error_name(code: i16) -> &'static str {
     ErrorCode::from_code(code).map_or("an unknown error", ErrorCode::name)
 }
 
 fn request(view: &View, proposals: &Proposals) -> AlterPartitionRequest {
-    let (me, my_epoch) = (view.node(), view.broker_epoch());
+    let (node_id, local_epoch) = (view.node(), view.broker_epoch());
     let member = |(id, epoch): &(BrokerId, i64)| BrokerState {
         broker_id: id.0,
-        broker_epoch: if *id == me { my_epoch } else { *epoch },
+        broker_epoch: if *id == node_id { local_epoch } else { *epoch },
     };
     let mut topics: Vec<TopicData> = Vec::new();
     for (id, proposal) in proposals {
@@ -283,8 +283,8 @@ fn request(view: &View, proposals: &Proposals) -> AlterPartitionRequest {
         }
     }
     AlterPartitionRequest {
-        broker_id: me.0,
-        broker_epoch: my_epoch,
+        broker_id: node_id.0,
+        broker_epoch: local_epoch,
         topics,
     }
 }
@@ -294,7 +294,7 @@ impl Mailbox for InSync {
 
     fn step(&mut self, event: InSyncEvent, now: Now, out: &mut Outbox) {
         match event {
-            InSyncEvent::Check(id) => self.look(id, now, out),
+            InSyncEvent::Check(id) => self.check(id, now, out),
             // A late response to an earlier request would end a proposal that the controller can still commit.
             InSyncEvent::Response(number, _) if number != self.request_number => {}
             InSyncEvent::Response(_, response) => self.on_response(&response, now, out),
@@ -307,13 +307,13 @@ impl Mailbox for InSync {
         if now.mono >= self.next_sweep {
             self.sweep(now, out);
         }
-        self.end_waits(now, out);
+        self.expire_waits(now, out);
         if self
             .in_flight
             .as_ref()
             .is_some_and(|(_, until)| now.mono >= *until)
         {
-            self.give_up(now);
+            self.on_timeout(now);
         }
         self.send(now, out);
     }
@@ -321,14 +321,14 @@ impl Mailbox for InSync {
     fn deadline(&self) -> Instant {
         let due = match &self.in_flight {
             Some((_, until)) => *until,
-            None if self.waiting.is_empty() => Instant::NEVER,
+            None if self.queued.is_empty() => Instant::NEVER,
             None => self.not_before,
         };
-        let held_back = self
-            .held_back
+        let follower_waits = self
+            .follower_waits
             .first()
             .map_or(Instant::NEVER, |(until, _)| *until);
-        due.min(held_back).min(self.next_sweep)
+        due.min(follower_waits).min(self.next_sweep)
     }
 
     fn is_finished(&self) -> bool {

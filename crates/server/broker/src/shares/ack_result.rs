@@ -13,7 +13,7 @@ pub(crate) type PartitionErrors = Vec<(TopicIdPartition, ErrorCode)>;
 pub(crate) type AckCallback = Box<dyn FnOnce(PartitionErrors, Now, &mut Outbox) + Send>;
 
 struct AckState {
-    missing: usize,
+    outstanding: usize,
     results: PartitionErrors,
     callback: Option<AckCallback>,
 }
@@ -31,11 +31,11 @@ impl fmt::Debug for AckResult {
 }
 
 impl AckResult {
-    /// Creates one for each partition. `callback` is called with all their results and those in `known`.
-    pub fn of_each(ids: &[TopicIdPartition], known: PartitionErrors, callback: AckCallback) -> Vec<AckResult> {
+    /// Creates one for each partition. `callback` is called with all their results and those in `errors`.
+    pub fn for_partitions(ids: &[TopicIdPartition], errors: PartitionErrors, callback: AckCallback) -> Vec<AckResult> {
         let state = Arc::new(Mutex::new(AckState {
-            missing: ids.len(),
-            results: known,
+            outstanding: ids.len(),
+            results: errors,
             callback: Some(callback),
         }));
         let result = ids.iter().map(|id| AckResult {
@@ -46,15 +46,15 @@ impl AckResult {
     }
 
     pub fn complete(self, error: ErrorCode, now: Now, out: &mut Outbox) {
-        let mut open = self.state.lock().expect("no panic while held");
-        open.results.push((self.id, error));
-        open.missing -= 1;
-        if open.missing > 0 {
+        let mut state = self.state.lock().expect("no panic while held");
+        state.results.push((self.id, error));
+        state.outstanding -= 1;
+        if state.outstanding > 0 {
             return;
         }
-        let results = std::mem::take(&mut open.results);
-        let callback = open.callback.take();
-        drop(open);
+        let results = std::mem::take(&mut state.results);
+        let callback = state.callback.take();
+        drop(state);
         if let Some(callback) = callback {
             callback(results, now, out);
         }

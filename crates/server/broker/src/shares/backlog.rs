@@ -14,7 +14,7 @@ use milena_share::{Backlog, SharePartition, RecordCount};
 
 use super::Shares;
 use super::batches::time_at;
-use super::leader::{deliveries_of, readable_to, remote_start_lookup};
+use super::leader::{load_deliveries, readable_to, remote_start_lookup};
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -28,8 +28,8 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 /// A [`RecordCount`] and the timestamp of its first record, if that record is still in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DatedCount {
-    pub tally: RecordCount,
-    pub first_made: Option<Timestamp>,
+    pub count: RecordCount,
+    pub first_timestamp: Option<Timestamp>,
 }
 
 /// Ready, locked, delayed and dead records.
@@ -57,27 +57,27 @@ impl Shares {
             Ok(leadership) => leadership,
             Err(code) => return callback(Err(code), out),
         };
-        let of = SharePartition::new(group, id.topic_id, id.partition);
-        let leader = self.registry.leaders().get(&of).cloned();
-        let known = leader.and_then(|leader| {
+        let share_partition = SharePartition::new(group, id.topic_id, id.partition);
+        let leader = self.registry.leaders().get(&share_partition).cloned();
+        let loaded = leader.and_then(|leader| {
             leader.with(|deliveries, rules| {
                 deliveries.expire(&rules.deliveries, now);
                 deliveries.backlog(readable_to(&hosted, rules).0, now)
             })
         });
-        if let Some(backlog) = known {
-            return callback(Ok(dated(&hosted, backlog)), out);
+        if let Some(backlog) = loaded {
+            return callback(Ok(with_timestamps(&hosted, backlog)), out);
         }
         let data = ReadState {
-            partition: of.partition,
+            partition: share_partition.partition,
             leader_epoch: epoch.0,
         };
-        let until = now.mono + COORDINATOR_TIMEOUT;
-        let (shares, place) = (self.clone(), of.clone());
+        let deadline = now.mono + COORDINATOR_TIMEOUT;
+        let (shares, key) = (self.clone(), share_partition.clone());
         let callback = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
             Ok(read) => out.actions.push(Action::Deferred(Box::new(StoredState {
                 shares,
-                of: place,
+                share_partition: key,
                 hosted,
                 epoch,
                 read,
@@ -85,15 +85,15 @@ impl Shares {
             }))),
             Err(code) => callback(Err(code), out),
         };
-        request_state::<ReadShareGroupStateRequest>(of, data, until, callback, out);
+        request_state::<ReadShareGroupStateRequest>(share_partition, data, deadline, callback, out);
     }
 }
 
-fn dated(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
-    let tallies = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
-    tallies.map(|tally| DatedCount {
-        tally,
-        first_made: tally
+fn with_timestamps(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
+    let counts = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
+    counts.map(|count| DatedCount {
+        count,
+        first_timestamp: count
             .first
             .and_then(|offset| time_at(&hosted.partition, offset)),
     })
@@ -102,7 +102,7 @@ fn dated(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
 /// The stored state of a share partition from which no member is fetching.
 struct StoredState {
     shares: Arc<Shares>,
-    of: SharePartition,
+    share_partition: SharePartition,
     hosted: Arc<Hosted>,
     epoch: Epoch,
     read: StateRead,
@@ -111,7 +111,7 @@ struct StoredState {
 
 impl fmt::Debug for StoredState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the state of {}", self.of)
+        write!(f, "the state of {}", self.share_partition)
     }
 }
 
@@ -120,8 +120,8 @@ impl Deferred for StoredState {
         Some(self.hosted.dir())
     }
 
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let rules = self.shares.rules(&self.of.group);
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
+        let rules = self.shares.rules(&self.share_partition.group);
         match remote_start_lookup(&self.read, (&self.hosted, self.epoch), &rules, now) {
             Some(search) => {
                 let remote = self.shares.registry.remote.clone();
@@ -138,13 +138,13 @@ impl Deferred for StoredState {
 
 impl StoredState {
     fn count(self, found: Option<LookupOutcome>, now: Now, out: &mut Outbox) {
-        let rules = self.shares.rules(&self.of.group);
+        let rules = self.shares.rules(&self.share_partition.group);
         let partitions = &self.shares.waiting.partitions;
         let at = (&*self.hosted, self.epoch);
-        let outcome = deliveries_of(&self.read, found, at, partitions, &rules, now, out);
+        let outcome = load_deliveries(&self.read, found, at, partitions, &rules, now, out);
         let outcome = outcome.map(|deliveries| {
             let to = readable_to(&self.hosted, &rules).0;
-            dated(&self.hosted, deliveries.backlog(to, now))
+            with_timestamps(&self.hosted, deliveries.backlog(to, now))
         });
         (self.callback)(outcome, out);
     }

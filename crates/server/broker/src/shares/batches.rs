@@ -26,13 +26,13 @@ pub(super) struct ScannedBatches {
 
 impl ScannedBatches {
     /// The part of the slice that contains these batches.
-    pub fn cut(&self, slice: &FileSlice, (first, last): (usize, usize)) -> FileSlice {
-        let begins = self.positions[first];
+    pub fn subslice(&self, slice: &FileSlice, (first, last): (usize, usize)) -> FileSlice {
+        let start = self.positions[first];
         let end = self.positions[last] + self.batches[last].bytes;
-        let mut cut = slice.clone();
-        cut.position += u64::from(begins);
-        cut.length = end - begins;
-        cut
+        let mut part = slice.clone();
+        part.position += u64::from(start);
+        part.length = end - start;
+        part
     }
 }
 
@@ -45,25 +45,25 @@ pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result
     let Some(slice) = &read.slice else {
         return Ok(scanned);
     };
-    let mut aborted = Aborted::of(read);
-    let (mut window, mut begins, mut at) = (Vec::new(), 0, 0);
+    let mut aborted = Aborted::new(read);
+    let (mut window, mut window_start, mut position) = (Vec::new(), 0, 0);
     let mut records = 0;
-    while records < records_max && at + HEADER_BYTES as u32 <= slice.length {
-        let inside = (at - begins) as usize;
-        if inside + HEADER_BYTES > window.len() {
-            let length = WINDOW_BYTES.min((slice.length - at) as usize);
+    while records < records_max && position + HEADER_BYTES as u32 <= slice.length {
+        let window_offset = (position - window_start) as usize;
+        if window_offset + HEADER_BYTES > window.len() {
+            let length = WINDOW_BYTES.min((slice.length - position) as usize);
             window.resize(length, 0);
             slice
                 .file
-                .read_exact_at(&mut window, slice.position + u64::from(at))?;
-            begins = at;
+                .read_exact_at(&mut window, slice.position + u64::from(position))?;
+            window_start = position;
             continue;
         }
-        let header = BatchHeader::parse(&window[inside..]).expect("a whole header");
+        let header = BatchHeader::parse(&window[window_offset..]).expect("a whole header");
         let Some(bytes) = header.size().and_then(|size| u32::try_from(size).ok()) else {
             return Err(io::ErrorKind::InvalidData.into());
         };
-        if u64::from(at) + u64::from(bytes) > u64::from(slice.length) {
+        if u64::from(position) + u64::from(bytes) > u64::from(slice.length) {
             break; // the last batch may be cut
         }
         let batch = LogBatch {
@@ -76,8 +76,8 @@ pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result
             records += batch.last - batch.first.max(from) + 1;
         }
         scanned.batches.push(batch);
-        scanned.positions.push(at);
-        at += bytes;
+        scanned.positions.push(position);
+        position += bytes;
     }
     Ok(scanned)
 }
@@ -104,11 +104,11 @@ pub(super) fn not_before(slice: &FileSlice, scanned: &ScannedBatches, from: i64)
     let Some(last) = scanned.batches.len().checked_sub(1) else {
         return Vec::new();
     };
-    let Ok(bytes) = scanned.cut(slice, (0, last)).read() else {
+    let Ok(bytes) = scanned.subslice(slice, (0, last)).read() else {
         return Vec::new(); // the client gets the error when it reads the records
     };
     let visible = batches(bytes.into()).zip(&scanned.batches);
-    let visible = visible.filter(|(_, known)| !known.is_hidden);
+    let visible = visible.filter(|(_, batch)| !batch.is_hidden);
     let mut delays = Vec::new();
     for batch in visible.map_while(|(batch, _)| batch.ok()) {
         let mut scan = batch.scan(Limits::default());
@@ -129,16 +129,16 @@ pub(super) fn not_before(slice: &FileSlice, scanned: &ScannedBatches, from: i64)
 
 /// The aborted transactions that have not begun yet, and the producers of those that are open.
 struct Aborted {
-    coming: Vec<(i64, Offset)>,
+    pending: Vec<(i64, Offset)>,
     producers: BTreeSet<i64>,
 }
 
 impl Aborted {
-    fn of(read: &ReadResult) -> Aborted {
-        let mut coming = read.aborted.clone().unwrap_or_default();
-        coming.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
+    fn new(read: &ReadResult) -> Aborted {
+        let mut pending = read.aborted.clone().unwrap_or_default();
+        pending.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
         Aborted {
-            coming,
+            pending,
             producers: BTreeSet::new(),
         }
     }
@@ -146,7 +146,7 @@ impl Aborted {
     /// Whether a batch is a marker or belongs to an aborted transaction. Batches must be passed in order.
     fn hides(&mut self, header: &BatchHeader) -> bool {
         while let Some((producer, _)) = self
-            .coming
+            .pending
             .pop_if(|(_, first)| *first <= header.last_offset())
         {
             self.producers.insert(producer);

@@ -9,7 +9,7 @@ use milena_protocol::Str;
 use milena_replica::{Isolation, ReadFrom};
 use milena_share::{DeliveryRules, state_bytes_max};
 
-use crate::view::remembered::MetadataMemo;
+use crate::view::group_cache::MetadataMemo;
 use crate::view::{View, configs};
 
 /// The first level of `share.version` that supports dead letters (KIP-1191).
@@ -18,21 +18,21 @@ const DEAD_LETTERS_FROM: i16 = 2;
 /// A cache of the rules of recently used groups.
 pub(crate) struct GroupRulesCache {
     view: Arc<View>,
-    known: MetadataMemo<Arc<GroupRules>>,
+    cache: MetadataMemo<Arc<GroupRules>>,
 }
 
 impl GroupRulesCache {
     pub fn new(view: Arc<View>) -> GroupRulesCache {
         GroupRulesCache {
             view,
-            known: MetadataMemo::default(),
+            cache: MetadataMemo::default(),
         }
     }
 
     /// The current rules of a group.
-    pub fn of(&self, group: &Str) -> Arc<GroupRules> {
-        let work_out = || Arc::new(GroupRules::of(&self.view, group));
-        self.known.of(&self.view, group, work_out)
+    pub fn get(&self, group: &Str) -> Arc<GroupRules> {
+        let resolve = || Arc::new(GroupRules::resolve(&self.view, group));
+        self.cache.get_or_compute(&self.view, group, resolve)
     }
 }
 
@@ -45,16 +45,16 @@ pub(crate) struct GroupRules {
     /// `errors.deadletterqueue.topic.name`, or empty if it is not set.
     pub dead_letters: String,
     /// `errors.deadletterqueue.copy.record.enable`.
-    pub copies_dead: bool,
+    pub copies_records: bool,
 }
 
 impl GroupRules {
-    fn of(view: &View, group: &str) -> GroupRules {
+    fn resolve(view: &View, group: &str) -> GroupRules {
         let image = view.image();
-        let own = configs::own(&image, &ConfigResource::group(group));
+        let overrides = configs::overrides(&image, &ConfigResource::group(group));
         let layers = view.layers();
         let config = layers.current();
-        let settings = GroupSettings::resolve(config, &own);
+        let settings = GroupSettings::resolve(config, &overrides);
         // Stored values were checked when they were set.
         let settings = settings.or_else(|_| GroupSettings::resolve(config, &configs::Overrides::new()));
         let settings = settings.expect("the broker's own values are good");
@@ -63,7 +63,7 @@ impl GroupRules {
             _ => String::new(),
         };
         let is_on = |key| matches!(settings.value(key), Some(Value::Boolean(true)));
-        let knows_dead = image.features.level("share.version") >= DEAD_LETTERS_FROM;
+        let supports_dead_letters = image.features.level("share.version") >= DEAD_LETTERS_FROM;
         let dead_letters = text("errors.deadletterqueue.topic.name");
         let lock_ms = settings.number("share.record.lock.duration.ms");
         GroupRules {
@@ -71,8 +71,8 @@ impl GroupRules {
                 lock_duration: Duration::from_millis(lock_ms.max(0) as u64),
                 deliveries_max: settings.number("share.delivery.count.limit") as i16,
                 locks_max: settings.number("share.partition.max.record.locks"),
-                renews: is_on("share.renew.acknowledge.enable"),
-                has_dead_letters: knows_dead && !dead_letters.is_empty(),
+                allows_renew: is_on("share.renew.acknowledge.enable"),
+                has_dead_letters: supports_dead_letters && !dead_letters.is_empty(),
                 delays: view.release_delays(group),
                 state_bytes_max: state_bytes_max(view.share_state_bytes_max(), group) as i64,
             },
@@ -80,9 +80,9 @@ impl GroupRules {
                 "read_committed" => Isolation::ReadCommitted,
                 _ => Isolation::ReadUncommitted,
             },
-            reset: OffsetReset::of(&text("share.auto.offset.reset")),
+            reset: OffsetReset::parse(&text("share.auto.offset.reset")),
             dead_letters,
-            copies_dead: is_on("errors.deadletterqueue.copy.record.enable"),
+            copies_records: is_on("errors.deadletterqueue.copy.record.enable"),
         }
     }
 

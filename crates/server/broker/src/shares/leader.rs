@@ -63,7 +63,7 @@ struct Inner {
     /// When the queue reaches this length, fetches that are already complete are removed from it.
     purge_at: usize,
     /// The number of dead-letter writes in progress.
-    letters: usize,
+    dead_letter_writes: usize,
     /// Fires when the next lock or delay expires.
     timer: Option<(Instant, WaiterId)>,
     /// Fires on appends and role changes.
@@ -71,7 +71,7 @@ struct Inner {
     /// The group has no members on this broker, so the share partition ends once its state is stored.
     is_closing: bool,
     /// A member has arrived since `is_closing` was set, so the stored state is loaded again instead.
-    reloads: bool,
+    needs_reload: bool,
     /// No warning is logged before this time.
     quiet_until: Instant,
 }
@@ -101,7 +101,7 @@ impl Registry {
 
 /// A share partition that this broker leads.
 pub(crate) struct ShareLeader {
-    pub of: SharePartition,
+    pub share_partition: SharePartition,
     pub id: TopicIdPartition,
     pub epoch: Epoch,
     pub hosted: Arc<Hosted>,
@@ -130,7 +130,7 @@ struct LeaderTask {
 
 impl fmt::Debug for LeaderTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "an event for {}", self.leader.of)
+        write!(f, "an event for {}", self.leader.share_partition)
     }
 }
 
@@ -139,20 +139,20 @@ impl Deferred for LeaderTask {
         Some(self.leader.hosted.dir())
     }
 
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
         let leader = &self.leader;
         match self.event {
             Event::Loaded(read) => leader.locate(read, now, out),
-            Event::Located(read, found) => leader.loaded(Ok(read), Some(found), now, out),
-            Event::Written(number, error) => leader.written(number, error, now, out),
+            Event::Located(read, found) => leader.on_loaded(Ok(read), Some(found), now, out),
+            Event::Written(number, error) => leader.on_written(number, error, now, out),
             Event::DeadLetterWritten(letter) => {
-                leader.inner().letters -= 1;
+                leader.inner().dead_letter_writes -= 1;
                 leader.with(|deliveries, _| deliveries.dead_letter_written(&letter));
             }
             Event::Retry => {}
         }
-        leader.end_if_deposed(now, out);
-        leader.settle(now, out);
+        leader.close_if_not_leader(now, out);
+        leader.apply_changes(now, out);
         leader.serve(now, out);
     }
 }
@@ -161,7 +161,7 @@ impl Deferred for LeaderTask {
 struct Watch(Arc<ShareLeader>);
 
 impl Parked for Watch {
-    fn look_again(&self, _: &ParkedSlot<'_>, out: &mut Outbox) {
+    fn try_complete(&self, _: &ParkedSlot<'_>, out: &mut Outbox) {
         self.0.mark_changed();
         if self.0.waiting_fetches() > 0 || self.0.check_leadership().is_err() {
             self.0.post(Event::Retry, out);
@@ -172,8 +172,8 @@ impl Parked for Watch {
 struct Timer(Arc<ShareLeader>);
 
 impl Parked for Timer {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        if place.expired && place.leave() {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        if slot.expired && slot.unpark() {
             self.0.inner().timer = None;
             self.0.post(Event::Retry, out);
         }
@@ -182,8 +182,8 @@ impl Parked for Timer {
 
 impl ShareLeader {
     /// Starts to lead a share partition by reading its state from the share coordinator.
-    pub fn begin(
-        of: SharePartition,
+    pub fn start(
+        share_partition: SharePartition,
         epoch: Epoch,
         hosted: Arc<Hosted>,
         (waiting, registry): (Arc<Waiting>, Arc<Registry>),
@@ -191,8 +191,8 @@ impl ShareLeader {
         out: &mut Outbox,
     ) -> Arc<ShareLeader> {
         let leader = Arc::new(ShareLeader {
-            id: TopicIdPartition::new(of.topic_id, of.partition),
-            of,
+            id: TopicIdPartition::new(share_partition.topic_id, share_partition.partition),
+            share_partition,
             epoch,
             hosted,
             waiting: waiting.clone(),
@@ -203,18 +203,18 @@ impl ShareLeader {
                 pending_acks: Vec::new(),
                 queue: VecDeque::new(),
                 purge_at: PURGE_AT_MIN,
-                letters: 0,
+                dead_letter_writes: 0,
                 timer: None,
                 watch: None,
                 is_closing: false,
-                reloads: false,
+                needs_reload: false,
                 quiet_until: Instant::ZERO,
             }),
             changes: AtomicU64::new(0),
         });
         let watch = Arc::new(Watch(leader.clone()));
-        let causes = vec![WatchKey::Partition(leader.id)];
-        let watch = waiting.leave(watch, None, causes, Instant::NEVER, out);
+        let watch_keys = vec![WatchKey::Partition(leader.id)];
+        let watch = waiting.park_unchecked(watch, None, watch_keys, Instant::NEVER, out);
         leader.inner().watch = Some(watch);
         leader.read_state(now, out);
         leader
@@ -222,13 +222,13 @@ impl ShareLeader {
 
     fn read_state(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let data = ReadState {
-            partition: self.of.partition,
+            partition: self.share_partition.partition,
             leader_epoch: self.epoch.0,
         };
         let this = self.clone();
         let callback = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
-        let until = now.mono + COORDINATOR_TIMEOUT;
-        request_state::<ReadShareGroupStateRequest>(self.of.clone(), data, until, callback, out);
+        let deadline = now.mono + COORDINATOR_TIMEOUT;
+        request_state::<ReadShareGroupStateRequest>(self.share_partition.clone(), data, deadline, callback, out);
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -274,7 +274,7 @@ impl ShareLeader {
     }
 
     /// Schedules a retry of the waiting fetches.
-    pub fn look_again(self: &Arc<Self>, out: &mut Outbox) {
+    pub fn schedule_retry(self: &Arc<Self>, out: &mut Outbox) {
         self.post(Event::Retry, out);
     }
 
@@ -284,7 +284,7 @@ impl ShareLeader {
 
     /// The group's current rules.
     pub fn rules(&self) -> Arc<GroupRules> {
-        self.registry.rules.of(&self.of.group)
+        self.registry.rules.get(&self.share_partition.group)
     }
 
     /// Runs `work` on the delivery state. Returns `None` while the state is loading and after the share partition has
@@ -304,7 +304,7 @@ impl ShareLeader {
         match &inner.phase {
             Phase::Closed(_) => false,
             Phase::Active(deliveries) if inner.is_closing && !deliveries.is_saved() => {
-                inner.reloads = true;
+                inner.needs_reload = true;
                 true
             }
             Phase::Loading | Phase::Active(_) => !inner.is_closing,
@@ -312,7 +312,7 @@ impl ShareLeader {
     }
 
     /// The error for requests after the share partition has ended.
-    pub fn refusal(&self) -> Option<ErrorCode> {
+    pub fn closed_error(&self) -> Option<ErrorCode> {
         match &self.inner().phase {
             Phase::Closed(code) => Some(*code),
             _ => None,
@@ -324,7 +324,7 @@ impl ShareLeader {
         &self,
         result: AckResult,
         member: &Str,
-        all: &[Acknowledgement<'_>],
+        acks: &[Acknowledgement<'_>],
         now: Now,
         out: &mut Outbox,
     ) {
@@ -332,12 +332,12 @@ impl ShareLeader {
         let counts = &self.waiting.partitions.view.counts;
         let mut inner = self.inner();
         let outcome = match &mut inner.phase {
-            Phase::Active(deliveries) => deliveries.acknowledge(member, all, &rules.deliveries, now),
+            Phase::Active(deliveries) => deliveries.acknowledge(member, acks, &rules.deliveries, now),
             Phase::Loading => Err(ErrorCode::InvalidRecordState),
             Phase::Closed(code) => Err(*code),
         };
         if outcome.is_ok() {
-            counts.shares.acknowledged(all);
+            counts.shares.record(acks);
         }
         match outcome {
             Ok(Some(write)) => inner.pending_acks.push((write, result)),
@@ -365,11 +365,11 @@ impl ShareLeader {
                 };
                 self.remote().look_up(search, callback, out);
             }
-            (read, _) => self.loaded(read, None, now, out),
+            (read, _) => self.on_loaded(read, None, now, out),
         }
     }
 
-    fn loaded(
+    fn on_loaded(
         self: &Arc<Self>,
         read: Result<StateRead, ErrorCode>,
         found: Option<LookupOutcome>,
@@ -378,14 +378,14 @@ impl ShareLeader {
     ) {
         let rules = self.rules();
         let partitions = &self.waiting.partitions;
-        let begins = read.and_then(|read| {
-            let at = (&*self.hosted, self.epoch);
-            let deliveries = deliveries_of(&read, found, at, partitions, &rules, now, out)?;
+        let initial = read.and_then(|read| {
+            let log = (&*self.hosted, self.epoch);
+            let deliveries = load_deliveries(&read, found, log, partitions, &rules, now, out)?;
             Ok((deliveries, read))
         });
-        let (mut deliveries, read) = match begins {
-            Ok(begins) => begins,
-            Err(code) => return self.end(client_error(code), now, out),
+        let (mut deliveries, read) = match initial {
+            Ok(initial) => initial,
+            Err(code) => return self.close(client_error(code), now, out),
         };
         if read.start_offset < 0 {
             deliveries.write_start(now);
@@ -399,54 +399,54 @@ impl ShareLeader {
         self.mark_changed();
     }
 
-    fn written(&self, number: u64, error: ErrorCode, now: Now, out: &mut Outbox) {
+    fn on_written(&self, number: u64, error: ErrorCode, now: Now, out: &mut Outbox) {
         let (cause, error) = (error, client_error(error));
         let rules = self.rules();
         let mut inner = self.inner();
         if error == ErrorCode::UnknownServerError && inner.may_warn(now) {
             warn!(
-                group = %self.of.group, partition = %self.hosted.partition.name,
+                group = %self.share_partition.group, partition = %self.hosted.partition.name,
                 "Acknowledgements fail because the share coordinator cannot store them: {}.", cause.name()
             );
         }
         if let Phase::Active(deliveries) = &mut inner.phase {
             let is_stored = error == ErrorCode::None;
-            deliveries.written(number, is_stored, &rules.deliveries, now);
+            deliveries.on_write_complete(number, is_stored, &rules.deliveries, now);
         }
         let result = inner
             .pending_acks
             .extract_if(.., |(write, _)| *write == number);
         let results: Vec<AckResult> = result.map(|(_, result)| result).collect();
         // New members do not wait for changes that the coordinator may never accept.
-        let blocks_reload = inner.reloads && error == ErrorCode::UnknownServerError;
+        let blocks_reload = inner.needs_reload && error == ErrorCode::UnknownServerError;
         drop(inner);
         for result in results {
             result.complete(error, now, out);
         }
-        if is_lost(error) {
-            self.end(error, now, out);
+        if is_fatal(error) {
+            self.close(error, now, out);
         } else if blocks_reload {
-            self.end(ErrorCode::NotLeaderOrFollower, now, out);
+            self.close(ErrorCode::NotLeaderOrFollower, now, out);
         }
     }
 
     /// Stops leading the share partition, and fails the pending acknowledgements with `code`.
-    pub fn end(&self, code: ErrorCode, now: Now, out: &mut Outbox) {
+    pub fn close(&self, code: ErrorCode, now: Now, out: &mut Outbox) {
         let mut inner = self.inner();
         inner.phase = Phase::Closed(code);
         let results = std::mem::take(&mut inner.pending_acks);
         let parked = [inner.watch.take(), inner.timer.take().map(|(_, id)| id)];
         drop(inner);
         for id in parked.into_iter().flatten() {
-            self.waiting.take(id);
+            self.waiting.unpark(id);
         }
         for (_, result) in results {
             result.complete(code, now, out);
         }
         let mut leaders = self.registry.leaders();
-        let is_this = |known: &Arc<ShareLeader>| std::ptr::eq(&**known, self);
-        if leaders.get(&self.of).is_some_and(is_this) {
-            leaders.remove(&self.of);
+        let is_this = |registered: &Arc<ShareLeader>| std::ptr::eq(&**registered, self);
+        if leaders.get(&self.share_partition).is_some_and(is_this) {
+            leaders.remove(&self.share_partition);
         }
         drop(leaders);
         self.mark_changed();
@@ -454,12 +454,12 @@ impl ShareLeader {
 
     /// Ends the share partition if its topic was deleted or another broker leads it. Otherwise a member that holds
     /// records and does not fetch would keep the log's files open. Pending acknowledgements get their result first.
-    fn end_if_deposed(&self, now: Now, out: &mut Outbox) {
+    fn close_if_not_leader(&self, now: Now, out: &mut Outbox) {
         if let Err(code) = self.check_leadership()
-            && self.refusal().is_none()
+            && self.closed_error().is_none()
             && self.inner().pending_acks.is_empty()
         {
-            self.end(code, now, out);
+            self.close(code, now, out);
         }
     }
 
@@ -471,7 +471,7 @@ impl ShareLeader {
         let start_offset = deliveries.start();
         if deliveries.is_paused(&rules.deliveries) && deliveries.is_saved() && inner.may_warn(now) {
             warn!(
-                group = %self.of.group, partition = %self.hosted.partition.name, start_offset,
+                group = %self.share_partition.group, partition = %self.hosted.partition.name, start_offset,
                 "Delivery of new records is paused because the share partition has too many delayed records: its \
                  snapshot would exceed max.message.bytes of __share_group_state, or its state would exceed the \
                  memory limit. Delivery resumes as delayed records finish. See docs/queues.md."
@@ -480,15 +480,15 @@ impl ShareLeader {
     }
 
     /// Ends the share partition once its state is stored, because no member is fetching any more.
-    pub fn end_when_saved(self: &Arc<Self>, now: Now, out: &mut Outbox) {
+    pub fn close_when_saved(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let mut inner = self.inner();
-        (inner.is_closing, inner.reloads) = (true, false);
+        (inner.is_closing, inner.needs_reload) = (true, false);
         drop(inner);
-        self.settle(now, out);
+        self.apply_changes(now, out);
     }
 
     /// Starts what a change requires: the next state write, dead-letter writes, and the timer.
-    pub fn settle(self: &Arc<Self>, now: Now, out: &mut Outbox) {
+    pub fn apply_changes(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let rules = self.rules();
         let mut inner = self.inner();
         let state_epoch = inner.state_epoch;
@@ -503,27 +503,27 @@ impl ShareLeader {
         }
         let is_saved = deliveries.is_saved();
         let due = deliveries.deadline();
-        if inner.reloads && is_saved {
+        if inner.needs_reload && is_saved {
             // The group's offsets may have been reset while it had no members. The load finds `letters` again.
-            (inner.phase, inner.is_closing, inner.reloads) = (Phase::Loading, false, false);
+            (inner.phase, inner.is_closing, inner.needs_reload) = (Phase::Loading, false, false);
             drop(inner);
             return self.read_state(now, out);
         }
-        inner.letters += letters.len();
+        inner.dead_letter_writes += letters.len();
         self.warn_if_paused(&mut inner, &rules, now);
-        if inner.is_closing && is_saved && inner.letters == 0 {
+        if inner.is_closing && is_saved && inner.dead_letter_writes == 0 {
             drop(inner);
-            return self.end(ErrorCode::NotLeaderOrFollower, now, out);
+            return self.close(ErrorCode::NotLeaderOrFollower, now, out);
         }
-        let earlier = inner.timer.take_if(|(at, _)| due < *at);
+        let earlier = inner.timer.take_if(|(expires_at, _)| due < *expires_at);
         if inner.timer.is_none() && due < Instant::NEVER {
             let timer = Arc::new(Timer(self.clone()));
-            let id = self.waiting.leave(timer, None, Vec::new(), due, out);
+            let id = self.waiting.park_unchecked(timer, None, Vec::new(), due, out);
             inner.timer = Some((due, id));
         }
         drop(inner);
         if let Some((_, id)) = earlier {
-            self.waiting.take(id);
+            self.waiting.unpark(id);
         }
         if let Some(write) = write {
             self.write(write, state_epoch, now, out);
@@ -535,7 +535,7 @@ impl ShareLeader {
 
     fn write(self: &Arc<Self>, write: StateWrite, state_epoch: i32, now: Now, out: &mut Outbox) {
         let data = WriteState {
-            partition: self.of.partition,
+            partition: self.share_partition.partition,
             state_epoch,
             leader_epoch: self.epoch.0,
             start_offset: write.start_offset,
@@ -549,8 +549,8 @@ impl ShareLeader {
             let error = outcome.err().unwrap_or(ErrorCode::None);
             leader.post(Event::Written(write.number, error), out);
         };
-        let until = now.mono + COORDINATOR_TIMEOUT;
-        request_state::<WriteShareGroupStateRequest>(self.of.clone(), data, until, callback, out);
+        let deadline = now.mono + COORDINATOR_TIMEOUT;
+        request_state::<WriteShareGroupStateRequest>(self.share_partition.clone(), data, deadline, callback, out);
     }
 
     /// Reports that the dead letters were written, or can never be written.
@@ -600,22 +600,22 @@ pub(super) fn remote_start_lookup(
     rules: &GroupRules,
     now: Now,
 ) -> Option<RemoteLookup> {
-    let search = RemoteLookup::of(hosted, start_lookup(rules.reset, now), START_LOOKUP_REQUESTER, epoch.0);
+    let search = RemoteLookup::if_needed(hosted, start_lookup(rules.reset, now), START_LOOKUP_REQUESTER, epoch.0);
     search.filter(|_| read.start_offset == -1)
 }
 
 /// Builds the delivery state from the share coordinator's response. `found` is the result of [`remote_start_lookup`].
-pub(super) fn deliveries_of(
+pub(super) fn load_deliveries(
     read: &StateRead,
     found: Option<LookupOutcome>,
-    at: (&Hosted, Epoch),
+    log: (&Hosted, Epoch),
     partitions: &Partitions,
     rules: &GroupRules,
     now: Now,
     out: &mut Outbox,
 ) -> Result<Deliveries, ErrorCode> {
     let start = match read.start_offset {
-        -1 => match first_offset(at, rules.reset, found, now) {
+        -1 => match first_offset(log, rules.reset, found, now) {
             Ok(first) => first,
             Err(ReadFailure::Code(code)) => return Err(code),
             Err(ReadFailure::Fault(fault)) => {
@@ -625,7 +625,7 @@ pub(super) fn deliveries_of(
         },
         start => start,
     };
-    let batches = Batches::of(read.state_batches.iter().map(Into::into), start);
+    let batches = Batches::new(read.state_batches.iter().map(Into::into), start);
     let dead = RecordCount::from_wire(read.dead_records, read.first_dead);
     let rules = &rules.deliveries;
     Ok(Deliveries::load(start, &batches, dead, rules, now))
@@ -638,9 +638,9 @@ fn first_offset(
     found: Option<LookupOutcome>,
     now: Now,
 ) -> Result<i64, ReadFailure> {
-    let look = |lookup| hosted.partition.look_up(lookup, START_LOOKUP_REQUESTER, epoch.0);
-    let found = match found.unwrap_or_else(|| look(start_lookup(reset, now)))? {
-        None => look(Lookup::Latest)?,
+    let look_up = |lookup| hosted.partition.look_up(lookup, START_LOOKUP_REQUESTER, epoch.0);
+    let found = match found.unwrap_or_else(|| look_up(start_lookup(reset, now)))? {
+        None => look_up(Lookup::Latest)?,
         found => found,
     };
     Ok(found.map_or(0, |found| found.offset.0))
@@ -679,7 +679,7 @@ fn client_error(code: ErrorCode) -> ErrorCode {
 }
 
 /// Whether nothing more can be written for this share partition.
-fn is_lost(code: ErrorCode) -> bool {
+fn is_fatal(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotLeaderOrFollower

@@ -38,7 +38,7 @@ pub struct Shares {
 /// A member's acknowledgements for one partition.
 pub(crate) struct PartitionAcks<'a> {
     pub id: TopicIdPartition,
-    pub all: Vec<Acknowledgement<'a>>,
+    pub acks: Vec<Acknowledgement<'a>>,
 }
 
 impl Shares {
@@ -57,11 +57,11 @@ impl Shares {
     }
 
     pub(crate) fn rules(&self, group: &Str) -> Arc<GroupRules> {
-        self.registry.rules.of(group)
+        self.registry.rules.get(group)
     }
 
     /// Returns the share partition if this broker leads its partition. The first request in a leader epoch loads it.
-    fn leader(
+    fn get_or_load_leader(
         &self,
         group: &Str,
         id: TopicIdPartition,
@@ -70,20 +70,20 @@ impl Shares {
     ) -> Result<Arc<ShareLeader>, ErrorCode> {
         let hosted = self.waiting.partitions.find(id)?;
         let epoch = hosted.partition.leader_view()?.leader_epoch;
-        let of = SharePartition::new(group, id.topic_id, id.partition);
+        let share_partition = SharePartition::new(group, id.topic_id, id.partition);
         let mut leaders = self.registry.leaders();
-        let known = leaders.get(&of);
-        if let Some(known) = known.filter(|l| l.epoch == epoch && l.admit_fetch()) {
-            return Ok(known.clone());
+        let existing = leaders.get(&share_partition);
+        if let Some(existing) = existing.filter(|l| l.epoch == epoch && l.admit_fetch()) {
+            return Ok(existing.clone());
         }
-        let at = (self.waiting.clone(), self.registry.clone());
-        let begun = ShareLeader::begin(of.clone(), epoch, hosted, at, now, out);
-        let before = leaders.insert(of, begun.clone());
+        let context = (self.waiting.clone(), self.registry.clone());
+        let created = ShareLeader::start(share_partition.clone(), epoch, hosted, context, now, out);
+        let replaced = leaders.insert(share_partition, created.clone());
         drop(leaders);
-        if let Some(before) = before {
-            before.end(ErrorCode::NotLeaderOrFollower, now, out);
+        if let Some(replaced) = replaced {
+            replaced.close(ErrorCode::NotLeaderOrFollower, now, out);
         }
-        Ok(begun)
+        Ok(created)
     }
 
     /// Acquires records for a member, waiting for some if necessary.
@@ -96,15 +96,15 @@ impl Shares {
         now: Now,
         out: &mut Outbox,
     ) {
-        let (mut leaders, mut refused) = (Vec::new(), Vec::new());
+        let (mut leaders, mut errors) = (Vec::new(), Vec::new());
         for id in ids {
-            match self.leader(group, *id, now, out) {
+            match self.get_or_load_leader(group, *id, now, out) {
                 Ok(leader) => leaders.push(leader),
-                Err(code) => refused.push((*id, code)),
+                Err(code) => errors.push((*id, code)),
             }
         }
-        let fetch = WaitingFetch::new(parameters, leaders, refused, callback, self.waiting.clone());
-        fetch.go(now, out);
+        let fetch = WaitingFetch::new(parameters, leaders, errors, callback, self.waiting.clone());
+        fetch.run(now, out);
     }
 
     /// Applies a member's acknowledgements, and calls `callback` once all of them are stored or have failed.
@@ -112,7 +112,7 @@ impl Shares {
         &self,
         member: &Member,
         acks: Vec<PartitionAcks<'_>>,
-        mut known: PartitionErrors,
+        mut errors: PartitionErrors,
         callback: AckCallback,
         now: Now,
         out: &mut Outbox,
@@ -121,19 +121,19 @@ impl Shares {
         for partition in acks {
             match self.loaded_leader(&member.group, partition.id) {
                 Ok(leader) => found.push((leader, partition)),
-                Err(code) => known.push((partition.id, code)),
+                Err(code) => errors.push((partition.id, code)),
             }
         }
         if found.is_empty() {
-            return callback(known, now, out);
+            return callback(errors, now, out);
         }
         let ids: Vec<_> = found.iter().map(|(_, partition)| partition.id).collect();
-        let results = AckResult::of_each(&ids, known, callback);
+        let results = AckResult::for_partitions(&ids, errors, callback);
         for ((leader, partition), result) in found.iter().zip(results) {
-            leader.acknowledge(result, &member.id, &partition.all, now, out);
+            leader.acknowledge(result, &member.id, &partition.acks, now, out);
         }
         for (leader, _) in &found {
-            leader.settle(now, out);
+            leader.apply_changes(now, out);
             leader.serve(now, out);
         }
     }
@@ -141,8 +141,8 @@ impl Shares {
     fn loaded_leader(&self, group: &Str, id: TopicIdPartition) -> Result<Arc<ShareLeader>, ErrorCode> {
         let hosted = self.waiting.partitions.find(id)?;
         hosted.partition.leader_view()?;
-        let of = SharePartition::new(group, id.topic_id, id.partition);
-        let leader = self.registry.leaders().get(&of).cloned();
+        let share_partition = SharePartition::new(group, id.topic_id, id.partition);
+        let leader = self.registry.leaders().get(&share_partition).cloned();
         leader.ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 
@@ -152,15 +152,15 @@ impl Shares {
         let Some(has_others) = self.sessions.end(member) else {
             return;
         };
-        for leader in self.of_group(&member.group) {
+        for leader in self.group_leaders(&member.group) {
             leader.with(|deliveries, rules| {
                 deliveries.release_all_of(&member.id, &rules.deliveries, now);
             });
-            leader.settle(now, out);
+            leader.apply_changes(now, out);
             if has_others {
                 leader.serve(now, out);
             } else {
-                leader.end_when_saved(now, out);
+                leader.close_when_saved(now, out);
             }
         }
     }
@@ -175,29 +175,29 @@ impl Shares {
         now: Now,
         out: &mut Outbox,
     ) {
-        if found.got.is_empty() || self.sessions.is_there(member, connection) {
+        if found.slices.is_empty() || self.sessions.is_connected(member, connection) {
             return;
         }
         reached("a member hung up while records were found for it");
-        for got in &found.got {
-            let Ok(leader) = self.loaded_leader(&member.group, got.id) else {
+        for fetched in &found.slices {
+            let Ok(leader) = self.loaded_leader(&member.group, fetched.id) else {
                 continue;
             };
             leader.with(|deliveries, rules| {
-                for range in got.acquired.iter().map(|got| (got.first, got.last)) {
-                    deliveries.take_back(&member.id, range, &rules.deliveries, now);
+                for range in fetched.acquired.iter().map(|fetched| (fetched.first, fetched.last)) {
+                    deliveries.release_range(&member.id, range, &rules.deliveries, now);
                 }
             });
-            leader.settle(now, out);
+            leader.apply_changes(now, out);
             leader.serve(now, out);
         }
     }
 
-    fn of_group(&self, group: &Str) -> Vec<Arc<ShareLeader>> {
+    fn group_leaders(&self, group: &Str) -> Vec<Arc<ShareLeader>> {
         let first = SharePartition::new(group, milena_base::Uuid::ZERO, i32::MIN);
         let leaders = self.registry.leaders();
-        let its = leaders.range(first..);
-        its.take_while(|(of, _)| of.group == *group)
+        let entries = leaders.range(first..);
+        entries.take_while(|(share_partition, _)| share_partition.group == *group)
             .map(|(_, leader)| leader.clone())
             .collect()
     }
@@ -217,8 +217,8 @@ impl Deferred for CloseSessions {
         Some(0)
     }
 
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
-        for member in self.0.sessions.of_connection(self.1) {
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
+        for member in self.0.sessions.members_of(self.1) {
             self.0.leave(&member, now, out);
         }
     }
@@ -226,8 +226,8 @@ impl Deferred for CloseSessions {
 
 impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
-    pub fn hung_up(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
-        let is_used = !self.sessions.of_connection(connection).is_empty();
+    pub fn on_disconnect(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
+        let is_used = !self.sessions.members_of(connection).is_empty();
         is_used.then(|| Action::Deferred(Box::new(CloseSessions(self.clone(), connection))))
     }
 }

@@ -49,7 +49,7 @@ impl Table {
         Some(session)
     }
 
-    fn go_on(&mut self, member: &Member, epoch: i32) -> Result<&mut Session, ErrorCode> {
+    fn advance(&mut self, member: &Member, epoch: i32) -> Result<&mut Session, ErrorCode> {
         let session = self.sessions.get_mut(member);
         let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
         if session.epoch != epoch {
@@ -74,7 +74,7 @@ pub(crate) struct Sessions {
 pub(crate) struct Change<'a> {
     pub epoch: i32,
     pub add: &'a [TopicIdPartition],
-    pub forget: &'a [TopicIdPartition],
+    pub remove: &'a [TopicIdPartition],
     pub connection: ConnectionId,
 }
 
@@ -82,11 +82,11 @@ impl Change<'_> {
     /// The partitions of a session after this change. Fails if additions make them too many, since a client could
     /// otherwise accumulate invented partitions without limit.
     fn apply(&self, before: &[TopicIdPartition]) -> Result<Vec<TopicIdPartition>, ErrorCode> {
-        let forget: BTreeSet<_> = self.forget.iter().collect();
-        let kept = before.iter().filter(|id| !forget.contains(id));
-        let mut partitions: Vec<TopicIdPartition> = kept.copied().collect();
-        let mut known: BTreeSet<_> = partitions.iter().copied().collect();
-        for id in self.add.iter().filter(|id| known.insert(**id)) {
+        let remove: BTreeSet<_> = self.remove.iter().collect();
+        let retained = before.iter().filter(|id| !remove.contains(id));
+        let mut partitions: Vec<TopicIdPartition> = retained.copied().collect();
+        let mut seen: BTreeSet<_> = partitions.iter().copied().collect();
+        for id in self.add.iter().filter(|id| seen.insert(**id)) {
             if partitions.len() >= PARTITIONS_MAX {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
@@ -134,8 +134,8 @@ impl Sessions {
             }
             _ => {}
         }
-        let session = table.go_on(member, change.epoch)?;
-        if !change.add.is_empty() || !change.forget.is_empty() {
+        let session = table.advance(member, change.epoch)?;
+        if !change.add.is_empty() || !change.remove.is_empty() {
             session.partitions = change.apply(&session.partitions)?;
         }
         let before = std::mem::replace(&mut session.connection, change.connection);
@@ -146,8 +146,8 @@ impl Sessions {
         }
         if before != change.connection {
             table.by_connection.remove(&(before, member.clone()));
-            let its = (change.connection, member.clone());
-            table.by_connection.insert(its);
+            let entry = (change.connection, member.clone());
+            table.by_connection.insert(entry);
         }
         Ok(rotated)
     }
@@ -159,12 +159,12 @@ impl Sessions {
             FIRST_EPOCH => Err(ErrorCode::InvalidShareSessionEpoch),
             FINAL_EPOCH if table.sessions.contains_key(member) => Ok(()),
             FINAL_EPOCH => Err(ErrorCode::ShareSessionNotFound),
-            epoch => table.go_on(member, epoch).map(|_| ()),
+            epoch => table.advance(member, epoch).map(|_| ()),
         }
     }
 
     /// Whether the member still fetches over this connection. If not, a response would not reach it.
-    pub fn is_there(&self, member: &Member, connection: ConnectionId) -> bool {
+    pub fn is_connected(&self, member: &Member, connection: ConnectionId) -> bool {
         let table = self.table();
         let session = table.sessions.get(member);
         session.is_some_and(|session| session.connection == connection)
@@ -195,15 +195,15 @@ impl Sessions {
     }
 
     /// The members that fetch over a connection.
-    pub fn of_connection(&self, connection: ConnectionId) -> Vec<Member> {
+    pub fn members_of(&self, connection: ConnectionId) -> Vec<Member> {
         let table = self.table();
         let lower_bound = Member {
             group: Str::EMPTY,
             id: Str::EMPTY,
             principal: Str::EMPTY,
         };
-        let its = table.by_connection.range((connection, lower_bound)..);
-        its.take_while(|(of, _)| *of == connection)
+        let entries = table.by_connection.range((connection, lower_bound)..);
+        entries.take_while(|(id, _)| *id == connection)
             .map(|(_, member)| member.clone())
             .collect()
     }
@@ -229,7 +229,7 @@ mod tests {
         Change {
             epoch,
             add,
-            forget: &[],
+            remove: &[],
             connection: SECOND,
         }
     }
@@ -256,7 +256,7 @@ mod tests {
         let sessions = Sessions::new(2);
         let [zero, one] = [0, 1].map(|index| TopicIdPartition::new(Uuid::ONE, index));
         let [a, b, c] = ["a", "b", "c"].map(member);
-        let fetch = |of, epoch, add: &[_]| sessions.fetch(of, &change(epoch, add));
+        let fetch = |member, epoch, add: &[_]| sessions.fetch(member, &change(epoch, add));
         assert_eq!(fetch(&a, 1, &[]), Err(ErrorCode::ShareSessionNotFound));
         assert_eq!(fetch(&a, 0, &[zero]), Ok(vec![zero]));
         assert_eq!(fetch(&a, 1, &[one]), Ok(vec![one, zero]));
@@ -271,13 +271,13 @@ mod tests {
         assert_eq!(fetch(&b, 0, &[]), Ok(vec![]));
         let third = fetch(&c, 0, &[]);
         assert_eq!(third, Err(ErrorCode::ShareSessionLimitReached));
-        assert_eq!(sessions.of_connection(SECOND), [a.clone(), b.clone()]);
+        assert_eq!(sessions.members_of(SECOND), [a.clone(), b.clone()]);
         assert_eq!(fetch(&a, FINAL_EPOCH, &[]), Ok(vec![]));
         assert_eq!(
             (sessions.end(&a), sessions.end(&b)),
             (Some(true), Some(false))
         );
         assert_eq!(sessions.end(&b), None);
-        assert!(sessions.of_connection(SECOND).is_empty());
+        assert!(sessions.members_of(SECOND).is_empty());
     }
 }

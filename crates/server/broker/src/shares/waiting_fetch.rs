@@ -52,13 +52,13 @@ pub(crate) struct AcquiredSlice {
 /// The result of a fetch.
 #[derive(Default)]
 pub(crate) struct ShareFetchResult {
-    pub got: Vec<AcquiredSlice>,
-    pub refused: Vec<(TopicIdPartition, ErrorCode)>,
+    pub slices: Vec<AcquiredSlice>,
+    pub errors: Vec<(TopicIdPartition, ErrorCode)>,
 }
 
 impl ShareFetchResult {
     pub fn bytes(&self) -> usize {
-        self.got.iter().map(|got| got.slice.length as usize).sum()
+        self.slices.iter().map(|fetched| fetched.slice.length as usize).sum()
     }
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct WaitingFetch {
     parameters: ShareFetchParameters,
     /// The share partitions that this broker leads, in the order in which they are read.
     leaders: Vec<Arc<ShareLeader>>,
-    refused: Vec<(TopicIdPartition, ErrorCode)>,
+    errors: Vec<(TopicIdPartition, ErrorCode)>,
     callback: Mutex<Option<FetchCallback>>,
     waiting: Arc<Waiting>,
     parked: OnceLock<WaiterId>,
@@ -90,9 +90,9 @@ impl Deferred for Expired {
         self.0.leaders.first().map(|leader| leader.hosted.dir())
     }
 
-    fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
-        let found = self.0.acquire(now, out);
-        self.0.reply(found, now, out);
+    fn execute(self: Box<Self>, now: Now, out: &mut Outbox) {
+        let result = self.0.acquire(now, out);
+        self.0.reply(result, now, out);
     }
 }
 
@@ -100,8 +100,8 @@ impl Deferred for Expired {
 struct Deadline(Arc<WaitingFetch>);
 
 impl Parked for Deadline {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        if place.expired && place.leave() {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        if slot.expired && slot.unpark() {
             out.actions
                 .push(Action::Deferred(Box::new(Expired(self.0.clone()))));
         }
@@ -116,14 +116,14 @@ impl WaitingFetch {
     pub fn new(
         parameters: ShareFetchParameters,
         leaders: Vec<Arc<ShareLeader>>,
-        refused: Vec<(TopicIdPartition, ErrorCode)>,
+        errors: Vec<(TopicIdPartition, ErrorCode)>,
         callback: FetchCallback,
         waiting: Arc<Waiting>,
     ) -> Arc<WaitingFetch> {
         Arc::new(WaitingFetch {
             parameters,
             leaders,
-            refused,
+            errors,
             callback: Mutex::new(Some(callback)),
             waiting,
             parked: OnceLock::new(),
@@ -131,16 +131,16 @@ impl WaitingFetch {
     }
 
     /// Responds, or parks the fetch.
-    pub fn go(self: Arc<Self>, now: Now, out: &mut Outbox) {
+    pub fn run(self: Arc<Self>, now: Now, out: &mut Outbox) {
         let before = self.changes();
-        let found = if self.has_min_bytes(now) {
+        let result = if self.has_min_bytes(now) {
             self.acquire(now, out)
         } else {
-            self.refusals()
+            self.errors_only()
         };
-        let has_any = !found.got.is_empty() || !found.refused.is_empty();
+        let has_any = !result.slices.is_empty() || !result.errors.is_empty();
         if has_any || self.parameters.deadline <= now.mono || self.parameters.records_max <= 0 {
-            return self.reply(found, now, out);
+            return self.reply(result, now, out);
         }
         self.wait(&before, out);
     }
@@ -151,63 +151,63 @@ impl WaitingFetch {
 
     /// Parks the fetch. If a partition has changed since the last attempt, a retry is scheduled.
     fn wait(self: Arc<Self>, before: &[u64], out: &mut Outbox) {
-        let of = Some(self.parameters.connection);
+        let connection = Some(self.parameters.connection);
         let deadline = Arc::new(Deadline(self.clone()));
         let id = self
             .waiting
-            .leave(deadline, of, Vec::new(), self.parameters.deadline, out);
+            .park_unchecked(deadline, connection, Vec::new(), self.parameters.deadline, out);
         self.parked.set(id).expect("a fetch is parked once");
         for (leader, before) in self.leaders.iter().zip(before) {
             leader.enqueue(&self);
             if leader.changes() != *before {
-                leader.look_again(out);
+                leader.schedule_retry(out);
             }
         }
     }
 
     pub fn is_parked(&self) -> bool {
-        self.parked.get().is_some_and(|id| self.waiting.has(*id))
+        self.parked.get().is_some_and(|id| self.waiting.is_parked(*id))
     }
 
     /// Retries a parked fetch, unless it is already complete or its client has disconnected.
-    pub fn go_on(self: Arc<Self>, now: Now, out: &mut Outbox) {
+    pub fn retry(self: Arc<Self>, now: Now, out: &mut Outbox) {
         let Some(id) = self.parked.get() else {
             return;
         };
-        if !self.waiting.take(*id) {
+        if !self.waiting.unpark(*id) {
             return;
         }
         let callback = self.callback.lock().expect("no panic while held").take();
         let Some(callback) = callback else {
             return;
         };
-        let again = WaitingFetch::new(
+        let retry = WaitingFetch::new(
             ShareFetchParameters {
                 caller: self.parameters.caller.clone(),
                 member: self.parameters.member.clone(),
                 ..self.parameters
             },
             self.leaders.clone(),
-            self.refused.clone(),
+            self.errors.clone(),
             callback,
             self.waiting.clone(),
         );
-        again.go(now, out);
+        retry.run(now, out);
     }
 
-    fn reply(&self, found: ShareFetchResult, now: Now, out: &mut Outbox) {
+    fn reply(&self, result: ShareFetchResult, now: Now, out: &mut Outbox) {
         let callback = self.callback.lock().expect("no panic while held").take();
         if let Some(callback) = callback {
-            callback(found, now, out);
+            callback(result, now, out);
         }
     }
 
-    fn refusals(&self) -> ShareFetchResult {
-        let ended = self.leaders.iter();
-        let ended = ended.filter_map(|leader| Some((leader.id, leader.refusal()?)));
+    fn errors_only(&self) -> ShareFetchResult {
+        let closed = self.leaders.iter();
+        let closed = closed.filter_map(|leader| Some((leader.id, leader.closed_error()?)));
         ShareFetchResult {
-            got: Vec::new(),
-            refused: self.refused.iter().copied().chain(ended).collect(),
+            slices: Vec::new(),
+            errors: self.errors.iter().copied().chain(closed).collect(),
         }
     }
 
@@ -222,7 +222,7 @@ impl WaitingFetch {
                 return true; // the error is returned at once
             };
             let next = leader.with(|deliveries, rules| {
-                (deliveries.next(&rules.deliveries, now), rules.read_from())
+                (deliveries.next_fetch_offset(&rules.deliveries, now), rules.read_from())
             });
             let Some((Some(offset), from)) = next else {
                 continue;
@@ -242,20 +242,20 @@ impl WaitingFetch {
 
     fn permit<'a>(&'a self, leader: &'a ShareLeader) -> Result<ReadPermit<'a>, ErrorCode> {
         let topic = &leader.hosted.partition.name.topic;
-        ReadPermit::for_share_consumer(&self.parameters.caller, &leader.of.group, topic)
+        ReadPermit::for_share_consumer(&self.parameters.caller, &leader.share_partition.group, topic)
     }
 
     fn partition_read(
         &self,
         leader: &ShareLeader,
         offset: i64,
-        taken: usize,
+        bytes_read: usize,
         from: milena_replica::ReadFrom,
     ) -> PartitionRead {
         PartitionRead {
             offset: Offset(offset),
-            bytes_max: self.parameters.max_bytes.saturating_sub(taken) as u32,
-            at_least_one: taken == 0,
+            bytes_max: self.parameters.max_bytes.saturating_sub(bytes_read) as u32,
+            at_least_one: bytes_read == 0,
             current_leader_epoch: leader.epoch.0,
             last_fetched_epoch: -1,
             from,
@@ -287,25 +287,25 @@ impl WaitingFetch {
 
     /// Acquires the available records.
     fn acquire(&self, now: Now, out: &mut Outbox) -> ShareFetchResult {
-        let mut found = self.refusals();
+        let mut result = self.errors_only();
         let (mut records, mut bytes) = (0, 0);
         for leader in &self.leaders {
-            let left = self.parameters.records_max - records;
-            if left <= 0 || (bytes > 0 && bytes >= self.parameters.max_bytes) {
+            let remaining = self.parameters.records_max - records;
+            if remaining <= 0 || (bytes > 0 && bytes >= self.parameters.max_bytes) {
                 break;
             }
             let permit = match self.permit(leader) {
                 Ok(permit) => permit,
                 Err(code) => {
-                    found.refused.push((leader.id, code));
+                    result.errors.push((leader.id, code));
                     continue;
                 }
             };
-            match self.acquire_from(permit, leader, left, bytes, now, out) {
-                Ok(Some((got, number))) => {
-                    records += number;
-                    bytes += got.slice.length as usize;
-                    found.got.push(got);
+            match self.acquire_from(permit, leader, remaining, bytes, now, out) {
+                Ok(Some((fetched, count))) => {
+                    records += count;
+                    bytes += fetched.slice.length as usize;
+                    result.slices.push(fetched);
                 }
                 // A failed remote read is reported only at the deadline, so that the member does not retry in a busy loop.
                 Ok(None)
@@ -313,16 +313,16 @@ impl WaitingFetch {
                         && leader.hosted.partition.reader().is_tiered() =>
                 {
                     let failure = leader.remote().recent_failure(leader.id, now);
-                    found.refused.extend(failure.map(|code| (leader.id, code)));
+                    result.errors.extend(failure.map(|code| (leader.id, code)));
                 }
                 Ok(None) => {}
                 Err(code) => {
-                    leader.end(code, now, out);
-                    found.refused.push((leader.id, code));
+                    leader.close(code, now, out);
+                    result.errors.push((leader.id, code));
                 }
             }
         }
-        found
+        result
     }
 
     fn acquire_from(
@@ -330,7 +330,7 @@ impl WaitingFetch {
         permit: ReadPermit<'_>,
         leader: &Arc<ShareLeader>,
         records_max: i64,
-        taken: usize,
+        bytes_read: usize,
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<(AcquiredSlice, i64)>, ErrorCode> {
@@ -339,13 +339,13 @@ impl WaitingFetch {
             let log_start = leader.hosted.partition.reader().log_start().0;
             let rules = leader.rules();
             let next = leader.with(|deliveries, rules| {
-                deliveries.log_starts_at(log_start, now);
-                deliveries.next(&rules.deliveries, now)
+                deliveries.advance_log_start(log_start, now);
+                deliveries.next_fetch_offset(&rules.deliveries, now)
             });
             let Some(from) = next.flatten() else {
                 return Ok(None);
             };
-            let request = self.partition_read(leader, from, taken, rules.read_from());
+            let request = self.partition_read(leader, from, bytes_read, rules.read_from());
             let (read, remote) = match WaitingFetch::read(permit, leader, request, now, out) {
                 Ok(read) => read,
                 // The log has just been trimmed, or is shorter than it was under an earlier leader.
@@ -360,18 +360,18 @@ impl WaitingFetch {
                 return Ok(None);
             }
             if !leader.is_confirmed(now) {
-                leader.settle(now, out);
+                leader.apply_changes(now, out);
                 return Ok(None);
             }
-            let got = self.take(leader, (from, &read), &rules, (records_max, scan_max), now)?;
-            leader.settle(now, out);
-            if let (Some((got, _)), Some(key)) = (&got, remote) {
+            let fetched = self.acquire_batches(leader, (from, &read), &rules, (records_max, scan_max), now)?;
+            leader.apply_changes(now, out);
+            if let (Some((fetched, _)), Some(key)) = (&fetched, remote) {
                 leader
                     .remote()
-                    .sent(&leader.hosted, key, got.slice.length as usize, now);
+                    .record_sent(&leader.hosted, key, fetched.slice.length as usize, now);
             }
-            if got.is_some() {
-                return Ok(got);
+            if fetched.is_some() {
+                return Ok(fetched);
             }
             scan_max = (2 * scan_max).min(SCAN_RECORDS_MAX).max(records_max);
         }
@@ -379,7 +379,7 @@ impl WaitingFetch {
         Ok(None)
     }
 
-    fn take(
+    fn acquire_batches(
         &self,
         leader: &ShareLeader,
         (from, read): (i64, &ReadResult),
@@ -394,15 +394,15 @@ impl WaitingFetch {
             batch_size: self.parameters.batch_size,
             is_strict: self.parameters.is_strict,
         };
-        let longest = rules.deliveries.delays.not_before_max;
-        let held_back = match (&read.slice, longest.is_zero()) {
+        let delay_max = rules.deliveries.delays.not_before_max;
+        let delayed = match (&read.slice, delay_max.is_zero()) {
             (Some(slice), false) => not_before(slice, &scanned, from),
             _ => Vec::new(),
         };
         let acquisition = leader.with(|deliveries, _| {
-            for (offset, at) in held_back {
+            for (offset, at) in delayed {
                 let ms = at.saturating_sub(now.wall.0).max(0);
-                let wait = Duration::from_millis(ms as u64).min(longest);
+                let wait = Duration::from_millis(ms as u64).min(delay_max);
                 deliveries.delay(offset, wait, &rules.deliveries, now);
             }
             deliveries.acquire(&request, from, &scanned.batches, &rules.deliveries, now)
@@ -419,12 +419,12 @@ impl WaitingFetch {
         else {
             return Ok(None);
         };
-        let got = AcquiredSlice {
+        let fetched = AcquiredSlice {
             id: leader.id,
             acquired,
-            slice: scanned.cut(slice, batches),
+            slice: scanned.subslice(slice, batches),
         };
-        Ok(Some((got, records)))
+        Ok(Some((fetched, records)))
     }
 }
 
@@ -439,16 +439,16 @@ impl ShareLeader {
             let Some(fetch) = self.next_waiting() else {
                 return;
             };
-            fetch.go_on(now, out);
+            fetch.retry(now, out);
         }
     }
 
     fn can_serve(&self, now: Now) -> bool {
-        if self.check_leadership().is_err() || self.refusal().is_some() {
+        if self.check_leadership().is_err() || self.closed_error().is_some() {
             return true; // the fetches must get the error
         }
         let next = self.with(|deliveries, rules| {
-            let next = deliveries.next(&rules.deliveries, now)?;
+            let next = deliveries.next_fetch_offset(&rules.deliveries, now)?;
             (next < readable_to(&self.hosted, rules).0).then_some(next)
         });
         next.flatten().is_some()

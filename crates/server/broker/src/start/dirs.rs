@@ -13,7 +13,7 @@ use milena_log::names::FileKind;
 use milena_log::{Fault, LogDir};
 use tracing::{error, info};
 
-use super::{StartError, refuse, unmounted};
+use super::{StartError, fail, unmounted};
 use milena_node_dirs::format::OLD_META;
 use milena_node_dirs::metadata_log::metadata_partition_dir;
 
@@ -30,7 +30,7 @@ pub(super) struct LockedDirs {
 
 /// Locks every log directory, checks that all belong to this node and to one cluster, and loads them. Nothing is
 /// written until all checks pass.
-pub(super) fn own_dirs(
+pub(super) fn lock_dirs(
     config: &NodeConfig,
     disk: &Arc<dyn Disk>,
     prng: &mut Prng,
@@ -38,18 +38,18 @@ pub(super) fn own_dirs(
 ) -> Result<LockedDirs, StartError> {
     let mut paths: Vec<PathBuf> = config.log_dirs().to_vec();
     let metadata = config.metadata_log_dir().to_path_buf();
-    let extra = !paths.contains(&metadata);
-    if extra {
+    let is_metadata_separate = !paths.contains(&metadata);
+    if is_metadata_separate {
         paths.push(metadata.clone());
     }
     let lock = |path: &PathBuf| match LogDir::lock(disk.clone(), path) {
-        Err(fault) if path != &metadata && is_of_disk(&fault) => Ok(offline(disk, path, &fault)),
-        locked => locked.map_err(|fault| StartError(lock_refusal(path, &fault))),
+        Err(fault) if path != &metadata && is_disk_failure(&fault) => Ok(offline(disk, path, &fault)),
+        locked => locked.map_err(|fault| StartError(lock_error(path, &fault))),
     };
     let locked = paths.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
     let cluster_id = check(config, &**disk, &locked)?;
     unmounted::check_empty(config, disk, &locked, now)?;
-    let mut owned = LockedDirs {
+    let mut result = LockedDirs {
         dirs: Vec::new(),
         metadata_only: None,
         cluster_id,
@@ -61,43 +61,43 @@ pub(super) fn own_dirs(
     let mut ids: BTreeSet<Uuid> = ids.collect();
     for (path, mut dir) in paths.iter().zip(locked) {
         if dir.is_failed() {
-            owned.dirs.push((Uuid::DIRECTORY_LOST, dir));
+            result.dirs.push((Uuid::DIRECTORY_LOST, dir));
             continue;
         }
         let id = match dir.meta().and_then(|meta| meta.directory_id) {
             Some(id) => id,
             None => {
-                let mut drawn = std::iter::repeat_with(|| Uuid::random(prng));
-                let id = drawn.find(|id| ids.insert(*id)).expect("there is no end");
-                name_dir(config.node_id(), &mut dir, &owned.cluster_id, id, now)?;
+                let mut random_ids = std::iter::repeat_with(|| Uuid::random(prng));
+                let id = random_ids.find(|id| ids.insert(*id)).expect("there is no end");
+                assign_directory_id(config.node_id(), &mut dir, &result.cluster_id, id, now)?;
                 id
             }
         };
         if path == &metadata {
-            owned.metadata_directory = id;
-            if extra {
-                owned.metadata_only = Some(dir);
+            result.metadata_directory = id;
+            if is_metadata_separate {
+                result.metadata_only = Some(dir);
                 continue;
             }
         }
         if let Err(fault) = dir.load() {
-            if path == &metadata || !is_of_disk(&fault) {
-                return refuse(format!("a log directory can't be read: {fault}"));
+            if path == &metadata || !is_disk_failure(&fault) {
+                return fail(format!("a log directory can't be read: {fault}"));
             }
             drop(dir);
             let failed = offline(disk, path, &fault);
-            owned.dirs.push((Uuid::DIRECTORY_LOST, failed));
+            result.dirs.push((Uuid::DIRECTORY_LOST, failed));
             continue;
         }
         for warning in dir.warnings() {
             tracing::warn!("{warning}");
         }
         let epoch = epoch_of_clean_stop(&**disk, path, &dir);
-        clean_epoch = Some(clean_epoch.map_or(epoch, |known: i64| known.min(epoch)));
-        owned.dirs.push((id, dir));
+        clean_epoch = Some(clean_epoch.map_or(epoch, |min: i64| min.min(epoch)));
+        result.dirs.push((id, dir));
     }
-    owned.clean_epoch = clean_epoch.unwrap_or(-1);
-    Ok(owned)
+    result.clean_epoch = clean_epoch.unwrap_or(-1);
+    Ok(result)
 }
 
 /// The broker epoch from the directory's clean shutdown marker, or −1 after an unclean shutdown.
@@ -113,7 +113,7 @@ fn epoch_of_clean_stop(disk: &dyn Disk, path: &Path, dir: &LogDir) -> i64 {
 fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<String, StartError> {
     let formatted = |dir: &LogDir| dir.meta().and_then(|m| m.cluster_id.clone());
     let Some(cluster_id) = locked.iter().find_map(formatted) else {
-        return refuse(format!(
+        return fail(format!(
             "{} is not formatted: run kafka-storage.sh format -t CLUSTER_ID -c CONFIG first, or mount its disk",
             locked[0].path().display()
         ));
@@ -122,7 +122,7 @@ fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<Stri
     for dir in locked {
         let Some(meta) = dir.meta() else {
             if dir.path() == config.metadata_log_dir() {
-                return refuse(format!(
+                return fail(format!(
                     "{} holds the metadata log and is not formatted, but other log directories are: is its disk mounted? If the disk \
                      is new, run kafka-storage.sh format --ignore-formatted -t {cluster_id} -c CONFIG and start again",
                     dir.path().display()
@@ -133,7 +133,7 @@ fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<Stri
         check_owner(config.node_id(), dir.path(), meta, &cluster_id)?;
         let is_old = meta.version == 0 && meta.directory_id.is_none();
         if is_old && !holds_metadata(disk, config.metadata_log_dir()) {
-            return refuse(format!(
+            return fail(format!(
                 "{} belongs to a ZooKeeper-based broker. Start with that broker's properties file, or migrate its \
                  cluster with kafka-storage.sh format --from-zookeeper",
                 dir.path().display()
@@ -141,14 +141,14 @@ fn check(config: &NodeConfig, disk: &dyn Disk, locked: &[LogDir]) -> Result<Stri
         }
         let other = meta.directory_id.and_then(|id| ids.insert(id, dir.path()));
         if let Some(other) = other {
-            return refuse(format!(
+            return fail(format!(
                 "{} and {} have the same directory.id: one is a copy of the other; remove the copy from log.dirs",
                 other.display(),
                 dir.path().display()
             ));
         }
     }
-    check_metadata_place(config, disk, locked)?;
+    check_metadata_location(config, disk, locked)?;
     Ok(cluster_id)
 }
 
@@ -162,14 +162,14 @@ fn check_owner(
     let file = file.display();
     if meta.cluster_id.as_deref() != Some(cluster_id) {
         let other = meta.cluster_id.as_deref().unwrap_or_default();
-        return refuse(format!(
+        return fail(format!(
             "{file} belongs to cluster {other}, the other directories to {cluster_id}"
         ));
     }
     if meta.node_id != Some(node) {
         let other = meta.node_id;
         let other = other.map_or("no node".to_owned(), |id| format!("node {id}"));
-        return refuse(format!("{file} belongs to {other}, but node.id is {node}"));
+        return fail(format!("{file} belongs to {other}, but node.id is {node}"));
     }
     Ok(())
 }
@@ -181,7 +181,7 @@ fn holds_metadata(disk: &dyn Disk, path: &Path) -> bool {
 }
 
 /// Detects swapped disks. Otherwise the node would not find its metadata log and would start a new one.
-fn check_metadata_place(
+fn check_metadata_location(
     config: &NodeConfig,
     disk: &dyn Disk,
     locked: &[LogDir],
@@ -192,7 +192,7 @@ fn check_metadata_place(
     }
     match locked.iter().find(|dir| holds_metadata(disk, dir.path())) {
         None => Ok(()),
-        Some(dir) => refuse(format!(
+        Some(dir) => fail(format!(
             "the metadata log is in {}, but is expected in {}: have two disks changed places? If not, set \
              metadata.log.dir={0}",
             dir.path().display(),
@@ -202,7 +202,7 @@ fn check_metadata_place(
 }
 
 /// Whether the fault is in the disk itself, as opposed to its contents or a lock held by another process.
-fn is_of_disk(fault: &Fault) -> bool {
+fn is_disk_failure(fault: &Fault) -> bool {
     !matches!(
         fault.source.kind(),
         ErrorKind::WouldBlock | ErrorKind::InvalidData
@@ -215,7 +215,7 @@ fn offline(disk: &Arc<dyn Disk>, path: &Path, fault: &Fault) -> LogDir {
     LogDir::failed(disk.clone(), path)
 }
 
-fn lock_refusal(path: &Path, fault: &milena_log::Fault) -> String {
+fn lock_error(path: &Path, fault: &milena_log::Fault) -> String {
     if fault.source.kind() == std::io::ErrorKind::WouldBlock {
         return format!(
             "{} is in use by another process (its .lock is held)",
@@ -227,7 +227,7 @@ fn lock_refusal(path: &Path, fault: &milena_log::Fault) -> String {
 
 /// Assigns an id to a directory that is empty (and now belongs to this node) or was formatted before Kafka 3.7
 /// introduced ids.
-fn name_dir(
+fn assign_directory_id(
     node: BrokerId,
     dir: &mut LogDir,
     cluster_id: &str,

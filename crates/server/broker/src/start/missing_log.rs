@@ -7,7 +7,7 @@ use milena_disk::Disk;
 use milena_node_dirs::metadata_log::MetadataLog;
 use milena_raft::ReplicatedLog;
 
-use super::{StartError, bootstrap_records, refuse};
+use super::{StartError, bootstrap_records, fail};
 
 /// Refuses to start a controller that has no metadata and no other controller to fetch it from.
 pub(super) fn check(
@@ -29,19 +29,19 @@ pub(super) fn check(
         );
         return Ok(());
     }
-    refuse(format!(
+    fail(format!(
         "the metadata log in {dir} is missing or empty, and there is no other controller to fetch it from: restore the \
          directory from a backup or copy it from a stopped broker, then run milena recover-quorum"
     ))
 }
 
 fn names_other_controller(config: &NodeConfig) -> bool {
-    let own = config.advertised_controller_listeners();
-    let is_own = |(host, port): &(String, u16)| {
-        own.iter()
+    let local = config.advertised_controller_listeners();
+    let is_local = |(host, port): &(String, u16)| {
+        local.iter()
             .any(|endpoint| endpoint.host == *host && endpoint.port == *port)
     };
     let mut voters = config.voters().iter();
     voters.any(|voter| voter.id != config.node_id())
-        || !config.bootstrap_servers().iter().all(is_own)
+        || !config.bootstrap_servers().iter().all(is_local)
 }

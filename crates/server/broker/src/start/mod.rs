@@ -46,11 +46,11 @@ use crate::metadata::quorum::{Quorum, QuorumParts};
 use crate::partitions::dirs::Dirs;
 use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::view::View;
-use crate::view::peer_logins::{PeerLogins, derived};
+use crate::view::peer_logins::{PeerLogins, derive_key};
 use crate::view::settings::ListenerKind;
 use crate::view::settings::{ListenerSettings, Settings};
 use crate::view::threads::Threads;
-use dirs::{LockedDirs, own_dirs};
+use dirs::{LockedDirs, lock_dirs};
 use milena_node_dirs::metadata_log::{self, MetadataLog, MetadataLogOptions};
 use parts::{Context, Prepared};
 
@@ -80,7 +80,7 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-fn refuse<T>(reason: impl Into<String>) -> Result<T, StartError> {
+fn fail<T>(reason: impl Into<String>) -> Result<T, StartError> {
     Err(StartError(reason.into()))
 }
 
@@ -104,7 +104,7 @@ pub struct HostInfo {
 /// Opens everything that a node needs. The initial effects (an election, the first records) are put in `out`.
 pub fn start(
     config: NodeConfig,
-    bound: &HostInfo,
+    host: &HostInfo,
     disk: Arc<dyn Disk>,
     seed: u64,
     now: Now,
@@ -112,42 +112,42 @@ pub fn start(
 ) -> Result<Parts, StartError> {
     check_selector(&config)?;
     crate::tiering::check(&config).map_err(StartError)?;
-    let taken = logins::of_listeners(&config, bound)?;
-    let peer_logins = PeerLogins::of(&config, bound.random, &bound.kerberos);
+    let listener_logins = logins::for_listeners(&config, host)?;
+    let peer_logins = PeerLogins::new(&config, host.random, &host.kerberos);
     let peer_logins = peer_logins.map_err(StartError)?;
     let mut prng = Prng::new(seed);
-    let (reserving, owned) = own_dirs_with_reserves(&config, disk, &mut prng, now)?;
+    let (reserving, locked) = lock_dirs_with_reserves(&config, disk, &mut prng, now)?;
     let disk: Arc<dyn Disk> = reserving.clone();
-    let mut settings = settings(&config, bound, &owned.cluster_id, peer_logins);
-    for (listener, logins) in settings.listeners.iter_mut().zip(taken) {
+    let mut settings = settings(&config, host, &locked.cluster_id, peer_logins);
+    for (listener, logins) in settings.listeners.iter_mut().zip(listener_logins) {
         listener.logins = logins;
     }
     let metadata_dir = settings.metadata_dir.clone();
-    let registration = registration(&config, &settings, &owned, &mut prng, owned.clean_epoch);
+    let registration = registration(&config, &settings, &locked, &mut prng, locked.clean_epoch);
     let bootstrap = bootstrap_records(&*disk, config.metadata_log_dir())?;
-    let controller = controller(&config, &owned.cluster_id, bootstrap, &mut prng);
-    let raft = raft_config(&config, &settings, &owned);
-    let dirs = Dirs::new(reserving, owned.dirs, owned.metadata_only);
+    let controller = controller(&config, &locked.cluster_id, bootstrap, &mut prng);
+    let raft = raft_config(&config, &settings, &locked);
+    let dirs = Dirs::new(reserving, locked.dirs, locked.metadata_only);
     if settings.listeners.iter().any(|l| l.advertises_local_address) {
-        unmounted::check_alone(&config, &disk, now)?;
+        unmounted::check_single_broker(&config, &disk, now)?;
     }
     let broker = Broker::new(settings, config.clone(), dirs, prng.fork());
     let log = open_metadata_log(&config, disk.clone(), now)?;
-    let lacks_users = controllers_log_in(&config) && !learn_users(&broker, &log)?;
+    let has_no_users = controllers_use_scram(&config) && !load_scram_users(&broker, &log)?;
     let stored = metadata_log::read_quorum_state(&*disk, &metadata_dir)
         .map_err(|fault| StartError(fault.to_string()))?;
-    let mut opening = Vec::new();
-    let raft = Raft::open(raft, Box::new(log), stored, prng.fork(), now, &mut opening)
+    let mut initial_effects = Vec::new();
+    let raft = Raft::open(raft, Box::new(log), stored, prng.fork(), now, &mut initial_effects)
         .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
-    if lacks_users && raft.voters().len() > 1 {
-        return refuse(
+    if has_no_users && raft.voters().len() > 1 {
+        return fail(
             "controllers authenticate to each other with SCRAM, but the metadata on this disk has no SCRAM user: \
              format it with --add-scram",
         );
     }
     let parts = QuorumParts {
         raft,
-        opening,
+        initial_effects,
         controller,
         is_controller: config.is_controller(),
         dir: metadata_dir,
@@ -180,7 +180,7 @@ fn open_metadata_log(
     let (log, opened) = MetadataLog::open(disk.clone(), log_dir, options, now)
         .map_err(|fault| StartError(format!("the metadata log can't be opened: {fault}")))?;
     // Kafka's format stores the passwords of dynamic configs there in plain text.
-    if let Err(error) = disk.keep_private(&dir) {
+    if let Err(error) = disk.make_private(&dir) {
         tracing::warn!(
             "other users of this machine can read the metadata log, which may contain passwords: {error}"
         );
@@ -198,16 +198,16 @@ fn open_metadata_log(
 
 /// Loads the SCRAM users from the local log, because controllers need them to form a quorum. Returns false if there are
 /// none.
-fn learn_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartError> {
+fn load_scram_users(broker: &Broker, log: &MetadataLog) -> Result<bool, StartError> {
     let users = metadata_log::scram_users(log);
     let users = users.map_err(|fault| StartError(fault.to_string()))?;
     let has_users = !users.scram.is_empty();
-    broker.view.know_early(users);
+    broker.view.set_bootstrap_users(users);
     Ok(has_users)
 }
 
 /// Wraps the disk so that all further I/O uses the full-disk reserves.
-fn own_dirs_with_reserves(
+fn lock_dirs_with_reserves(
     config: &NodeConfig,
     disk: Arc<dyn Disk>,
     prng: &mut Prng,
@@ -221,15 +221,15 @@ fn own_dirs_with_reserves(
     };
     let reserving = Arc::new(ReservingDisk::new(disk, &paths, size));
     let disk: Arc<dyn Disk> = reserving.clone();
-    let owned = own_dirs(config, &disk, prng, now)?;
-    let dirs = owned.dirs.iter().map(|(_, dir)| dir);
+    let locked = lock_dirs(config, &disk, prng, now)?;
+    let dirs = locked.dirs.iter().map(|(_, dir)| dir);
     let partitions = dirs.clone().map(|dir| dir.partitions_loaded()).sum();
-    for dir in dirs.chain(&owned.metadata_only) {
+    for dir in dirs.chain(&locked.metadata_only) {
         if !dir.is_failed() {
-            reserving.take(dir.path(), partitions);
+            reserving.allocate_reserve(dir.path(), partitions);
         }
     }
-    Ok((reserving, owned))
+    Ok((reserving, locked))
 }
 
 fn snapshot_policy(config: &NodeConfig, now: Now) -> SnapshotPolicy {
@@ -249,7 +249,7 @@ fn metadata_retention(config: &NodeConfig) -> Retention {
 fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
     match config.text("replica.selector.class") {
         None | Some(RACK_SELECTOR | LEADER_SELECTOR) => Ok(()),
-        Some(other) => refuse(format!(
+        Some(other) => fail(format!(
             "replica.selector.class={other}: the supported selectors are {RACK_SELECTOR} and {LEADER_SELECTOR}"
         )),
     }
@@ -260,19 +260,19 @@ const FORWARDING_KEY: &str = "forwarding key";
 
 fn settings(
     config: &NodeConfig,
-    bound: &HostInfo,
+    host: &HostInfo,
     cluster_id: &str,
     peer_logins: PeerLogins,
 ) -> Settings {
     Settings {
         node: config.node_id(),
         cluster_id: cluster_id.to_owned(),
-        listeners: listeners(config, bound),
-        threads: Threads::of(config, bound.cores),
+        listeners: listeners(config, host),
+        threads: Threads::new(config, host.cores),
         inter_broker_listener: config.inter_broker_listener().to_owned(),
         peer_logins: Arc::new(peer_logins),
-        forwarding: Arc::new(ForwardingKey::new(derived(&bound.random, FORWARDING_KEY))),
-        remote_storage: bound.remote_storage.clone(),
+        forwarding: Arc::new(ForwardingKey::new(derive_key(&host.random, FORWARDING_KEY))),
+        remote_storage: host.remote_storage.clone(),
         broker_session_timeout: config.millis("broker.session.timeout.ms"),
         replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
         replica_socket_timeout: config.millis("replica.socket.timeout.ms"),
@@ -285,7 +285,7 @@ fn settings(
         mutation_windows: windows(config, "controller.quota"),
         replication_windows: windows(config, "replication.quota"),
         moves_windows: windows(config, "alter.log.dirs.replication.quota"),
-        moves_at_once: moves_at_once(config),
+        concurrent_moves: concurrent_moves(config),
         reads_by_rack: config.text("replica.selector.class") == Some(RACK_SELECTOR),
         fetch_bytes_max: config.int("fetch.max.bytes").max(0) as usize,
         fetch_sessions_max: config
@@ -332,23 +332,23 @@ fn windows(config: &NodeConfig, prefix: &str) -> Windows {
     let seconds = config.int(&format!("{prefix}.window.size.seconds"));
     Windows {
         count: count.max(1) as usize,
-        each: Duration::from_secs(seconds.max(1) as u64),
+        size: Duration::from_secs(seconds.max(1) as u64),
     }
 }
 
-fn moves_at_once(config: &NodeConfig) -> usize {
+fn concurrent_moves(config: &NodeConfig) -> usize {
     let set = config.value("num.replica.alter.log.dirs.threads");
     let set = set.map(|_| config.int("num.replica.alter.log.dirs.threads").max(1) as usize);
     set.unwrap_or(config.log_dirs().len())
 }
 
-fn listeners(config: &NodeConfig, bound: &HostInfo) -> Vec<ListenerSettings> {
+fn listeners(config: &NodeConfig, host: &HostInfo) -> Vec<ListenerSettings> {
     let advertised = config.advertised_broker_listeners();
     let controllers = config.advertised_controller_listeners();
     let rows = config
         .listeners()
         .iter()
-        .zip(&bound.ports)
+        .zip(&host.ports)
         .map(|(listener, port)| {
             let endpoint = &listener.endpoint;
             let mut announced = advertised.iter().chain(&controllers);
@@ -366,7 +366,7 @@ fn listeners(config: &NodeConfig, bound: &HostInfo) -> Vec<ListenerSettings> {
                 bind_host: endpoint.host.clone(),
                 bind_port: *port,
                 advertised_host: match announced.host.as_str() {
-                    "" | ANY_ADDRESS => bound.host.clone(),
+                    "" | ANY_ADDRESS => host.host.clone(),
                     host => host.to_owned(),
                 },
                 advertises_local_address,
@@ -382,7 +382,7 @@ fn listeners(config: &NodeConfig, bound: &HostInfo) -> Vec<ListenerSettings> {
 fn registration(
     config: &NodeConfig,
     settings: &Settings,
-    owned: &LockedDirs,
+    locked: &LockedDirs,
     prng: &mut Prng,
     previous_broker_epoch: i64,
 ) -> Registration {
@@ -390,8 +390,8 @@ fn registration(
         .listeners
         .iter()
         .filter(|l| l.kind == ListenerKind::Broker);
-    let good = owned.dirs.iter().filter(|(_, dir)| !dir.is_failed());
-    let mut log_dirs: Vec<Uuid> = good.map(|(id, _)| *id).collect();
+    let online = locked.dirs.iter().filter(|(_, dir)| !dir.is_failed());
+    let mut log_dirs: Vec<Uuid> = online.map(|(id, _)| *id).collect();
     log_dirs.sort();
     Registration {
         broker_id: settings.node.0,
@@ -435,28 +435,28 @@ fn lifecycle(
     prng: &mut Prng,
     now: Now,
 ) -> Lifecycle {
-    let controller = controller_life(config, &broker.view, prng);
+    let controller = controller_registration(config, &broker.view, prng);
     let view = broker.view.clone();
     Lifecycle::new(
         config.is_broker().then_some(registration),
         config.is_controller().then_some(controller),
         broker.view.published_cell(),
-        Box::new(move || Progress::of(&view.counts.quorum)),
+        Box::new(move || Progress::read(&view.counts.quorum)),
         now,
     )
 }
 
-fn controller_life(
+fn controller_registration(
     config: &NodeConfig,
     view: &View,
     prng: &mut Prng,
 ) -> ControllerRegistrationState {
     let controllers = view.settings.listeners.iter();
-    let mine = controllers.filter(|l| l.kind == ListenerKind::Controller);
+    let controller_listeners = controllers.filter(|l| l.kind == ListenerKind::Controller);
     ControllerRegistrationState::new(
         config.node_id(),
         Uuid::random(prng),
-        mine.map(listener).collect(),
+        controller_listeners.map(listener).collect(),
         features(),
     )
 }
@@ -465,7 +465,7 @@ fn positive_ms(ms: i64) -> Option<Duration> {
     (ms > 0).then(|| Duration::from_millis(ms as u64))
 }
 
-fn raft_config(config: &NodeConfig, settings: &Settings, owned: &LockedDirs) -> RaftConfig {
+fn raft_config(config: &NodeConfig, settings: &Settings, locked: &LockedDirs) -> RaftConfig {
     let controllers = settings
         .listeners
         .iter()
@@ -477,8 +477,8 @@ fn raft_config(config: &NodeConfig, settings: &Settings, owned: &LockedDirs) -> 
     });
     let mut raft = RaftConfig::new(
         config.node_id(),
-        owned.metadata_directory,
-        &owned.cluster_id,
+        locked.metadata_directory,
+        &locked.cluster_id,
     );
     raft.endpoints = endpoints.collect();
     if let Some(first) = config.controller_listener_names().first() {
@@ -595,11 +595,11 @@ fn consumer_groups(config: &NodeConfig) -> ConsumerGroupConfig {
         members_max: config.int("group.consumer.max.size"),
         assignors: assignors
             .iter()
-            .filter_map(|name| Assignor::named(name))
+            .filter_map(|name| Assignor::from_name(name))
             .collect(),
         migration: config
             .text("group.consumer.migration.policy")
-            .and_then(MigrationPolicy::named)
+            .and_then(MigrationPolicy::from_name)
             .unwrap_or(MigrationPolicy::Bidirectional),
         regex_refresh_interval_ms: config.int("group.consumer.regex.refresh.interval.ms"),
         ..ConsumerGroupConfig::default()
@@ -624,7 +624,7 @@ fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transa
         load_bytes: config.int("transaction.state.log.load.buffer.size").max(1) as u32,
         verification_backoff: config.millis("add.partitions.to.txn.retry.backoff.ms"),
         verification_timeout: config.millis("add.partitions.to.txn.retry.backoff.max.ms"),
-        send_again_after: MARKER_RETRY,
+        marker_backoff: MARKER_RETRY,
     };
     Transactions::new(broker.clone(), txn, options, prng.fork())
 }
@@ -644,28 +644,28 @@ fn share_states(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareS
 
 /// The records that an empty metadata log begins with.
 fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VersionedRecord>, StartError> {
-    let unread = |reason: String| StartError(format!("the bootstrap checkpoint can't be read: {reason}"));
+    let read_error = |reason: String| StartError(format!("the bootstrap checkpoint can't be read: {reason}"));
     let values = metadata_log::bootstrap_records(disk, log_dir);
-    let values = values.map_err(|fault| unread(fault.to_string()))?;
+    let values = values.map_err(|fault| read_error(fault.to_string()))?;
     let records = values.iter().map(MetadataRecord::decode_with_version);
     let records: Result<Vec<_>, _> = records.collect();
-    records.map_err(|error| unread(error.to_string()))
+    records.map_err(|error| read_error(error.to_string()))
 }
 
 /// Whether controllers authenticate with SCRAM. Other mechanisms do not depend on cluster metadata.
-fn controllers_log_in(config: &NodeConfig) -> bool {
+fn controllers_use_scram(config: &NodeConfig) -> bool {
     let names = config.controller_listener_names();
     let mechanism = config.text("sasl.mechanism.controller.protocol");
     config.is_controller()
-        && names.iter().any(|name| config.takes_logins(name))
+        && names.iter().any(|name| config.uses_sasl(name))
         && mechanism.is_some_and(|mechanism| mechanism.starts_with("SCRAM-"))
 }
 
 fn metadata_log_options(config: &NodeConfig) -> MetadataLogOptions {
-    let below_the_bound = config.long_option("internal.metadata.log.segment.bytes");
+    let internal_bytes = config.long_option("internal.metadata.log.segment.bytes");
     let segment_bytes = config.int("metadata.log.segment.bytes");
     MetadataLogOptions {
-        segment_bytes: below_the_bound
+        segment_bytes: internal_bytes
             .unwrap_or(segment_bytes.into())
             .clamp(1, i32::MAX.into()) as u32,
         segment_ms: config.long("metadata.log.segment.ms"),

@@ -17,7 +17,7 @@ use milena_metadata::{Image, Loader, Provenance};
 use milena_protocol::MetadataRecord;
 use milena_raft::{Fault, ReplicatedLog, walk};
 
-use super::{StartError, metadata_log_options, refuse};
+use super::{StartError, metadata_log_options, fail};
 use milena_node_dirs::metadata_log::MetadataLog;
 
 /// The read size for the metadata log.
@@ -39,7 +39,7 @@ pub(super) fn check_empty(
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
     let reason = match image.cluster.broker(config.node_id().0) {
-        Some(_) => MissingPartitions::of(&image, config, &**disk, &formatted).reason(locked),
+        Some(_) => MissingPartitions::find(&image, config, &**disk, &formatted).reason(locked),
         None if formatted.iter().any(|dir| holds_partitions(dir)) => {
             reached("an empty log directory, and no metadata that tells of this node");
             Some("this node's metadata log does not show which partitions it held".to_owned())
@@ -48,7 +48,7 @@ pub(super) fn check_empty(
     };
     match reason {
         None => Ok(()),
-        Some(reason) => refuse(format!(
+        Some(reason) => fail(format!(
             "{} is not formatted, and {reason}: is its disk mounted? If the disk is new, run {} and start again",
             empty.path().display(),
             format_command(config, locked)
@@ -57,17 +57,17 @@ pub(super) fn check_empty(
 }
 
 /// Rejects a wildcard listener without an advertised address if the cluster has other brokers.
-pub(super) fn check_alone(
+pub(super) fn check_single_broker(
     config: &NodeConfig,
     disk: &Arc<dyn Disk>,
     now: Now,
 ) -> Result<(), StartError> {
     let image = last_image(config, disk, now)
         .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
-    let me = config.node_id().0;
-    match image.cluster.brokers.keys().find(|id| **id != me) {
+    let node_id = config.node_id().0;
+    match image.cluster.brokers.keys().find(|id| **id != node_id) {
         None => Ok(()),
-        Some(other) => refuse(format!(
+        Some(other) => fail(format!(
             "listeners contains 0.0.0.0, and broker {other} is also in the cluster: set advertised.listeners to an \
              address at which clients and other brokers can reach this node"
         )),
@@ -84,9 +84,9 @@ struct MissingPartitions {
 }
 
 impl MissingPartitions {
-    fn of(image: &Image, config: &NodeConfig, disk: &dyn Disk, here: &[&LogDir]) -> MissingPartitions {
+    fn find(image: &Image, config: &NodeConfig, disk: &dyn Disk, formatted: &[&LogDir]) -> MissingPartitions {
         let node = config.node_id().0;
-        let ids = here.iter().filter_map(|dir| dir.meta()?.directory_id);
+        let ids = formatted.iter().filter_map(|dir| dir.meta()?.directory_id);
         let ids: BTreeSet<Uuid> = ids.collect();
         let mut missing = MissingPartitions::default();
         for topic in image.topics.iter() {
@@ -99,8 +99,8 @@ impl MissingPartitions {
                     continue;
                 }
                 let name = TopicPartition::new(topic.name.as_str(), *index);
-                let lies_in = |dir: &&LogDir| is_there(disk, &dir.partition_path(&name));
-                if !here.iter().any(lies_in) {
+                let has_partition = |dir: &&LogDir| is_dir(disk, &dir.partition_path(&name));
+                if !formatted.iter().any(has_partition) {
                     missing.count += 1;
                     missing.ids.insert(id);
                     missing.example.get_or_insert(name);
@@ -122,7 +122,7 @@ impl MissingPartitions {
     }
 }
 
-fn is_there(disk: &dyn Disk, path: &Path) -> bool {
+fn is_dir(disk: &dyn Disk, path: &Path) -> bool {
     matches!(disk.stat(path), Ok(Some(stat)) if stat.is_dir)
 }
 

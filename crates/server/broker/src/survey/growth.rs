@@ -27,16 +27,16 @@ pub(crate) struct AppendTime {
 impl EndOffsetHistory {
     /// The most recently observed end offset.
     pub fn end(&self) -> Option<i64> {
-        self.0.last().map(|seen| seen.end)
+        self.0.last().map(|sample| sample.end)
     }
 
     /// Whether the end offset was observed at or after this time.
     pub(crate) fn is_observed_since(&self, time: i64) -> bool {
-        self.0.last().is_some_and(|seen| seen.until >= time)
+        self.0.last().is_some_and(|sample| sample.until >= time)
     }
 
     /// Records the end offset at this time.
-    pub(crate) fn saw(&mut self, end: i64, now: i64) {
+    pub(crate) fn record(&mut self, end: i64, now: i64) {
         if self.end().is_some_and(|last| last > end) {
             // It was truncated, or is a new topic of the same name.
             self.0.clear();
@@ -53,15 +53,15 @@ impl EndOffsetHistory {
     }
 
     /// Records the timestamp of the record at `offset`, clamped by the observed end offsets.
-    pub(crate) fn learned(&mut self, offset: i64, timestamp: i64) {
-        let next = self.0.partition_point(|seen| seen.end <= offset);
+    pub(crate) fn record_timestamp(&mut self, offset: i64, timestamp: i64) {
+        let next = self.0.partition_point(|sample| sample.end <= offset);
         let Some(after) = self.0.get(next).copied() else {
             return;
         };
         let before = next.checked_sub(1).map(|before| self.0[before]);
         let at = timestamp.min(after.from);
         let at = before.map_or(at, |before| at.max(before.until));
-        let seen = |end| Sample {
+        let sample = |end| Sample {
             end,
             from: at,
             until: at,
@@ -69,24 +69,24 @@ impl EndOffsetHistory {
         if after.end == offset + 1 {
             self.0[next].from = at;
         } else {
-            self.0.insert(next, seen(offset + 1));
+            self.0.insert(next, sample(offset + 1));
         }
         match before {
             Some(before) if before.end == offset => self.0[next - 1].until = at,
-            _ => self.0.insert(next, seen(offset)),
+            _ => self.0.insert(next, sample(offset)),
         }
         self.thin_out();
     }
 
     /// Drops the samples that only cover records before `offset`.
-    pub(crate) fn forget_before(&mut self, offset: i64) {
-        let later = self.0.partition_point(|seen| seen.end <= offset);
+    pub(crate) fn drop_before(&mut self, offset: i64) {
+        let later = self.0.partition_point(|sample| sample.end <= offset);
         self.0.drain(..later.saturating_sub(1));
     }
 
     /// When the record at `offset` was appended, or `None` if it does not exist yet.
-    pub(crate) fn appended(&self, offset: i64, now: i64) -> Option<AppendTime> {
-        let next = self.0.partition_point(|seen| seen.end <= offset);
+    pub(crate) fn append_time(&self, offset: i64, now: i64) -> Option<AppendTime> {
+        let next = self.0.partition_point(|sample| sample.end <= offset);
         let after = self.0.get(next)?;
         let Some(before) = next.checked_sub(1).map(|before| self.0[before]) else {
             // The record predates the first sample.
@@ -97,8 +97,8 @@ impl EndOffsetHistory {
         };
         // Assume that records arrived evenly between two samples.
         let (records, span) = (after.end - before.end, after.from - before.until);
-        let share = (offset - before.end) as f64 + 0.5;
-        let at = before.until + (span as f64 * share / records as f64) as i64;
+        let position = (offset - before.end) as f64 + 0.5;
+        let at = before.until + (span as f64 * position / records as f64) as i64;
         Some(AppendTime {
             at,
             is_exact: span <= EXACT_MS.max((now - at) / 10),
@@ -109,10 +109,10 @@ impl EndOffsetHistory {
         if self.0.len() <= SAMPLES_MAX {
             return;
         }
-        let mut place = 0;
+        let mut index = 0;
         self.0.retain(|_| {
-            place += 1;
-            place > SAMPLES_MAX / 2 || place % 2 == 1
+            index += 1;
+            index > SAMPLES_MAX / 2 || index % 2 == 1
         });
     }
 }
@@ -122,18 +122,18 @@ mod tests {
     use super::*;
 
     fn at(growth: &EndOffsetHistory, offset: i64, now: i64) -> (i64, bool) {
-        let appended = growth.appended(offset, now).unwrap();
+        let appended = growth.append_time(offset, now).unwrap();
         (appended.at, appended.is_exact)
     }
 
     #[test]
     fn an_append_time_is_interpolated_between_two_samples() {
         let mut growth = EndOffsetHistory::default();
-        growth.saw(10, 1_000);
-        growth.saw(10, 6_000);
-        growth.saw(20, 11_000);
+        growth.record(10, 1_000);
+        growth.record(10, 6_000);
+        growth.record(20, 11_000);
         assert_eq!(growth.end(), Some(20));
-        assert_eq!(growth.appended(20, 11_000), None, "it is not there yet");
+        assert_eq!(growth.append_time(20, 11_000), None, "it is not there yet");
         assert_eq!(at(&growth, 10, 11_000), (6_250, true));
         assert_eq!(at(&growth, 19, 11_000), (10_750, true));
         assert_eq!(
@@ -146,35 +146,35 @@ mod tests {
     #[test]
     fn a_timestamp_is_clamped_by_the_samples() {
         let mut growth = EndOffsetHistory::default();
-        growth.saw(10, 100_000);
-        growth.learned(4, 50_000);
+        growth.record(10, 100_000);
+        growth.record_timestamp(4, 50_000);
         assert_eq!(at(&growth, 4, 100_000), (50_000, true));
         // A producer whose clock is ahead.
-        growth.learned(9, 900_000);
+        growth.record_timestamp(9, 900_000);
         assert_eq!(at(&growth, 9, 100_000), (100_000, true));
         // A producer whose clock is behind. The record cannot be older than an earlier one.
-        growth.learned(6, 1);
+        growth.record_timestamp(6, 1);
         assert_eq!(at(&growth, 6, 100_000), (50_000, true));
         assert_eq!(growth.end(), Some(10));
-        assert!(growth.0.is_sorted_by_key(|seen| (seen.end, seen.from)));
+        assert!(growth.0.is_sorted_by_key(|sample| (sample.end, sample.from)));
     }
 
     #[test]
     fn samples_are_bounded_and_stay_accurate_to_a_tenth() {
         let mut growth = EndOffsetHistory::default();
         for second in 0..100_000 {
-            growth.saw(second * 7, second * 1_000);
+            growth.record(second * 7, second * 1_000);
             assert!(growth.0.len() <= SAMPLES_MAX);
         }
         let now = 100_000_000;
         for offset in [699_900, 690_000, 600_000] {
             let (found, _) = at(&growth, offset, now);
-            let wrong = (found - offset / 7 * 1_000).abs();
-            assert!(wrong <= 2_000, "{offset}: {wrong} ms");
+            let error = (found - offset / 7 * 1_000).abs();
+            assert!(error <= 2_000, "{offset}: {error} ms");
         }
-        growth.forget_before(699_000);
+        growth.drop_before(699_000);
         assert!(growth.0[0].end <= 699_000 && growth.0[1].end > 699_000);
-        growth.saw(3, now);
+        growth.record(3, now);
         assert_eq!(growth.0.len(), 1, "the partition was truncated");
     }
 }

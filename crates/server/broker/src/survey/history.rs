@@ -35,7 +35,7 @@ impl LagHistory {
     /// unknown end offset gets no sample, because its sum would be too low.
     pub fn with<'a>(
         &self,
-        places: impl Iterator<Item = GroupPosition<'a>>,
+        positions: impl Iterator<Item = GroupPosition<'a>>,
         now: Instant,
     ) -> Option<LagHistory> {
         let minute = minute_of(now);
@@ -43,15 +43,15 @@ impl LagHistory {
             return None;
         }
         let mut samples = BTreeMap::new();
-        let mut places = places.peekable();
+        let mut positions = positions.peekable();
         while samples.len() < HISTORIES_MAX
-            && let Some(first) = places.next()
+            && let Some(first) = positions.next()
         {
             let is_same = |next: &GroupPosition<'_>| (next.group, next.topic) == (first.group, first.topic);
             let (mut records, mut seconds) = (first.lag, first.lag_seconds.unwrap_or(0.0));
-            while let Some(place) = places.next_if(is_same) {
-                records = records.zip(place.lag).map(|(a, b)| a.saturating_add(b));
-                seconds = seconds.max(place.lag_seconds.unwrap_or(0.0));
+            while let Some(position) = positions.next_if(is_same) {
+                records = records.zip(position.lag).map(|(a, b)| a.saturating_add(b));
+                seconds = seconds.max(position.lag_seconds.unwrap_or(0.0));
             }
             let key = (first.group.to_owned(), first.topic.to_owned());
             let before = self.samples.get(&key).into_iter().flatten().copied();
@@ -69,7 +69,7 @@ impl LagHistory {
         })
     }
 
-    pub fn of(&self, group: &str, topic: &str, now: Instant) -> Vec<LagSample> {
+    pub fn samples_for(&self, group: &str, topic: &str, now: Instant) -> Vec<LagSample> {
         let samples = self.samples.get(&(group.to_owned(), topic.to_owned()));
         let recent = samples.into_iter().flatten().filter_map(|sample| {
             let ago = minute_of(now).saturating_sub(sample.minute);
@@ -89,7 +89,7 @@ mod tests {
 
     use super::*;
 
-    fn place(topic: &str, lag: Option<i64>) -> GroupPosition<'_> {
+    fn position(topic: &str, lag: Option<i64>) -> GroupPosition<'_> {
         GroupPosition {
             group: "g",
             topic,
@@ -108,18 +108,18 @@ mod tests {
     #[test]
     fn a_sample_has_the_records_of_all_partitions_and_the_longest_wait() {
         let history = LagHistory::default();
-        let places = [("a", Some(2)), ("a", Some(3)), ("b", Some(1)), ("b", None)];
-        let places = places.map(|(topic, lag)| place(topic, lag));
-        let history = history.with(places.into_iter(), at(1)).unwrap();
-        assert!(history.with(places.into_iter(), at(1)).is_none());
+        let positions = [("a", Some(2)), ("a", Some(3)), ("b", Some(1)), ("b", None)];
+        let positions = positions.map(|(topic, lag)| position(topic, lag));
+        let history = history.with(positions.into_iter(), at(1)).unwrap();
+        assert!(history.with(positions.into_iter(), at(1)).is_none());
         let sample = LagSample {
             minutes_ago: 4,
             records: 5,
             seconds: 30,
         };
-        assert_eq!(history.of("g", "a", at(5)), [sample]);
-        assert_eq!(history.of("g", "b", at(5)), []);
+        assert_eq!(history.samples_for("g", "a", at(5)), [sample]);
+        assert_eq!(history.samples_for("g", "b", at(5)), []);
         let history = history.with(std::iter::empty(), at(2)).unwrap();
-        assert_eq!(history.of("g", "a", at(5)), [], "the group was deleted");
+        assert_eq!(history.samples_for("g", "a", at(5)), [], "the group was deleted");
     }
 }

@@ -96,7 +96,7 @@ impl LoadHistory {
     }
 
     /// The samples of the whole broker, oldest first.
-    pub fn of_broker(&self, now: Instant) -> Vec<LoadSample> {
+    pub fn broker_samples(&self, now: Instant) -> Vec<LoadSample> {
         let describe = |sample: &Sample| LoadSample {
             produce_p99_micros: sample.produce_p99_micros,
             under_replicated_partitions: sample.under_replicated,
@@ -106,7 +106,7 @@ impl LoadHistory {
     }
 
     /// The throughput of one topic, oldest first. Intervals in which it is unknown are omitted.
-    pub fn of_topic(&self, topic: &str, now: Instant) -> Vec<LoadSample> {
+    pub fn topic_samples(&self, topic: &str, now: Instant) -> Vec<LoadSample> {
         let stored: BTreeMap<_, _> = self
             .topics
             .get(topic)
@@ -164,9 +164,9 @@ mod tests {
         for (interval, bytes) in [(0, 500), (1, 1500), (2, 1500)] {
             history.record(reading(2, bytes), at(interval));
         }
-        assert_eq!(bytes_in(&history.of_broker(at(2))), [(10, 200), (0, 0)]);
+        assert_eq!(bytes_in(&history.broker_samples(at(2))), [(10, 200), (0, 0)]);
         assert_eq!(
-            bytes_in(&history.of_topic("t0001", at(2))),
+            bytes_in(&history.topic_samples("t0001", at(2))),
             [(10, 100), (0, 0)]
         );
         for interval in 3..400 {
@@ -183,7 +183,7 @@ mod tests {
         let mut history = LoadHistory::default();
         history.record(reading(TOPICS_MAX + 1, 0), at(0));
         history.record(reading(TOPICS_MAX + 1, 10), at(1));
-        assert_eq!(bytes_in(&history.of_topic("t0000", at(1))), [(0, 1)]);
-        assert_eq!(history.of_topic(&format!("t{TOPICS_MAX}"), at(1)), []);
+        assert_eq!(bytes_in(&history.topic_samples("t0000", at(1))), [(0, 1)]);
+        assert_eq!(history.topic_samples(&format!("t{TOPICS_MAX}"), at(1)), []);
     }
 }

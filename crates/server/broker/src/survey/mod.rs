@@ -45,9 +45,9 @@ impl Samples {
     }
 
     pub(crate) fn add_to_history(&self, survey: &Survey, now: Now) {
-        let places = survey.committed_places(now);
-        if let Some(longer) = self.history.load().with(places, now.mono) {
-            self.history.store(Arc::new(longer));
+        let group_positions = survey.committed_positions(now);
+        if let Some(extended) = self.history.load().with(group_positions, now.mono) {
+            self.history.store(Arc::new(extended));
         }
     }
 
@@ -55,12 +55,12 @@ impl Samples {
         self.load.lock().expect("no panic while held")
     }
 
-    pub(crate) fn forget_history(&self) {
+    pub(crate) fn clear_history(&self) {
         self.history.store(Arc::default());
     }
 
     pub(crate) fn lag_history(&self, group: &str, topic: &str, now: Now) -> Vec<LagSample> {
-        self.history.load().of(group, topic, now.mono)
+        self.history.load().samples_for(group, topic, now.mono)
     }
 }
 
@@ -84,7 +84,7 @@ pub struct Survey {
     /// The partitions that these groups read.
     pub partitions: BTreeMap<NamedPartition, EndOffsetHistory>,
     /// The start time of the oldest open transaction.
-    pub open_since: Option<Timestamp>,
+    pub oldest_txn_start: Option<Timestamp>,
     /// When the offsets were read, in milliseconds since 1970.
     pub(crate) started_ms: i64,
     pub(crate) next_records: BTreeMap<Position, NextRecord>,
@@ -112,7 +112,7 @@ impl Survey {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
         let committed = committed.map(|(key, it)| ((key.topic.clone(), key.partition), it.offset));
         let shares = self.shares.iter();
-        committed.chain(shares.map(|place| (place.partition.clone(), place.offset)))
+        committed.chain(shares.map(|share| (share.partition.clone(), share.offset)))
     }
 
     /// Continues the search for the next record of a position. `advance` returns the timestamp of that record.
@@ -125,14 +125,14 @@ impl Survey {
             && let Some(timestamp) = advance(next)
             && let Some(growth) = self.partitions.get_mut(&position.0)
             && growth
-                .appended(next.offset, self.started_ms)
+                .append_time(next.offset, self.started_ms)
                 .is_some_and(|appended| !appended.is_exact)
         {
-            growth.learned(next.offset, timestamp);
+            growth.record_timestamp(next.offset, timestamp);
         }
     }
 
-    fn committed_places(&self, now: Now) -> impl Iterator<Item = GroupPosition<'_>> {
+    fn committed_positions(&self, now: Now) -> impl Iterator<Item = GroupPosition<'_>> {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
         committed.map(move |(key, committed)| {
             let position = ((key.topic.clone(), key.partition), committed.offset);
@@ -156,21 +156,21 @@ impl Survey {
     }
 
     /// The positions of all groups. Those of one group and topic are consecutive.
-    pub fn places(&self, now: Now) -> impl Iterator<Item = GroupPosition<'_>> {
-        let shares = self.shares.iter().map(move |place| {
-            let position = (place.partition.clone(), place.offset);
-            let (lag, lag_seconds) = self.lag(&position, place.lag, now);
+    pub fn group_positions(&self, now: Now) -> impl Iterator<Item = GroupPosition<'_>> {
+        let shares = self.shares.iter().map(move |share| {
+            let position = (share.partition.clone(), share.offset);
+            let (lag, lag_seconds) = self.lag(&position, share.lag, now);
             GroupPosition {
-                group: &place.group,
-                topic: &place.partition.0,
-                partition: place.partition.1,
-                offset: place.offset,
+                group: &share.group,
+                topic: &share.partition.0,
+                partition: share.partition.1,
+                offset: share.offset,
                 is_beyond_end: false,
                 lag,
                 lag_seconds,
             }
         });
-        self.committed_places(now).chain(shares)
+        self.committed_positions(now).chain(shares)
     }
 
     /// The lag in records and in seconds of a position that is `distance` offsets behind the end.
@@ -189,7 +189,7 @@ impl Survey {
         if distance == 0 || next.zip(end).is_some_and(|(next, end)| next >= end) {
             return (Some(0), Some(0.0));
         }
-        let appended = growth.and_then(|it| it.appended(next.unwrap_or(position.1), now.wall.0));
+        let appended = growth.and_then(|it| it.append_time(next.unwrap_or(position.1), now.wall.0));
         let seconds = appended.map(|it| (now.wall.0 - it.at).max(0) as f64 / 1000.0);
         (Some(distance), seconds)
     }

@@ -36,7 +36,7 @@ const SAMPLES_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Adoption {
     needed_since: Option<Instant>,
-    refusal: Arc<LastRejection>,
+    rejection: Arc<LastRejection>,
 }
 
 /// The controller's last reason for not recording the id.
@@ -66,9 +66,9 @@ impl RemoteLogManager {
             return Some(Instant::ZERO);
         }
         let image = self.broker.view.image();
-        let me = self.broker.view.node().0;
+        let node_id = self.broker.view.node().0;
         let brokers = image.cluster.brokers.values();
-        let rank = brokers.filter(|it| it.is_active() && it.id < me).count();
+        let rank = brokers.filter(|it| it.is_active() && it.id < node_id).count();
         let since = *self.store.adoption.needed_since.get_or_insert(now);
         let start_at = since + RANK_DELAY * rank.min(RANK_MAX) as u32;
         if now < start_at {
@@ -112,11 +112,11 @@ impl RemoteLogManager {
         };
         self.store.finish(now + RETRY_INTERVAL);
         let adoption = &self.store.adoption;
-        let refusal = adoption.refusal.clone();
+        let rejection = adoption.rejection.clone();
         if adoption
             .needed_since
             .is_some_and(|since| now.since(since) >= FAILURE_GRACE)
-            && let Some(reason) = refusal.0.lock().expect("no panic while held").take()
+            && let Some(reason) = rejection.0.lock().expect("no panic while held").take()
         {
             let error = format!(
                 "the controller has not recorded {MARKER_ID} ({reason}); run milena adopt-store"
@@ -127,7 +127,7 @@ impl RemoteLogManager {
         }
         self.broker
             .view
-            .call_controller(recording_of(id), Some(refusal), out);
+            .call_controller(marker_config_request(id), Some(rejection), out);
     }
 }
 
@@ -146,7 +146,7 @@ async fn mark(storage: &RemoteStorage, recorded: &[SegmentMetadata]) -> Result<U
     )))
 }
 
-fn recording_of(id: Uuid) -> IncrementalAlterConfigsRequest {
+fn marker_config_request(id: Uuid) -> IncrementalAlterConfigsRequest {
     let config = AlterableConfig {
         name: MARKER_ID.into(),
         value: Some(id.to_string().into()),

@@ -105,7 +105,7 @@ impl Host for BrokerHost {
             }],
             validate_only: false,
         };
-        let call = Box::new(ControllerCall::own(request, None));
+        let call = Box::new(ControllerCall::internal(request, None));
         (self.post)(ToControllerEvent::Call(call).into());
     }
 

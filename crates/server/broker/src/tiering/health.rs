@@ -74,14 +74,14 @@ impl Reporter {
     }
 
     /// Ends the failures of a partition that this broker no longer works on.
-    pub fn forget(&mut self, partition: TopicIdPartition, now: Instant) {
+    pub fn remove_partition(&mut self, partition: TopicIdPartition, now: Instant) {
         for activity in [Activity::Upload, Activity::Delete, Activity::FindSegments] {
-            self.forget_activity(activity, partition, now);
+            self.clear_failure(activity, partition, now);
         }
     }
 
     /// Ends the failure of an activity that the partition no longer needs.
-    pub fn forget_activity(
+    pub fn clear_failure(
         &mut self,
         activity: Activity,
         partition: TopicIdPartition,

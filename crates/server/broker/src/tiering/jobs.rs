@@ -164,7 +164,7 @@ impl RemoteLogManager {
 
     fn is_within_quota(&mut self, now: Instant) -> bool {
         let quota = self.options.copy_bytes_per_second_max as f64;
-        let wait = self.copy_rate.wait(quota, self.options.copy_windows, now);
+        let wait = self.copy_rate.throttle_time(quota, self.options.copy_windows, now);
         if !wait.is_zero() && now >= self.throttled_until {
             self.throttled_until = now + wait;
             self.counts().record_throttle(wait, now);
@@ -193,12 +193,12 @@ impl RemoteLogManager {
             now.wall,
         )?;
         let next_base = next.next_base?;
-        let begun = self.broker.partitions.begin_in(&view.hosted);
+        let io_guard = self.broker.partitions.begin_io(&view.hosted);
         let files = view
             .hosted
             .partition
             .with_log(|log| log.closed_segment(next.base))?;
-        drop(begun);
+        drop(io_guard);
         let files = files.map_err(|fault| self.broker.partitions.on_fault(fault, out));
         let files = files.ok()??;
         // A replica is truncated only as a follower, so the files are those of the view if the epoch is unchanged.
@@ -283,10 +283,10 @@ impl RemoteLogManager {
     /// Whether the reason for a job still holds.
     fn may_continue(&self, job: &Job) -> bool {
         let mode = self.tracked.get(&job.partition).map(|tracked| tracked.mode);
-        let leads = |epoch| self.hosted_as_leader(job.partition, epoch).is_some();
+        let is_leader = |epoch| self.hosted_as_leader(job.partition, epoch).is_some();
         match job.kind {
             Kind::Upload(epoch) => {
-                self.options.may_upload && mode == Some(Mode::Leader(epoch)) && leads(epoch)
+                self.options.may_upload && mode == Some(Mode::Leader(epoch)) && is_leader(epoch)
             }
             Kind::Expire(reason) => self.storage.gate().may_delete() && mode == Some(reason),
             Kind::Discard => self.storage.gate().may_delete(),
@@ -322,8 +322,8 @@ impl RemoteLogManager {
     }
 
     pub(super) fn advance_jobs(&mut self, now: Now, out: &mut Outbox) {
-        for number in Vec::from_iter(self.jobs.keys().copied()) {
-            let job = &self.jobs[&number];
+        for job_id in Vec::from_iter(self.jobs.keys().copied()) {
+            let job = &self.jobs[&job_id];
             let Phase::Recording {
                 state,
                 write_at,
@@ -337,21 +337,21 @@ impl RemoteLogManager {
                 .iter()
                 .all(|segment| self.is_recorded(segment, state))
             {
-                self.on_recorded(number, state, now, out);
+                self.on_recorded(job_id, state, now, out);
             } else if now.mono >= deadline {
                 let error = "a record was not read back within remote.log.metadata.consume.wait.ms";
                 self.health.failed(Activity::WriteMetadata, error, now.mono);
-                self.abort(number, now);
+                self.abort(job_id, now);
             } else if now.mono >= write_at {
-                self.write_records(number, state, now);
+                self.write_records(job_id, state, now);
             }
         }
     }
 
-    fn write_records(&mut self, number: u64, state: SegmentState, now: Now) {
-        let (job, me) = (&self.jobs[&number], self.broker.view.node());
+    fn write_records(&mut self, job_id: u64, state: SegmentState, now: Now) {
+        let (job, node_id) = (&self.jobs[&job_id], self.broker.view.node());
         if state != DeleteFinished && !self.may_continue(job) {
-            self.jobs.remove(&number);
+            self.jobs.remove(&job_id);
             return;
         }
         let missing = job
@@ -359,25 +359,25 @@ impl RemoteLogManager {
             .iter()
             .filter(|segment| !self.is_recorded(segment, state));
         let records = missing.map(|segment| {
-            let value = MetadataRecord::transition(segment, state, me, now.wall).encode();
+            let value = MetadataRecord::transition(segment, state, node_id, now.wall).encode();
             value.map(|value| (self.topic.index_of_segment(segment), value))
         });
         match records.collect() {
             Ok(values) => {
-                self.topic.write(Some(number), values);
-                self.set_write_time(number, Instant::NEVER);
+                self.topic.write(Some(job_id), values);
+                self.set_write_time(job_id, Instant::NEVER);
             }
             Err(error) => {
                 let error = format!("{}: {error}", job.segments[0].id.topic);
                 self.health
                     .failed(Activity::WriteMetadata, &error, now.mono);
-                self.abort(number, now);
+                self.abort(job_id, now);
             }
         }
     }
 
-    fn set_write_time(&mut self, number: u64, at: Instant) {
-        let phase = self.jobs.get_mut(&number).map(|job| &mut job.phase);
+    fn set_write_time(&mut self, job_id: u64, at: Instant) {
+        let phase = self.jobs.get_mut(&job_id).map(|job| &mut job.phase);
         if let Some(Phase::Recording { write_at, .. }) = phase {
             *write_at = at;
         }
@@ -385,39 +385,39 @@ impl RemoteLogManager {
 
     pub(super) fn on_written(&mut self, job: Option<u64>, result: Result<(), ErrorCode>, now: Now) {
         let Err(code) = result else {
-            if let Some(number) = job {
+            if let Some(job_id) = job {
                 // A record that was appended locally is lost if the shard's leader changes before it is committed.
-                self.set_write_time(number, now.mono + REWRITE_AFTER);
+                self.set_write_time(job_id, now.mono + REWRITE_AFTER);
             }
             return;
         };
         self.health
             .failed(Activity::WriteMetadata, &explain(code), now.mono);
-        let phase = job.and_then(|number| Some((number, self.jobs.get(&number)?.phase)));
+        let phase = job.and_then(|job_id| Some((job_id, self.jobs.get(&job_id)?.phase)));
         match phase {
             // Only a finished upload is worth holding a slot for.
             Some((
-                number,
+                job_id,
                 Phase::Recording {
                     state: CopyFinished,
                     ..
                 },
             )) => {
-                self.set_write_time(number, now.mono + self.options.retry.first);
+                self.set_write_time(job_id, now.mono + self.options.retry.first);
             }
-            Some((number, Phase::Recording { .. })) => self.abort(number, now),
+            Some((job_id, Phase::Recording { .. })) => self.abort(job_id, now),
             _ => {}
         }
     }
 
-    fn on_recorded(&mut self, number: u64, state: SegmentState, now: Now, out: &mut Outbox) {
+    fn on_recorded(&mut self, job_id: u64, state: SegmentState, now: Now, out: &mut Outbox) {
         self.health.succeeded(Activity::WriteMetadata, now.mono);
-        let mut job = self.jobs.remove(&number).expect("the job is running");
+        let mut job = self.jobs.remove(&job_id).expect("the job is running");
         match (state, job.files.take()) {
             (CopyStarted, Some(files)) if self.may_continue(&job) => {
-                out.post(self.upload_task(number, job.segments[0].clone(), files));
+                out.post(self.upload_task(job_id, job.segments[0].clone(), files));
             }
-            (DeleteStarted, _) => out.post(self.deletion_task(number, job.segments.clone())),
+            (DeleteStarted, _) => out.post(self.deletion_task(job_id, job.segments.clone())),
             (CopyFinished, _) if self.state_of(&job.segments[0]) == Some(CopyFinished) => {
                 return self.on_copy_finished(&job);
             }
@@ -426,7 +426,7 @@ impl RemoteLogManager {
             (DeleteFinished, _) => return self.on_delete_finished(&job, now),
         }
         job.phase = Phase::Storing;
-        self.jobs.insert(number, job);
+        self.jobs.insert(job_id, job);
     }
 
     fn upload_task(&self, job: u64, segment: SegmentMetadata, files: ClosedSegment) -> Action {
@@ -458,22 +458,22 @@ impl RemoteLogManager {
     }
 
     /// Removes the job whose task has ended, and returns it unless it was cancelled.
-    fn take_stored(&mut self, number: u64) -> Option<Job> {
-        let job = self.jobs.remove(&number);
+    fn take_stored(&mut self, job_id: u64) -> Option<Job> {
+        let job = self.jobs.remove(&job_id);
         job.filter(|job| matches!(job.phase, Phase::Storing))
     }
 
     pub(super) fn on_uploaded(
         &mut self,
-        number: u64,
+        job_id: u64,
         result: Result<Option<Bytes>, RemoteError>,
         now: Now,
     ) {
-        let Some(mut job) = self.take_stored(number) else {
+        let Some(mut job) = self.take_stored(job_id) else {
             return;
         };
         if matches!(result, Err(RemoteError::Store(_))) {
-            self.store.suspect();
+            self.store.check_now();
         }
         job.segments[0].custom_metadata = result.clone().unwrap_or_default();
         let custom_bytes = job.segments[0]
@@ -495,7 +495,7 @@ impl RemoteLogManager {
                 self.health
                     .succeeded_for(Activity::Upload, Some(job.partition), now.mono);
                 job.phase = self.recording(CopyFinished, now);
-                self.jobs.insert(number, job);
+                self.jobs.insert(job_id, job);
                 return;
             }
         };
@@ -527,12 +527,12 @@ impl RemoteLogManager {
 
     pub(super) fn on_deleted(
         &mut self,
-        number: u64,
+        job_id: u64,
         count: usize,
         error: Option<RemoteError>,
         now: Now,
     ) {
-        let Some(mut job) = self.take_stored(number) else {
+        let Some(mut job) = self.take_stored(job_id) else {
             return;
         };
         let (topic, errors) = (job.segments[0].id.topic.clone(), u64::from(error.is_some()));
@@ -541,7 +541,7 @@ impl RemoteLogManager {
             traffic.delete_errors += errors;
         });
         if let Some(error) = error {
-            self.store.suspect();
+            self.store.check_now();
             let error = format!("{topic}-{}: {error}", job.partition.partition);
             self.health
                 .failed_for(Activity::Delete, Some(job.partition), &error, now.mono);
@@ -563,7 +563,7 @@ impl RemoteLogManager {
         }
         if count > 0 {
             job.phase = self.recording(DeleteFinished, now);
-            self.jobs.insert(number, job);
+            self.jobs.insert(job_id, job);
         }
     }
 
@@ -586,8 +586,8 @@ impl RemoteLogManager {
     }
 
     /// Ends a job whose record may or may not have been written. The partition's next inspection finds what remains.
-    fn abort(&mut self, number: u64, now: Now) {
-        if let Some(job) = self.jobs.remove(&number) {
+    fn abort(&mut self, job_id: u64, now: Now) {
+        if let Some(job) = self.jobs.remove(&job_id) {
             self.retry_later(&job, now);
         }
     }

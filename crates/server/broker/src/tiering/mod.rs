@@ -128,7 +128,7 @@ impl RemoteLogManager {
         RemoteLogManager {
             storage,
             store: StoreCheck::default(),
-            options: Options::of(config),
+            options: Options::from_config(config),
             prng,
             is_started: false,
             topic: MetadataTopic::new(broker.clone(), topic_options),
@@ -151,11 +151,11 @@ impl RemoteLogManager {
     }
 
     fn on_published(&mut self, changed: &[TopicIdPartition], now: Now) {
-        self.options = Options::of(self.broker.view.layers().current());
+        self.options = Options::from_config(self.broker.view.layers().current());
         self.storage
             .gate()
             .configure(self.broker.view.layers().current());
-        if self.topic.follow_metadata() {
+        if self.topic.apply_metadata() {
             self.reload(now);
         }
         if !mem::replace(&mut self.is_started, true) {

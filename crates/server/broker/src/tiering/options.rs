@@ -106,7 +106,7 @@ impl TopicOptions {
 fn planned_brokers(config: &NodeConfig, image: &Image) -> usize {
     const OFFSETS: &str = "offsets.topic.replication.factor";
     let may_grow = config.boolean("controller.quorum.auto.join.enable");
-    let stated = if config.is_set(OFFSETS) {
+    let configured = if config.is_set(OFFSETS) {
         config.int(OFFSETS)
     } else if config.is_controller() && !may_grow {
         config.int("default.replication.factor")
@@ -121,7 +121,7 @@ fn planned_brokers(config: &NodeConfig, image: &Image) -> usize {
     ];
     let peers = controllers.into_iter().filter(|_| config.is_controller());
     let registered = image.cluster.brokers.len();
-    peers.fold(registered.max(stated.max(1) as usize), usize::max)
+    peers.fold(registered.max(configured.max(1) as usize), usize::max)
 }
 
 /// The `remote.*` keys of the broker, some of which are dynamic.
@@ -139,7 +139,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub fn of(config: &NodeConfig) -> Options {
+    pub fn from_config(config: &NodeConfig) -> Options {
         let count = |key| config.int(key).max(0) as usize;
         let window_seconds = count("remote.log.manager.copy.quota.window.size.seconds");
         let upload_age_ms = config.long("remote.storage.upload.max.age.ms");
@@ -150,7 +150,7 @@ impl Options {
             copy_bytes_per_second_max: config.long("remote.log.manager.copy.max.bytes.per.second"),
             copy_windows: Windows {
                 count: count("remote.log.manager.copy.quota.window.num"),
-                each: Duration::from_secs(window_seconds as u64),
+                size: Duration::from_secs(window_seconds as u64),
             },
             custom_metadata_bytes_max: count("remote.log.metadata.custom.metadata.max.bytes"),
             upload_age_ms_max: (upload_age_ms >= 0).then_some(upload_age_ms),

@@ -33,7 +33,7 @@ pub(super) struct StoreCheck {
     is_running: bool,
     backoff: Backoff,
     /// The identity of the store, and whether it was verified, when the partitions were last inspected.
-    seen: (Identity, bool),
+    last_state: (Identity, bool),
     /// The partition that was sampled last.
     sampled: Option<TopicIdPartition>,
     missing: BTreeMap<SegmentId, SegmentMetadata>,
@@ -46,7 +46,7 @@ impl StoreCheck {
     }
 
     /// Checks the store at once, because a job has failed.
-    pub fn suspect(&mut self) {
+    pub fn check_now(&mut self) {
         if self.is_available() {
             self.due = Instant::ZERO;
         }
@@ -70,12 +70,12 @@ impl RemoteLogManager {
 
     pub(super) fn check_store(&mut self, now: Instant, out: &mut Outbox) {
         let gate = self.storage.gate();
-        let seen = (gate.identity(), gate.is_verified());
-        let earlier = mem::replace(&mut self.store.seen, seen);
-        if earlier.0 != seen.0 || (earlier.1 && !seen.1 && self.store.is_available()) {
+        let state = (gate.identity(), gate.is_verified());
+        let earlier = mem::replace(&mut self.store.last_state, state);
+        if earlier.0 != state.0 || (earlier.1 && !state.1 && self.store.is_available()) {
             self.store.due = now;
         }
-        if earlier != seen {
+        if earlier != state {
             for id in Vec::from_iter(self.tracked.keys().copied()) {
                 self.inspect_by(id, now);
             }
@@ -83,7 +83,7 @@ impl RemoteLogManager {
         if self.store.is_running || now < self.store.due {
             return;
         }
-        if seen.0 != Identity::Unknown {
+        if state.0 != Identity::Unknown {
             self.start_verification(out);
         } else if let Some(next) = self.start_adoption(now, out) {
             self.store.due = next;
@@ -94,7 +94,7 @@ impl RemoteLogManager {
 
     fn start_verification(&mut self, out: &mut Outbox) {
         let mut samples = Vec::from_iter(self.store.missing.values().cloned());
-        samples.extend(self.counts().suspect.take());
+        samples.extend(self.counts().missing_segment.take());
         samples.extend(self.next_sample());
         let storage = self.storage.clone();
         out.post(Action::Remote(RemoteTask(Box::pin(async move {

@@ -85,7 +85,7 @@ impl RemoteLogManager {
                 continue;
             };
             self.pending.remove(*id, &*self.broker.partitions.dirs.disk);
-            if cached.as_ref().is_none_or(|(of, _)| *of != topic.id) {
+            if cached.as_ref().is_none_or(|(topic_id, _)| *topic_id != topic.id) {
                 cached = Some((topic.id, self.remote_settings(&image, topic)));
             }
             let settings = cached.as_ref().and_then(|(_, settings)| settings.as_ref());
@@ -102,16 +102,16 @@ impl RemoteLogManager {
 
     /// The settings of a topic that has any key of tiered storage. Resolving settings is too slow for all topics.
     fn remote_settings(&self, image: &Image, topic: &Topic) -> Option<TopicSettings> {
-        let own = image.configs.get(&ConfigResource::topic(&topic.name));
-        let is_remote = own.keys().any(|key| key.starts_with("remote."));
+        let overrides = image.configs.get(&ConfigResource::topic(&topic.name));
+        let is_remote = overrides.keys().any(|key| key.starts_with("remote."));
         is_remote.then(|| self.broker.view.topic_settings(image, &topic.name))
     }
 
     fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<Mode> {
-        let (assigned, me) = (topic.partitions.get(&index)?, self.broker.view.node().0);
-        let leader_epoch = (assigned.leader == me).then_some(Epoch(assigned.leader_epoch));
+        let (assigned, node_id) = (topic.partitions.get(&index)?, self.broker.view.node().0);
+        let leader_epoch = (assigned.leader == node_id).then_some(Epoch(assigned.leader_epoch));
         if settings.remote_storage_enable {
-            let is_hosted = assigned.replicas.contains(&me);
+            let is_hosted = assigned.replicas.contains(&node_id);
             is_hosted.then(|| leader_epoch.map_or(Mode::Follower, Mode::Leader))
         } else {
             leader_epoch.filter(|_| settings.remote_log_delete_on_disable)
@@ -144,7 +144,7 @@ impl RemoteLogManager {
         if self.tracked.get(&id).is_none_or(|old| old.mode != mode) {
             // Readers keep the segments across a change of leader.
             if matches!(mode, Mode::Follower | Mode::Leader(_)) {
-                self.forget(id, now);
+                self.remove_tracked(id, now);
             } else {
                 self.untrack(id, now);
             }
@@ -171,9 +171,9 @@ impl RemoteLogManager {
         self.tracked.get_mut(&id).expect("inserted above")
     }
 
-    fn forget(&mut self, id: TopicIdPartition, now: Now) -> Option<Tracked> {
+    fn remove_tracked(&mut self, id: TopicIdPartition, now: Now) -> Option<Tracked> {
         let tracked = self.tracked.remove(&id)?;
-        self.health.forget(id, now.mono);
+        self.health.remove_partition(id, now.mono);
         self.timers.remove(&(tracked.inspect_at, id));
         let loading = self.loading.get_mut(&self.topic.index_of(id));
         if let Some((loading, ticket)) = loading.zip(tracked.ticket) {
@@ -184,7 +184,7 @@ impl RemoteLogManager {
     }
 
     fn untrack(&mut self, id: TopicIdPartition, now: Now) {
-        let Some(tracked) = self.forget(id, now) else {
+        let Some(tracked) = self.remove_tracked(id, now) else {
             return;
         };
         self.broker.remote.catalog.withdraw(id);
@@ -203,7 +203,7 @@ impl RemoteLogManager {
         let mut ids: Vec<TopicIdPartition> = self.tracked.keys().copied().collect();
         for id in &ids {
             self.untrack(*id, now);
-            self.forget_uploads(*id);
+            self.clear_uploaded(*id);
         }
         ids.extend(
             self.topic
@@ -214,9 +214,9 @@ impl RemoteLogManager {
     }
 
     /// Stops local retention, because the metadata may no longer have the segments that it relied on.
-    fn forget_uploads(&self, id: TopicIdPartition) -> Option<()> {
+    fn clear_uploaded(&self, id: TopicIdPartition) -> Option<()> {
         let hosted = self.broker.partitions.hosted_open(id)?;
-        let _begun = self.broker.partitions.begin_unless_silent(&hosted)?;
+        let _io_guard = self.broker.partitions.begin_io_unless_stalled(&hosted)?;
         hosted.partition.with_log(|log| log.set_uploaded(None))
     }
 
@@ -332,7 +332,7 @@ impl RemoteLogManager {
         }
         let (partitions, remote) = (self.broker.partitions.clone(), self.remote_log(id));
         let hosted = partitions.hosted(id)?;
-        let begun = partitions.begin_unless_silent(&hosted)?;
+        let io_guard = partitions.begin_io_unless_stalled(&hosted)?;
         // The lock keeps a truncation from coming between the computation and its use.
         let (mut local, highest_remote, unknown_below) = hosted.partition.with_log(|log| {
             let unknown_below = restore_epochs(&hosted, log, &remote);
@@ -369,7 +369,7 @@ impl RemoteLogManager {
         let segments = segments
             .map_err(|fault| partitions.on_fault(fault, out))
             .ok()?;
-        drop(begun);
+        drop(io_guard);
         self.publish_tiers(id, plan::backlog(&segments, &local, highest_remote));
         Some(LeaderView {
             hosted,
@@ -417,7 +417,7 @@ impl RemoteLogManager {
         };
         self.report_unknown(id, &view, now.mono);
         if plan::backlog(&view.segments, &view.local, view.highest_remote).segments == 0 {
-            self.health.forget_activity(Activity::Upload, id, now.mono);
+            self.health.clear_failure(Activity::Upload, id, now.mono);
         }
         let tracked = &self.tracked[&id];
         if tracked.copy_lag.is_some() && self.options.may_upload {
@@ -435,10 +435,10 @@ impl RemoteLogManager {
         let unsent = view.segments.iter().filter(is_unsent);
         let unsent_bytes = unsent.map(|segment| u64::from(segment.size)).sum();
         let remote = self.remote_log(id);
-        let began = self.storage.runtime().now().mono;
+        let started_at = self.storage.runtime().now().mono;
         let expiry = plan::expire(&remote, &view.local, unsent_bytes, retention, now.wall);
         if let Some(tracked) = self.tracked.get_mut(&id) {
-            tracked.size_time = self.storage.runtime().now().mono.since(began);
+            tracked.size_time = self.storage.runtime().now().mono.since(started_at);
         }
         if expiry.log_start.log_start() == view.local.log_start
             || self.raise_log_start(&view.hosted, expiry.log_start, out)
@@ -472,7 +472,7 @@ impl RemoteLogManager {
         let Some(age_ms) = self.options.upload_age_ms_max else {
             return;
         };
-        let _begun = self.broker.partitions.begin_in(hosted);
+        let _io_guard = self.broker.partitions.begin_io(hosted);
         let rolled = hosted
             .partition
             .with_log(|log| log.roll_if_older(age_ms, now));
@@ -493,7 +493,7 @@ impl RemoteLogManager {
         tracked.expired = entries.map(|e| (e.start, e.id, e.size)).collect();
         tracked.expired_bytes = tracked.expired.iter().map(|e| u64::from(e.2)).sum();
         if tracked.expired.is_empty() {
-            self.health.forget_activity(Activity::Delete, id, now.mono);
+            self.health.clear_failure(Activity::Delete, id, now.mono);
         } else if tracked.delete_backoff.until <= now.mono {
             self.deletions.enqueue(id, tracked.delete_backoff);
         }
@@ -549,7 +549,7 @@ impl RemoteLogManager {
             event_timestamp: now.wall,
         };
         if let Ok(value) = record.encode() {
-            let values = self.topic.holders(id).map(|index| (index, value.clone()));
+            let values = self.topic.shards_with(id).map(|index| (index, value.clone()));
             self.topic.write(None, values.collect());
         }
     }
@@ -557,7 +557,7 @@ impl RemoteLogManager {
 
 /// Rebuilds the leader epochs of a lost checkpoint. Returns the offset below which they remain unknown, if any.
 fn restore_epochs(hosted: &Hosted, log: &mut Log, remote: &RemoteLog) -> Option<Offset> {
-    if !log.reader().lacks_remote_epochs() {
+    if !log.reader().is_missing_remote_epochs() {
         return None;
     }
     let lost = plan::lost_epochs(remote, &local_log(hosted, log));

@@ -18,13 +18,13 @@ pub(super) fn authorizer(config: &NodeConfig) -> Option<Arc<StandardAuthorizer>>
         super_users: config.super_users(),
         allow_if_no_acl: config.boolean("allow.everyone.if.no.acl.found"),
     });
-    warn_of_own(config, &authorizer);
+    warn_if_not_super_user(config, &authorizer);
     Some(Arc::new(authorizer))
 }
 
 /// Warns if a principal that this node uses toward other nodes is not a super user. Without ACLs it cannot join them,
 /// and their logs show only a generic denial.
-fn warn_of_own(config: &NodeConfig, authorizer: &StandardAuthorizer) {
+fn warn_if_not_super_user(config: &NodeConfig, authorizer: &StandardAuthorizer) {
     let between_brokers = config.is_broker().then_some(config.inter_broker_listener());
     let to_controllers = config.controller_listener_names().first();
     let listeners = [
@@ -36,11 +36,11 @@ fn warn_of_own(config: &NodeConfig, authorizer: &StandardAuthorizer) {
     ];
     for (listener, mechanism) in listeners {
         let Some(listener) = listener else { continue };
-        if let Some(own) = own_name(config, listener, mechanism)
-            && !authorizer.is_super_user(&own)
+        if let Some(principal) = node_principal(config, listener, mechanism)
+            && !authorizer.is_super_user(&principal)
         {
             warn!(
-                "this node authenticates as {own} on listener {listener}, which is not among super.users: it needs \
+                "this node authenticates as {principal} on listener {listener}, which is not among super.users: it needs \
                  an ACL for CLUSTER_ACTION on the cluster to work with other nodes"
             );
         }
@@ -48,7 +48,7 @@ fn warn_of_own(config: &NodeConfig, authorizer: &StandardAuthorizer) {
 }
 
 /// This node's principal toward other nodes, or `None` if it comes from a certificate, ticket or token.
-fn own_name(config: &NodeConfig, listener: &str, mechanism_key: &str) -> Option<Principal> {
+fn node_principal(config: &NodeConfig, listener: &str, mechanism_key: &str) -> Option<Principal> {
     match config.security_protocols().get(listener) {
         None | Some(SecurityProtocol::Plaintext) => return Some(Principal::ANONYMOUS),
         Some(SecurityProtocol::Ssl) => return None,

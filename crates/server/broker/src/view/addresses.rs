@@ -34,16 +34,16 @@ impl View {
     }
 
     /// Whether this broker is the only one. Otherwise it needs a single address that is valid for all clients.
-    fn is_alone(&self) -> bool {
-        let is_alone = self.image().cluster.brokers.len() < 2;
-        if !is_alone && !self.addresses.has_warned.swap(true, Ordering::Relaxed) {
+    fn is_single_broker(&self) -> bool {
+        let is_single_broker = self.image().cluster.brokers.len() < 2;
+        if !is_single_broker && !self.addresses.has_warned.swap(true, Ordering::Relaxed) {
             warn!(
                 "another broker has joined, and advertised.listeners is not set: this machine's name, {}, is \
                  advertised to clients. Set it, or the next start will fail",
                 self.settings.listeners[0].advertised_host
             );
         }
-        is_alone
+        is_single_broker
     }
 
     /// The address at which a client reaches a broker, or `None` if that broker lacks the client's listener.
@@ -52,38 +52,38 @@ impl View {
     /// to. For the other brokers, the inter-container listener is returned. A client inside this container can reach
     /// neither external address, so it gets the address that this node listens on.
     pub(crate) fn endpoint(&self, broker: &Broker, caller: &Caller) -> Option<(Str, u16)> {
-        let own = &self.settings.listeners[caller.listener];
-        let endpoint = broker.listeners.get(own.name.as_str())?;
+        let listener = &self.settings.listeners[caller.listener];
+        let endpoint = broker.listeners.get(listener.name.as_str())?;
         if broker.id == self.settings.node.0
-            && let Some(changed) = self.layers.load().dynamic_address(&own.name)
+            && let Some(changed) = self.layers.load().dynamic_address(&listener.name)
         {
             return Some((changed.host.into(), changed.port));
         }
         let is_neighbor = broker.id == self.settings.node.0
             && !caller.is_local
-            && own
+            && listener
                 .container_network
                 .is_some_and(|network| network.is_neighbor(caller.host));
-        if is_neighbor || own.advertises_local_address && self.is_alone() {
-            return Some((caller.arrived_at.to_string().into(), own.bind_port));
+        if is_neighbor || listener.advertises_local_address && self.is_single_broker() {
+            return Some((caller.local_address.to_string().into(), listener.bind_port));
         }
         let advertised = (endpoint.host.clone(), endpoint.port);
-        let inner = broker.listeners.get(CONTAINERS);
-        let Some(inner) = inner.filter(|_| self.settings.inter_broker_listener == CONTAINERS)
+        let internal = broker.listeners.get(CONTAINERS);
+        let Some(internal) = internal.filter(|_| self.settings.inter_broker_listener == CONTAINERS)
         else {
             return Some(advertised);
         };
-        let is_here = caller.is_local;
+        let is_local = caller.is_local;
         if broker.id == self.settings.node.0 {
-            return Some(if is_here {
-                ("localhost".into(), own.bind_port)
+            return Some(if is_local {
+                ("localhost".into(), listener.bind_port)
             } else {
                 advertised
             });
         }
-        let is_same = advertised.0 == *own.advertised_host && advertised.1 == own.advertised_port;
-        Some(if is_here || is_same {
-            (inner.host.clone(), inner.port)
+        let is_same = advertised.0 == *listener.advertised_host && advertised.1 == listener.advertised_port;
+        Some(if is_local || is_same {
+            (internal.host.clone(), internal.port)
         } else {
             advertised
         })

@@ -19,21 +19,21 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// The CreateTopics request for these names, or `None` if creation is disabled or was requested recently. Internal
 /// topics are created even if `auto.create.topics.enable` is false.
-pub(crate) fn creation(view: &View, names: &[Str], now: Now) -> Option<CreateTopicsRequest> {
+pub(crate) fn creation_request(view: &View, names: &[Str], now: Now) -> Option<CreateTopicsRequest> {
     let topics = names
         .iter()
         .filter(|name| view.settings.auto_create_topics || topics::is_internal(name));
     let topics = topics.map(|name| creatable(&view.settings, name));
-    creation_of(view, topics, now)
+    creation_request_for(view, topics, now)
 }
 
 /// The CreateTopics request for the topics that were not requested recently, or `None` if there are none.
-pub(crate) fn creation_of(
+pub(crate) fn creation_request_for(
     view: &View,
     topics: impl IntoIterator<Item = CreatableTopic>,
     now: Now,
 ) -> Option<CreateTopicsRequest> {
-    view.creations.forget(now);
+    view.creations.expire(now);
     let topics = topics.into_iter();
     let topics = topics.filter(|topic| view.creations.begin(&topic.name, now));
     let topics: Vec<CreatableTopic> = topics.collect();
@@ -46,7 +46,7 @@ pub(crate) fn creation_of(
 
 /// Requests an internal topic and reports a failure, because groups and transactions cannot work without it.
 pub(crate) fn create_internal(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
-    if let Some(request) = creation(view, &[name.into()], now) {
+    if let Some(request) = creation_request(view, &[name.into()], now) {
         let callback = Arc::new(InternalTopic(view.clone()));
         view.call_controller(request, Some(callback), out);
     }
@@ -65,21 +65,21 @@ impl ControllerCallback for InternalTopic {
         let ControllerResponse::CreateTopics(body) = response else {
             return;
         };
-        let passes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
-        let refused = body.topics.iter();
-        for topic in refused.filter(|topic| !passes.contains(&topic.error_code)) {
-            let reason = refusal(topic);
-            if self.0.creations.refuse(&topic.name, &reason) {
+        let success_codes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
+        let topics = body.topics.iter();
+        for topic in topics.filter(|topic| !success_codes.contains(&topic.error_code)) {
+            let reason = error_message(topic);
+            if self.0.creations.record_error(&topic.name, &reason) {
                 warn!("{reason}");
             }
         }
     }
 }
 
-fn refusal(topic: &CreatableTopicResult) -> String {
+fn error_message(topic: &CreatableTopicResult) -> String {
     let code = ErrorCode::from_code(topic.error_code);
-    let named = code.map_or("an unknown error", ErrorCode::name);
-    let text = topic.error_message.as_deref().unwrap_or(named);
+    let code_name = code.map_or("an unknown error", ErrorCode::name);
+    let text = topic.error_message.as_deref().unwrap_or(code_name);
     let key = match topic.name.as_str() {
         topics::CONSUMER_OFFSETS => "offsets.topic.replication.factor",
         topics::SHARE_GROUP_STATE => "share.coordinator.state.topic.replication.factor",

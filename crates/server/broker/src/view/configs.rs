@@ -19,7 +19,7 @@ use super::{View, topic_rules};
 pub(crate) type Overrides = BTreeMap<String, String>;
 
 /// The configs that the metadata sets for a resource.
-pub(crate) fn own(image: &Image, resource: &ConfigResource) -> Overrides {
+pub(crate) fn overrides(image: &Image, resource: &ConfigResource) -> Overrides {
     let set = image.configs.get(resource);
     set.iter()
         .map(|(k, v)| (k.to_string(), v.to_string()))
@@ -74,34 +74,34 @@ impl View {
     }
 
     /// The current number of threads that may execute requests at the same time.
-    pub fn requests_at_once(&self) -> usize {
+    pub fn request_threads(&self) -> usize {
         let layers = self.layers.load();
-        self.settings.threads.requests_at_once(layers.current())
+        self.settings.threads.request_threads(layers.current())
     }
 
     /// Applies the dynamic broker configs. An invalid value is logged and ignored.
-    pub(crate) fn relayer(&self, image: &Image) {
-        let default = own(image, &ConfigResource::default_broker());
-        let mine = own(image, &ConfigResource::broker(self.node().0));
-        let (layers, warnings) = self.layers.load().with_dynamic(&default, &mine);
+    pub(crate) fn apply_dynamic_configs(&self, image: &Image) {
+        let default = overrides(image, &ConfigResource::default_broker());
+        let per_broker = overrides(image, &ConfigResource::broker(self.node().0));
+        let (layers, warnings) = self.layers.load().with_dynamic(&default, &per_broker);
         for warning in warnings {
             warn!("ignoring a stored broker config: {}", warning.0);
         }
         let earlier = self.layers.swap(Arc::new(layers));
-        let now = self.layers.load();
-        self.logins.renew(earlier.current(), now.current());
-        let own = &self.settings.peer_logins;
-        own.renew(earlier.current(), now.current());
+        let current = self.layers.load();
+        self.logins.renew(earlier.current(), current.current());
+        let peer_logins = &self.settings.peer_logins;
+        peer_logins.renew(earlier.current(), current.current());
         let threads = &self.settings.threads;
-        threads.log_changes(earlier.current(), now.current());
+        threads.log_changes(earlier.current(), current.current());
     }
 
     /// A share group's current redelivery delays for released records.
     pub fn release_delays(&self, group: &str) -> ReleaseDelays {
         let image = self.image();
         let all = ConfigResource::default_broker();
-        ReleaseDelays::of(|key| {
-            let key = ExtensionKey::of(Owner::Group, key)?;
+        ReleaseDelays::from_config(|key| {
+            let key = ExtensionKey::find(Owner::Group, key)?;
             let value = image.configs.value(&all, &key.stored(group))?;
             Some(value.as_str())
         })
@@ -114,7 +114,7 @@ impl View {
     }
 
     /// The topics with `retention.on.full=true`.
-    pub(crate) fn topics_to_drop_from(&self) -> BTreeSet<Uuid> {
+    pub(crate) fn droppable_topics(&self) -> BTreeSet<Uuid> {
         let image = self.image();
         let all = image.configs.get(&ConfigResource::default_broker());
         let topics = all.iter().filter_map(|(stored, value)| {
@@ -129,10 +129,10 @@ impl View {
 
     /// A topic's settings on this broker.
     pub(crate) fn topic_settings(&self, image: &Image, topic: &str) -> TopicSettings {
-        let own = own(image, &ConfigResource::topic(topic));
+        let overrides = overrides(image, &ConfigResource::topic(topic));
         let layers = self.layers.load();
-        let (mut settings, refused) = TopicSettings::resolve_lenient(layers.current(), &own);
-        for invalid in refused {
+        let (mut settings, errors) = TopicSettings::resolve_lenient(layers.current(), &overrides);
+        for invalid in errors {
             warn!(topic, "ignoring a stored topic config: {}", invalid.0);
         }
         if settings.remote_storage_enable {

@@ -28,7 +28,7 @@ impl View {
         password: &str,
     ) -> Option<&'static str> {
         let mut listeners = self.settings.listeners.iter();
-        let index = listeners.position(|own| own.name.eq_ignore_ascii_case(listener))?;
+        let index = listeners.position(|settings| settings.name.eq_ignore_ascii_case(listener))?;
         let logins = self.logins.at(index)?;
         logins.mechanism_for(user, password, &self.image().security)
     }

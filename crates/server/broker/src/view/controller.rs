@@ -23,15 +23,15 @@ impl View {
         callback: Option<Arc<dyn ControllerCallback>>,
         out: &mut Outbox,
     ) {
-        let call = Box::new(ControllerCall::own(request, callback));
+        let call = Box::new(ControllerCall::internal(request, callback));
         out.actions.push(self.route(call));
     }
 
     /// Routes to the quorum mailbox if the active controller appears to be local, and otherwise to the controller
     /// channel. A request that may not be forwarded always stays local.
     pub(crate) fn route(&self, call: Box<ControllerCall>) -> Action {
-        let here = self.active_controller() == self.node().0;
-        if here || !call.travels {
+        let is_local = self.active_controller() == self.node().0;
+        if is_local || !call.is_forwardable {
             Action::Quorum(QuorumEvent::Call(call))
         } else {
             Action::ToController(ToControllerEvent::Call(call))
@@ -39,9 +39,9 @@ impl View {
     }
 
     /// The SASL login for connecting to a host in a lane, or `None` if none is required.
-    pub fn login_to(&self, host: &str, lane: PeerChannel, now: Now) -> Option<Box<dyn Login>> {
+    pub fn login_to(&self, host: &str, channel: PeerChannel, now: Now) -> Option<Box<dyn Login>> {
         let logins = &self.settings.peer_logins;
-        let logins = if lane.leads_to_controllers() {
+        let logins = if channel.is_to_controller() {
             logins.to_controllers()
         } else {
             logins.to_brokers()
@@ -56,17 +56,17 @@ impl View {
             peer_logins,
             ..
         } = &self.settings;
-        let taken = listeners
+        let server_logins = listeners
             .iter()
             .filter_map(|listener| listener.logins.as_ref());
-        let own = [peer_logins.to_brokers(), peer_logins.to_controllers()];
-        let own = own
+        let client_logins = [peer_logins.to_brokers(), peer_logins.to_controllers()];
+        let client_logins = client_logins
             .into_iter()
             .flatten()
             .filter_map(|logins| logins.refresher());
-        taken
+        server_logins
             .flat_map(|logins| logins.refreshers())
-            .chain(own)
+            .chain(client_logins)
             .collect()
     }
 

@@ -16,7 +16,7 @@ const TOPICS_MAX: usize = 10_000;
 pub(crate) struct PendingCreations {
     requested: Mutex<BTreeMap<Str, Instant>>,
     /// The creation errors of internal topics and streams topics.
-    refused: Mutex<BTreeMap<Str, String>>,
+    errors: Mutex<BTreeMap<Str, String>>,
 }
 
 impl PendingCreations {
@@ -31,29 +31,29 @@ impl PendingCreations {
     }
 
     /// Expires old requests, so that they can be repeated.
-    pub fn forget(&self, now: Now) {
+    pub fn expire(&self, now: Now) {
         let mut all = self.requested.lock().expect("no panic while held");
         all.retain(|_, requested_at| now.mono.since(*requested_at) < RETRY_INTERVAL);
     }
 
     /// Records a creation error, and returns whether it is new.
-    pub fn refuse(&self, name: &Str, reason: &str) -> bool {
-        let mut refused = self.refused.lock().expect("no panic while held");
-        if refused.len() >= TOPICS_MAX {
-            refused.clear();
+    pub fn record_error(&self, name: &Str, reason: &str) -> bool {
+        let mut errors = self.errors.lock().expect("no panic while held");
+        if errors.len() >= TOPICS_MAX {
+            errors.clear();
         }
-        let before = refused.insert(name.detached(), reason.to_owned());
+        let before = errors.insert(name.detached(), reason.to_owned());
         before.as_deref() != Some(reason)
     }
 
     /// Clears a topic's creation error.
-    pub fn allow(&self, name: &str) {
-        let mut refused = self.refused.lock().expect("no panic while held");
-        refused.remove(name);
+    pub fn clear_error(&self, name: &str) {
+        let mut errors = self.errors.lock().expect("no panic while held");
+        errors.remove(name);
     }
 
-    pub fn refusal(&self, name: &str) -> Option<String> {
-        let refused = self.refused.lock().expect("no panic while held");
-        refused.get(name).cloned()
+    pub fn error(&self, name: &str) -> Option<String> {
+        let errors = self.errors.lock().expect("no panic while held");
+        errors.get(name).cloned()
     }
 }

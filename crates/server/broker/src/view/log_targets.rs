@@ -4,7 +4,7 @@
 /// The former and the current path of each module that has moved.
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
-    ("milena_broker::cleaner", "milena_broker::upkeep::cleaner"),
+    ("milena_broker::cleaner", "milena_broker::maintenance::cleaner"),
     ("milena_broker::closing", "milena_broker::partitions::closing"),
     ("milena_broker::configs", "milena_broker::view::configs"),
     ("milena_broker::controller_registration", "milena_broker::metadata::controller_registration"),
@@ -12,13 +12,13 @@ const MOVED: &[(&str, &str)] = &[
     ("milena_broker::dirs", "milena_broker::partitions::dirs"),
     ("milena_broker::dormant", "milena_broker::partitions::unopened"),
     ("milena_broker::followers", "milena_broker::replication::followers"),
-    ("milena_broker::housekeeping", "milena_broker::upkeep::housekeeping"),
+    ("milena_broker::housekeeping", "milena_broker::maintenance::housekeeping"),
     ("milena_broker::insync", "milena_broker::replication::insync"),
     ("milena_broker::lifecycle", "milena_broker::metadata::lifecycle"),
     ("milena_broker::loggers", "milena_broker::view::loggers"),
     ("milena_broker::markers", "milena_broker::coordinators::markers"),
     ("milena_broker::metadata::zookeeper", "milena_zk_migration::membership"),
-    ("milena_broker::moves", "milena_broker::upkeep::moves"),
+    ("milena_broker::moves", "milena_broker::maintenance::moves"),
     ("milena_broker::partitions::dormant", "milena_broker::partitions::unopened"),
     ("milena_broker::publisher", "milena_broker::metadata::publisher"),
     ("milena_broker::quorum", "milena_broker::metadata::quorum"),
@@ -33,7 +33,7 @@ const MOVED: &[(&str, &str)] = &[
     ("milena_node::clock", "milena_node::os::clock"),
     ("milena_node::connection", "milena_node::clients::connection"),
     ("milena_node::connection_rates", "milena_node::connections::connection_rates"),
-    ("milena_node::errands", "milena_node::server::errands"),
+    ("milena_node::errands", "milena_node::server::auth_refresh"),
     ("milena_node::excess", "milena_node::clients::excess"),
     ("milena_node::handshake", "milena_node::tls::handshake"),
     ("milena_node::host", "milena_node::os::host"),
@@ -60,12 +60,12 @@ const MOVED: &[(&str, &str)] = &[
 
 /// Translates the directives of `MILENA_LOG` to the current module paths. A directive for a former path applies to the
 /// current one, and a directive for a crate or folder still covers the modules that have left it.
-pub fn present_targets(directives: &str) -> String {
-    let given: Vec<(&str, &str)> = directives.split(',').map(split).collect();
-    let renamed = given.iter().map(|(target, rest)| rename(target) + rest);
+pub fn translate_targets(directives: &str) -> String {
+    let directive_list: Vec<(&str, &str)> = directives.split(',').map(split).collect();
+    let renamed = directive_list.iter().map(|(target, rest)| rename(target) + rest);
     let inherited = MOVED
         .iter()
-        .filter_map(|(old, new)| inherit(&given, old, new));
+        .filter_map(|(old, new)| inherit(&directive_list, old, new));
     // Of two directives for one target the later one applies.
     inherited.chain(renamed).collect::<Vec<_>>().join(",")
 }
@@ -93,8 +93,8 @@ fn rename(target: &str) -> String {
 
 /// A directive that gives `new` the level that `old` had, unless the given directives already decide its level. As in
 /// `tracing`, a target matches every path that begins with it, and the longest match applies.
-fn inherit(given: &[(&str, &str)], old: &str, new: &str) -> Option<String> {
-    let plain = || given.iter().filter(|(_, rest)| !rest.starts_with('['));
+fn inherit(directive_list: &[(&str, &str)], old: &str, new: &str) -> Option<String> {
+    let plain = || directive_list.iter().filter(|(_, rest)| !rest.starts_with('['));
     if plain().any(|(target, _)| new.starts_with(target) && !old.starts_with(target)) {
         return None;
     }
@@ -109,8 +109,8 @@ mod tests {
 
     /// The level that `tracing` chooses for a module.
     fn level(directives: &str, module: &str) -> Option<String> {
-        let present = present_targets(directives);
-        let all = present.split(',').map(split);
+        let translated = translate_targets(directives);
+        let all = translated.split(',').map(split);
         let matching = all.filter(|(target, _)| module.starts_with(target));
         let (_, level) = matching.max_by_key(|(target, _)| target.len())?;
         level.strip_prefix('=').map(str::to_owned)
@@ -150,8 +150,8 @@ mod tests {
         let old = "info,milena_broker::publisher::logs=debug,milena_broker::moves,milena_node::link[a]=warn";
         let new = "info,milena_broker::metadata::publisher::logs=debug,milena_broker::upkeep::moves,\
                    milena_node::peers::link[a]=warn";
-        assert_eq!(present_targets(old), new);
-        assert_eq!(present_targets(new), new);
+        assert_eq!(translate_targets(old), new);
+        assert_eq!(translate_targets(new), new);
     }
 
     #[test]

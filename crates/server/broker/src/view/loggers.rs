@@ -49,7 +49,7 @@ pub type Apply = Box<dyn Fn(&str) + Send + Sync>;
 /// The levels of the process.
 pub struct Loggers {
     /// The directives that the process started with.
-    begun: String,
+    initial: String,
     levels: Mutex<BTreeMap<String, String>>,
     apply: Apply,
 }
@@ -57,16 +57,16 @@ pub struct Loggers {
 impl fmt::Debug for Loggers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Loggers")
-            .field("begun", &self.begun)
+            .field("begun", &self.initial)
             .finish_non_exhaustive()
     }
 }
 
 impl Loggers {
-    /// `begun` are the directives that are in effect now.
-    pub fn new(begun: String, apply: Apply) -> Loggers {
+    /// `initial` are the directives that are in effect now.
+    pub fn new(initial: String, apply: Apply) -> Loggers {
         Loggers {
-            begun,
+            initial,
             levels: Mutex::default(),
             apply,
         }
@@ -79,13 +79,13 @@ impl Loggers {
             .lock()
             .expect("nothing panics with the lock")
             .clone();
-        let begun: BTreeMap<&str, &str> = self.begun.split(',').map(directive).collect();
+        let initial: BTreeMap<&str, &str> = self.initial.split(',').map(directive).collect();
         let level = |name: &str| {
-            let begun = begun.get(name).map(|level| level.to_uppercase());
-            set.get(name).cloned().or(begun)
+            let initial = initial.get(name).map(|level| level.to_uppercase());
+            set.get(name).cloned().or(initial)
         };
         let root = level(ROOT).unwrap_or_else(|| "ERROR".into());
-        let others = begun.keys().filter(|name| name.starts_with("milena"));
+        let others = initial.keys().filter(|name| name.starts_with("milena"));
         let names = LOGGER_NAMES.iter().chain(others).map(|name| name.to_string());
         let level = |name: &str| level(name).or_else(|| level(former_crate(name)?));
         let mut all: BTreeMap<String, String> = names
@@ -95,15 +95,15 @@ impl Loggers {
         all
     }
 
-    /// Validates all changes and then applies them, unless `dry` is set.
-    pub(crate) fn alter(&self, resource: &AlterConfigsResource, dry: bool) -> Result<(), Refusal> {
+    /// Validates all changes and then applies them, unless `validate_only` is set.
+    pub(crate) fn alter(&self, resource: &AlterConfigsResource, validate_only: bool) -> Result<(), Refusal> {
         let known = self.all();
         let mut changes = Vec::new();
         for config in &resource.configs {
             let (name, level) = (config.name.to_string(), config.value.as_deref());
             changes.push((check(&known, &name, config.config_operation, level)?, name));
         }
-        if dry {
+        if validate_only {
             return Ok(());
         }
         let mut levels = self.levels.lock().expect("nothing panics with the lock");
@@ -119,7 +119,7 @@ impl Loggers {
                 }
             }
         }
-        (self.apply)(&directives(&self.begun, &levels));
+        (self.apply)(&directives(&self.initial, &levels));
         Ok(())
     }
 }
@@ -136,38 +136,38 @@ fn check(
     operation: i8,
     level: Option<&str>,
 ) -> Result<Option<String>, Refusal> {
-    let request = |reason: String| Err((ErrorCode::InvalidRequest, reason));
-    let config = |reason: String| Err((ErrorCode::InvalidConfig, reason));
+    let invalid_request = |reason: String| Err((ErrorCode::InvalidRequest, reason));
+    let invalid_config = |reason: String| Err((ErrorCode::InvalidConfig, reason));
     let op = AlterOp::from_id(operation);
     if matches!(op, Some(AlterOp::Set | AlterOp::Delete)) && !known.contains_key(name) {
-        return config(format!("Logger {name} does not exist!"));
+        return invalid_config(format!("Logger {name} does not exist!"));
     }
     match op {
         Some(AlterOp::Set) => match level.filter(|level| LEVELS.contains(level)) {
             Some(level) => Ok(Some(level.to_string())),
-            None => config(format!(
+            None => invalid_config(format!(
                 "Cannot set the log level of {name} to {} as it is not a supported log level. Valid log levels are {}",
                 level.unwrap_or("null"),
                 LEVELS.join(", ")
             )),
         },
-        Some(AlterOp::Delete) if name == ROOT => request(format!(
+        Some(AlterOp::Delete) if name == ROOT => invalid_request(format!(
             "Removing the log level of the {ROOT} logger is not allowed"
         )),
         Some(AlterOp::Delete) => Ok(None),
-        Some(op) => request(format!(
+        Some(op) => invalid_request(format!(
             "{} operation is not allowed for the BROKER_LOGGER resource",
             op.name()
         )),
-        None => request(format!(
+        None => invalid_request(format!(
             "Unknown operation type {operation} is not allowed for the BROKER_LOGGER resource"
         )),
     }
 }
 
 /// The effective directives, of which later ones win. There is no level above ERROR, so FATAL disables all output.
-fn directives(begun: &str, levels: &BTreeMap<String, String>) -> String {
-    let mut all = begun.to_string();
+fn directives(initial: &str, levels: &BTreeMap<String, String>) -> String {
+    let mut all = initial.to_string();
     for (name, level) in levels {
         let level = match &level[..] {
             "FATAL" => "off".into(),
@@ -239,8 +239,8 @@ mod tests {
 
     #[test]
     fn a_crate_shows_the_level_of_the_crate_that_it_left() {
-        let level = |begun: &str| {
-            Loggers::new(begun.into(), Box::new(|_| {})).all()["milena_zk_migration"].clone()
+        let level = |initial: &str| {
+            Loggers::new(initial.into(), Box::new(|_| {})).all()["milena_zk_migration"].clone()
         };
         assert_eq!(level("info"), "INFO");
         assert_eq!(level("info,milena_broker=debug"), "DEBUG");
@@ -253,22 +253,22 @@ mod tests {
     #[test]
     fn invalid_changes_are_rejected_with_a_reason() {
         let loggers = Loggers::new("info".into(), Box::new(|_| panic!("nothing changes")));
-        let refused = |name: &str, operation: i8, level: Option<&str>| {
+        let error_of = |name: &str, operation: i8, level: Option<&str>| {
             let altered = loggers.alter(&resource(name, operation, level), false);
             altered.expect_err("it is refused")
         };
         let config = ErrorCode::InvalidConfig;
         assert_eq!(
-            refused("nope", 0, Some("INFO")),
+            error_of("nope", 0, Some("INFO")),
             (config, "Logger nope does not exist!".into())
         );
-        let (code, reason) = refused(ROOT, 0, Some("LOUD"));
+        let (code, reason) = error_of(ROOT, 0, Some("LOUD"));
         assert!(
             code == config && reason.starts_with("Cannot set the log level of root to LOUD"),
             "{reason}"
         );
         for (name, operation) in [(ROOT, 1), (ROOT, 2), (ROOT, 3), (ROOT, 9)] {
-            assert_eq!(refused(name, operation, None).0, ErrorCode::InvalidRequest);
+            assert_eq!(error_of(name, operation, None).0, ErrorCode::InvalidRequest);
         }
     }
 }

@@ -15,7 +15,7 @@ use super::settings::Settings;
 pub struct CurrentLogins(Vec<Option<ArcSwap<ServerLogins>>>);
 
 impl CurrentLogins {
-    pub fn of(settings: &Settings) -> CurrentLogins {
+    pub fn new(settings: &Settings) -> CurrentLogins {
         let listeners = settings.listeners.iter();
         let logins = listeners.map(|listener| listener.logins.clone().map(ArcSwap::new));
         CurrentLogins(logins.collect())
@@ -29,25 +29,25 @@ impl CurrentLogins {
     fn changed<'a>(
         &'a self,
         before: &'a NodeConfig,
-        now: &'a NodeConfig,
+        after: &'a NodeConfig,
     ) -> impl Iterator<Item = (&'a ArcSwap<ServerLogins>, Result<ServerLogins, String>)> {
         let changed = self.0.iter().flatten();
         let changed = changed
-            .filter(|logins| !ServerLogins::is_same_at(logins.load().listener(), before, now));
+            .filter(|logins| !ServerLogins::is_same_at(logins.load().listener(), before, after));
         changed.map(|logins| {
             (
                 logins,
                 logins
                     .load()
-                    .renewed(now)
+                    .renewed(after)
                     .map_err(|error| error.to_string()),
             )
         })
     }
 
     /// Applies a config change. A change that would lock everyone out is ignored.
-    pub fn renew(&self, before: &NodeConfig, now: &NodeConfig) {
-        for (logins, renewed) in self.changed(before, now) {
+    pub fn renew(&self, before: &NodeConfig, after: &NodeConfig) {
+        for (logins, renewed) in self.changed(before, after) {
             match renewed {
                 Ok(renewed) => {
                     let listener = renewed.listener();
@@ -64,9 +64,9 @@ impl View {
     /// Checks that authentication would still work with another configuration.
     pub(crate) fn check_logins(&self, config: &NodeConfig) -> Result<(), String> {
         let layers = self.layers();
-        let now = layers.current();
-        let mut changed = self.logins.changed(now, config);
+        let current = layers.current();
+        let mut changed = self.logins.changed(current, config);
         changed.try_for_each(|(_, renewed)| renewed.map(drop))?;
-        self.settings.peer_logins.check(now, config)
+        self.settings.peer_logins.check(current, config)
     }
 }

@@ -11,7 +11,7 @@ pub(crate) mod loggers;
 mod logins;
 pub(crate) mod peer_logins;
 pub(crate) mod quotas;
-pub(crate) mod remembered;
+pub(crate) mod group_cache;
 mod acls;
 pub(crate) mod settings;
 pub(crate) mod threads;
@@ -64,7 +64,7 @@ pub struct View {
     striped_authorizer: Option<Stripes<StripedArc<dyn Authorizer>>>,
     /// Set if the I/O layer uses certificates.
     certificates: OnceLock<CheckCertificates>,
-    early_users: OnceLock<Security>,
+    bootstrap_users: OnceLock<Security>,
     pub(crate) creations: PendingCreations,
     pub quotas: Quotas,
     /// This node's metrics.
@@ -83,7 +83,7 @@ impl View {
             quotas: Quotas::new(&settings),
             authorizer,
             striped_authorizer,
-            logins: CurrentLogins::of(&settings),
+            logins: CurrentLogins::new(&settings),
             settings,
             image: ArcSwap::default(),
             layers: ArcSwap::from_pointee(Layers::new(config)),
@@ -93,7 +93,7 @@ impl View {
             kraft_version: AtomicI16::new(0),
             loggers: OnceLock::new(),
             certificates: OnceLock::new(),
-            early_users: OnceLock::new(),
+            bootstrap_users: OnceLock::new(),
             creations: PendingCreations::default(),
             counts: Counts::default(),
             addresses: Addresses::default(),
@@ -101,29 +101,29 @@ impl View {
     }
 
     /// Lets clients read and set log levels. Called once by the I/O layer.
-    pub fn log_by(&self, loggers: Loggers) {
-        let known = self.loggers.set(loggers);
-        known.expect("a node gets its loggers once");
+    pub fn set_loggers(&self, loggers: Loggers) {
+        let result = self.loggers.set(loggers);
+        result.expect("a node gets its loggers once");
     }
 
     /// Installs the check that validates certificate changes before they are stored. Called once by the I/O layer.
-    pub fn certify_by(&self, check: CheckCertificates) {
-        let known = self.certificates.set(check);
-        assert!(known.is_ok(), "a node gets its certificates once");
+    pub fn set_certificate_check(&self, check: CheckCertificates) {
+        let result = self.certificates.set(check);
+        assert!(result.is_ok(), "a node gets its certificates once");
     }
 
     /// Sets the users with which controllers authenticate each other before metadata is available. Called once at
     /// startup.
-    pub(crate) fn know_early(&self, users: Security) {
-        let known = self.early_users.set(users);
-        assert!(known.is_ok(), "a node reads its users once");
+    pub(crate) fn set_bootstrap_users(&self, users: Security) {
+        let result = self.bootstrap_users.set(users);
+        assert!(result.is_ok(), "a node reads its users once");
     }
 
     /// The users that a listener accepts before any metadata is published.
-    pub(crate) fn early_users(&self, listener: usize) -> Option<&Security> {
+    pub(crate) fn bootstrap_users(&self, listener: usize) -> Option<&Security> {
         let is_early = self.published() < Offset::ZERO;
-        let is_for_it = is_early && self.listener_kind(listener) == ListenerKind::Controller;
-        self.early_users.get().filter(|_| is_for_it)
+        let applies = is_early && self.listener_kind(listener) == ListenerKind::Controller;
+        self.bootstrap_users.get().filter(|_| applies)
     }
 
     pub(crate) fn check_certificates(&self, config: &NodeConfig) -> Result<(), String> {
@@ -148,24 +148,24 @@ impl View {
         &self.settings.listeners[listener].name
     }
 
-    /// Starts the session of a client that connected from this address. `certified` is the name in its certificate, if
+    /// Starts the session of a client that connected from this address. `certificate_principal` is the name in its certificate, if
     /// it presented one. If SASL is also required, the certificate is only a precondition.
     pub fn begin_session(
         &self,
         listener: usize,
         peer: IpAddr,
-        certified: Option<Principal>,
+        certificate_principal: Option<Principal>,
     ) -> Arc<Session> {
         Arc::new(match self.logins.at(listener) {
-            Some(logins) => Session::closed(logins, peer),
-            None => Session::open(certified.unwrap_or(Principal::ANONYMOUS)),
+            Some(logins) => Session::with_login(logins, peer),
+            None => Session::without_login(certificate_principal.unwrap_or(Principal::ANONYMOUS)),
         })
     }
 
     /// The authorizer for a connection's requests. Without one, clients may do everything.
-    pub(crate) fn authorizer(&self, of: ConnectionId) -> Option<StripedArc<dyn Authorizer>> {
+    pub(crate) fn authorizer(&self, connection: ConnectionId) -> Option<StripedArc<dyn Authorizer>> {
         let stripes = self.striped_authorizer.as_ref()?;
-        Some(stripes.of(of.0).clone())
+        Some(stripes.get(connection.0).clone())
     }
 
     /// The published metadata. Hold it only for the duration of one request.
@@ -224,10 +224,10 @@ impl View {
 
     /// A broker that clients may send controller requests to: they are forwarded.
     pub(crate) fn any_alive_broker(&self, image: &Image) -> i32 {
-        let me = self.node().0;
+        let node_id = self.node().0;
         let alive = |id: i32| image.cluster.broker(id).is_some_and(|b| !b.fenced);
-        if alive(me) {
-            return me;
+        if alive(node_id) {
+            return node_id;
         }
         let mut others = image.cluster.brokers.values();
         others.find(|b| !b.fenced).map_or(-1, |b| b.id)

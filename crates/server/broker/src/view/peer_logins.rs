@@ -39,7 +39,7 @@ type LoginsResult = Result<Option<Arc<Logins>>, String>;
 impl PeerLogins {
     /// Apache Kafka's controllers never contact brokers, so their configuration may lack broker credentials. This
     /// controller then runs without them.
-    pub fn of(
+    pub fn new(
         config: &NodeConfig,
         random: [u8; 32],
         kerberos: &Arc<dyn Kerberos>,
@@ -71,11 +71,11 @@ impl PeerLogins {
     fn changed(
         &self,
         before: &NodeConfig,
-        now: &NodeConfig,
+        after: &NodeConfig,
     ) -> impl Iterator<Item = (&LoginsCell, LoginsResult)> {
-        let brokers = self.reaches_brokers.then(|| now.inter_broker_listener());
-        let controllers = now.controller_listener_names().first();
-        let both = [
+        let brokers = self.reaches_brokers.then(|| after.inter_broker_listener());
+        let controllers = after.controller_listener_names().first();
+        let targets = [
             (brokers, TO_BROKERS, &self.brokers),
             (
                 controllers.map(|name| &**name),
@@ -83,33 +83,33 @@ impl PeerLogins {
                 &self.controllers,
             ),
         ];
-        let both = both
+        let targets = targets
             .into_iter()
-            .filter_map(|(name, key, kept)| Some((name?, key, kept)));
-        let changed = both.filter(|(listener, key, kept)| {
-            let is_same = before.text(key) == now.text(key)
-                && ServerLogins::is_same_at(listener, before, now);
-            kept.load().is_some() && !is_same
+            .filter_map(|(name, key, cell)| Some((name?, key, cell)));
+        let changed = targets.filter(|(listener, key, cell)| {
+            let is_same = before.text(key) == after.text(key)
+                && ServerLogins::is_same_at(listener, before, after);
+            cell.load().is_some() && !is_same
         });
-        changed.map(|(listener, key, kept)| {
-            let made = logins(now, listener, key, &self.random, &self.kerberos);
-            (kept, made)
+        changed.map(|(listener, key, cell)| {
+            let created = logins(after, listener, key, &self.random, &self.kerberos);
+            (cell, created)
         })
     }
 
     /// Whether this node could log in with another configuration.
-    pub fn check(&self, before: &NodeConfig, now: &NodeConfig) -> Result<(), String> {
-        let mut changed = self.changed(before, now);
-        changed.try_for_each(|(_, made)| made.map(drop))
+    pub fn check(&self, before: &NodeConfig, after: &NodeConfig) -> Result<(), String> {
+        let mut changed = self.changed(before, after);
+        changed.try_for_each(|(_, created)| created.map(drop))
     }
 
     /// Applies a config change. A change that would make authentication impossible is ignored.
-    pub fn renew(&self, before: &NodeConfig, now: &NodeConfig) {
-        for (kept, made) in self.changed(before, now) {
-            match made {
-                Ok(made) => {
+    pub fn renew(&self, before: &NodeConfig, after: &NodeConfig) {
+        for (cell, created) in self.changed(before, after) {
+            match created {
+                Ok(created) => {
                     info!("new connections to other nodes use the changed login configuration");
-                    kept.store(Arc::new(made));
+                    cell.store(Arc::new(created));
                 }
                 Err(reason) => warn!("keeping the previous login to other nodes: {reason}"),
             }
@@ -130,12 +130,12 @@ fn logins(
         "security.protocol" => protocol.map(|protocol| protocol.name().to_owned()),
         "sasl.mechanism" => Some(mechanism.to_owned()),
         _ => {
-            let own = listener_key(listener, mechanism, key);
-            let own = config.originals().get(&own).cloned();
-            own.or_else(|| is_shared(key).then(|| config.at_listener(listener, key))?)
+            let specific = listener_key(listener, mechanism, key);
+            let specific = config.originals().get(&specific).cloned();
+            specific.or_else(|| is_shared(key).then(|| config.at_listener(listener, key))?)
         }
     };
-    let random = derived(random, mechanism_key);
+    let random = derive_key(random, mechanism_key);
     let logins = Logins::new(keys, random, kerberos).and_then(|mut logins| {
         if let Some(logins) = &mut logins {
             logins.fetch_tokens(keys, config.system_properties(), random)?;
@@ -158,7 +158,7 @@ fn is_shared(key: &str) -> bool {
 }
 
 /// Random bytes for one purpose.
-pub fn derived(random: &[u8; 32], purpose: &str) -> [u8; 32] {
+pub fn derive_key(random: &[u8; 32], purpose: &str) -> [u8; 32] {
     let bytes = ScramMechanism::Sha256.hmac(random, &[purpose.as_bytes()]);
     bytes.try_into().expect("SHA-256 has 32 bytes")
 }

@@ -79,7 +79,7 @@ pub struct Settings {
     /// `alter.log.dirs.replication.quota.window.num` and `alter.log.dirs.replication.quota.window.size.seconds`.
     pub moves_windows: Windows,
     /// `num.replica.alter.log.dirs.threads`. The default is one per log directory.
-    pub moves_at_once: usize,
+    pub concurrent_moves: usize,
     /// Whether `replica.selector.class` is Kafka's rack-aware selector.
     pub reads_by_rack: bool,
     /// `fetch.max.bytes`.

@@ -65,7 +65,7 @@ fn limited(key: &str, requested: usize, max: usize) -> usize {
 }
 
 impl Threads {
-    pub(crate) fn of(config: &NodeConfig, cores: usize) -> Threads {
+    pub(crate) fn new(config: &NodeConfig, cores: usize) -> Threads {
         let shards = |key, requested| {
             if config.is_broker() {
                 limited(key, requested, SHARDS_MAX)
@@ -74,13 +74,13 @@ impl Threads {
             }
         };
         let groups = explicit(config, GROUPS).unwrap_or((cores / 4).clamp(1, 8));
-        let both = format!("{NETWORK}+{IO}");
+        let network_keys = format!("{NETWORK}+{IO}");
         let threads = Threads {
             cores,
             followers: shards(FETCHERS, fetchers(config, cores)),
             cleaners: shards(CLEANERS, cleanings(config, cores)),
             groups: shards(GROUPS, groups),
-            network: limited(&both, network(config, cores), NETWORK_MAX),
+            network: limited(&network_keys, network(config, cores), NETWORK_MAX),
         };
         if config.is_broker() {
             threads.warn_of_network(config);
@@ -102,13 +102,13 @@ impl Threads {
     }
 
     /// The number of threads that may execute requests at the same time. It can grow to twice the initial number.
-    pub fn requests_at_once(&self, config: &NodeConfig) -> usize {
+    pub fn request_threads(&self, config: &NodeConfig) -> usize {
         network(config, self.cores).min(2 * self.network)
     }
 
     /// Apache Kafka's sample configuration sets both keys, and their sum of 11 is too small for a large machine.
     fn warn_of_network(&self, config: &NodeConfig) {
-        let (threads, cores) = (self.requests_at_once(config), self.cores);
+        let (threads, cores) = (self.request_threads(config), self.cores);
         if explicit_network(config).is_some() && threads < cores {
             warn!(
                 "{NETWORK}={} and {IO}={} limit requests to {threads} of {cores} cores: remove both keys to use all \
@@ -125,7 +125,7 @@ impl Threads {
     /// Logs the effect of dynamic changes, which do not start or stop mailbox threads.
     pub(crate) fn log_changes(&self, before: &NodeConfig, after: &NodeConfig) {
         let changed = |key| explicit(before, key) != explicit(after, key);
-        for (key, count, what, threads) in [
+        for (key, count, description, threads) in [
             (
                 FETCHERS,
                 self.fetchers(after),
@@ -141,14 +141,14 @@ impl Threads {
         ] {
             if changed(key) {
                 info!(
-                    "{key} changed: {count} {what} on {threads} threads. To change the number of threads, set the key \
+                    "{key} changed: {count} {description} on {threads} threads. To change the number of threads, set the key \
                      in the properties file and restart"
                 );
             }
         }
         let network_changed = explicit_network(before) != explicit_network(after);
         if network_changed {
-            let (count, max) = (self.requests_at_once(after), 2 * self.network);
+            let (count, max) = (self.request_threads(after), 2 * self.network);
             info!(
                 "{NETWORK} or {IO} changed: {count} threads process requests (at most {max} without a restart)"
             );
@@ -171,17 +171,17 @@ mod tests {
 
     use super::*;
 
-    fn config(more: &str) -> NodeConfig {
+    fn config(extra: &str) -> NodeConfig {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\n{more}"
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\n{extra}"
         );
         let properties = Properties::parse(text.as_bytes()).unwrap();
         NodeConfig::from_properties(&properties).unwrap().0
     }
 
-    fn counts(more: &str, cores: usize) -> [usize; 4] {
-        let threads = Threads::of(&config(more), cores);
+    fn counts(extra: &str, cores: usize) -> [usize; 4] {
+        let threads = Threads::new(&config(extra), cores);
         [
             threads.followers,
             threads.cleaners,
@@ -210,19 +210,19 @@ mod tests {
 
     #[test]
     fn the_network_threads_replace_both_pools_of_apache_kafka() {
-        let network = |keys| Threads::of(&config(keys), 32).network;
+        let network = |keys| Threads::new(&config(keys), 32).network;
         assert_eq!(network("num.network.threads=3\nnum.io.threads=8"), 11);
         assert_eq!(network("num.network.threads=1\nnum.io.threads=1"), 2);
         assert_eq!(network("num.network.threads=6"), 14);
         assert_eq!(network("num.io.threads=40"), 43);
         assert_eq!(network("num.io.threads=2147483647"), NETWORK_MAX);
-        let threads = Threads::of(&config(""), 32);
-        assert_eq!(threads.requests_at_once(&config("num.io.threads=16")), 19);
+        let threads = Threads::new(&config(""), 32);
+        assert_eq!(threads.request_threads(&config("num.io.threads=16")), 19);
     }
 
     #[test]
     fn dynamic_values_are_shared_by_the_threads_that_run() {
-        let threads = Threads::of(&config(""), 16);
+        let threads = Threads::new(&config(""), 16);
         let lower = config("num.replica.fetchers=2\nlog.cleaner.threads=1\nnum.network.threads=6");
         let higher =
             config("num.replica.fetchers=6\nlog.cleaner.threads=4\nnum.network.threads=99");
@@ -230,7 +230,7 @@ mod tests {
             (
                 threads.fetchers(c),
                 threads.cleanings(c),
-                threads.requests_at_once(c),
+                threads.request_threads(c),
             )
         };
         assert_eq!(at(&lower), (4, 1, 14));

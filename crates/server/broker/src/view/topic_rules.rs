@@ -84,8 +84,8 @@ fn jitter_ms(settings: &TopicSettings, id: TopicIdPartition) -> i64 {
 }
 
 /// The rules of one partition on this broker.
-pub(crate) fn rules(settings: &TopicSettings, partition: i32, me: BrokerId) -> TopicRules {
-    let throttled = |list: &[String]| names(list, partition, me);
+pub(crate) fn rules(settings: &TopicSettings, partition: i32, node_id: BrokerId) -> TopicRules {
+    let throttled = |list: &[String]| lists_replica(list, partition, node_id);
     TopicRules {
         throttled_leader: throttled(&settings.leader_replication_throttled_replicas),
         throttled_follower: throttled(&settings.follower_replication_throttled_replicas),
@@ -114,11 +114,11 @@ pub(crate) fn rules(settings: &TopicSettings, partition: i32, me: BrokerId) -> T
 }
 
 /// Whether a topic's list of throttled replicas names this one: `partition:broker`, or `*` for all.
-fn names(list: &[String], partition: i32, broker: BrokerId) -> bool {
+fn lists_replica(list: &[String], partition: i32, broker: BrokerId) -> bool {
     // Kafka compares numbers, so `07:1` is the same replica as `7:1`.
-    let is_it = |(p, b): (&str, &str)| p.parse() == Ok(partition) && b.parse() == Ok(broker.0);
+    let is_match = |(p, b): (&str, &str)| p.parse() == Ok(partition) && b.parse() == Ok(broker.0);
     list.iter()
-        .any(|item| item == "*" || item.split_once(':').is_some_and(is_it))
+        .any(|item| item == "*" || item.split_once(':').is_some_and(is_match))
 }
 
 fn codec(configured: CompressionType) -> Option<Codec> {
@@ -161,12 +161,12 @@ mod tests {
         for (key, value) in node {
             properties.set(*key, *value);
         }
-        let own = topic
+        let overrides = topic
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-        let own: BTreeMap<String, String> = own.collect();
+        let overrides: BTreeMap<String, String> = overrides.collect();
         let (config, _) = NodeConfig::from_properties(&properties).expect("good");
-        TopicSettings::resolve(&config, &own).expect("good")
+        TopicSettings::resolve(&config, &overrides).expect("good")
     }
 
     fn jitters(node: &[(&str, &str)], topic: &[(&str, &str)]) -> Vec<i64> {
@@ -200,14 +200,14 @@ mod tests {
             (("log.roll.jitter.ms", "60000"), 60_000),
             (("log.roll.jitter.hours", "1"), 3_600_000),
         ] {
-            let drawn = jitters(&[node], &[]);
-            assert!(drawn.iter().all(|ms| (0..max).contains(ms)), "{drawn:?}");
-            assert!(drawn.windows(2).all(|pair| pair[0] != pair[1]), "{drawn:?}");
+            let jitters_ms = jitters(&[node], &[]);
+            assert!(jitters_ms.iter().all(|ms| (0..max).contains(ms)), "{jitters_ms:?}");
+            assert!(jitters_ms.windows(2).all(|pair| pair[0] != pair[1]), "{jitters_ms:?}");
         }
-        let own = [("segment.jitter.ms", "5000"), ("segment.ms", "1000")];
-        let drawn = jitters(&[], &own);
-        assert!(drawn.iter().all(|ms| (0..1_000).contains(ms)), "{drawn:?}");
-        assert_eq!(drawn, jitters(&[], &own), "the same after a restart");
+        let overrides = [("segment.jitter.ms", "5000"), ("segment.ms", "1000")];
+        let jitters_ms = jitters(&[], &overrides);
+        assert!(jitters_ms.iter().all(|ms| (0..1_000).contains(ms)), "{jitters_ms:?}");
+        assert_eq!(jitters_ms, jitters(&[], &overrides), "the same after a restart");
     }
     /// Whether a flush is due after two records: immediately by count, and one second later by age.
     fn is_flush_due(node: &[(&str, &str)], topic: &[(&str, &str)]) -> [bool; 2] {
@@ -235,19 +235,19 @@ mod tests {
         assert_eq!(is_flush_due(&[], &[]), [false, false]);
         let number = [("log.flush.interval.messages", "2")];
         assert_eq!(is_flush_due(&number, &[]), [true, false]);
-        let own = [("flush.messages", "3")];
-        assert_eq!(is_flush_due(&number, &own), [false, false]);
+        let overrides = [("flush.messages", "3")];
+        assert_eq!(is_flush_due(&number, &overrides), [false, false]);
         let age = [("log.flush.interval.ms", "1000")];
         assert_eq!(is_flush_due(&age, &[]), [false, true]);
-        let own = [("flush.ms", "1001")];
-        assert_eq!(is_flush_due(&age, &own), [false, false]);
+        let overrides = [("flush.ms", "1001")];
+        assert_eq!(is_flush_due(&age, &overrides), [false, false]);
     }
 
     #[test]
     fn a_list_names_partition_and_broker() {
         let list = ["0:1".to_owned(), "1:12".to_owned()];
-        assert!(names(&list, 0, BrokerId(1)) && !names(&list, 1, BrokerId(1)));
-        assert!(names(&["*".to_owned()], 7, BrokerId(3)));
-        assert!(names(&["007:03".to_owned()], 7, BrokerId(3)));
+        assert!(lists_replica(&list, 0, BrokerId(1)) && !lists_replica(&list, 1, BrokerId(1)));
+        assert!(lists_replica(&["*".to_owned()], 7, BrokerId(3)));
+        assert!(lists_replica(&["007:03".to_owned()], 7, BrokerId(3)));
     }
 }

@@ -37,7 +37,7 @@ pub fn may_be_tiered(name: &str) -> bool {
 }
 
 /// The error message for an illegal name.
-pub(crate) fn illegal(name: &str) -> String {
+pub(crate) fn illegal_name_message(name: &str) -> String {
     format!("Topic name {name:?} is illegal")
 }
 

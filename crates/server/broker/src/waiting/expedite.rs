@@ -19,14 +19,14 @@ const WAIT_MIN: Duration = Duration::from_millis(1);
 impl Waiting {
     /// Completes the follower's parked fetches, and shortens its next ones.
     pub(crate) fn expedite(&self, follower: BrokerId, now: Now, out: &mut Outbox) {
-        let at = self.expedited.of(follower.0.unsigned_abs().into());
+        let at = self.expedited.get(follower.0.unsigned_abs().into());
         at.store(now.mono.0, Ordering::SeqCst);
-        self.happened(WatchKey::Follower(follower), out);
+        self.notify(WatchKey::Follower(follower), out);
     }
 
     /// When the follower was last expedited. A parked fetch is complete once this has changed.
     pub(crate) fn expedited_at(&self, follower: BrokerId) -> Option<Instant> {
-        let at = self.expedited.of(follower.0.unsigned_abs().into());
+        let at = self.expedited.get(follower.0.unsigned_abs().into());
         Some(Instant(at.load(Ordering::SeqCst))).filter(|at| *at != Instant::ZERO)
     }
 }

@@ -16,7 +16,7 @@ use milena_replica::{AppendFailure, Appended};
 
 use crate::events::coordinators::LogEvent;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::HousekeepingTask;
+use crate::events::maintenance::HousekeepingTask;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::stripes::Stripes;
@@ -39,9 +39,9 @@ pub struct Waiting {
 impl Waiting {
     pub(crate) fn new(partitions: Arc<Partitions>, mut prng: Prng) -> Waiting {
         let settings = &partitions.view.settings;
-        let whole_every = settings.replica_lag_time_max / 4;
+        let full_scan_interval = settings.replica_lag_time_max / 4;
         Waiting {
-            sessions: FetchSessions::new(settings.fetch_sessions_max, whole_every, prng.fork()),
+            sessions: FetchSessions::new(settings.fetch_sessions_max, full_scan_interval, prng.fork()),
             producer_ids: Arc::new(ProducerIds::new(partitions.view.clone())),
             partitions,
             waiters: Waiters::default(),
@@ -51,7 +51,7 @@ impl Waiting {
 
     /// Completes a leader append: updates metrics, schedules the flush of a closed segment, and wakes waiting fetches.
     /// For a rejected append, returns the error code and message.
-    pub(crate) fn appended(
+    pub(crate) fn on_appended(
         &self,
         hosted: &Hosted,
         appended: Result<Appended, AppendFailure>,
@@ -61,7 +61,7 @@ impl Waiting {
             Ok(mut appended) => {
                 let id = hosted.partition.id;
                 let records = (appended.end.0 - appended.first.0) as u64;
-                hosted.traffic.appended(records, appended.bytes);
+                hosted.traffic.record_append(records, appended.bytes);
                 if let Some(flush) = appended.rolled.take() {
                     let partition = id;
                     out.post(HousekeepingTask::Flush { partition, flush });
@@ -69,9 +69,9 @@ impl Waiting {
                 self.wake(id, out);
                 Ok(appended)
             }
-            Err(refused) => {
-                let (code, reason) = self.partitions.refusal(refused, out);
-                hosted.traffic.not_appended(code, 0);
+            Err(error) => {
+                let (code, reason) = self.partitions.append_error(error, out);
+                hosted.traffic.record_failed_append(code, 0);
                 Err((code, reason))
             }
         }
@@ -79,7 +79,7 @@ impl Waiting {
 
     /// Wakes the requests that wait for a partition's high watermark, and notifies the coordinator that owns the
     /// partition.
-    pub(crate) fn high_watermark_moved(
+    pub(crate) fn on_high_watermark_moved(
         &self,
         id: TopicIdPartition,
         hosted: &Hosted,

@@ -31,7 +31,7 @@ impl Waiting {
         match incoming.api {
             ApiKey::SaslAuthenticate => {
                 let session = caller.session.as_ref();
-                let is_slow = session.is_some_and(|session| session.may_take_long());
+                let is_slow = session.is_some_and(|session| session.may_block());
                 is_slow.then_some(OffloadQueue::Logins)
             }
             ApiKey::Fetch => None,
@@ -44,7 +44,7 @@ impl Waiting {
     }
 
     fn is_large(&self, api: ApiKey, incoming: &Incoming) -> bool {
-        let of_all = match (api, incoming.version) {
+        let all_topics_prefix = match (api, incoming.version) {
             (ApiKey::Metadata, 0) => Some(&[0; 4][..]),
             (ApiKey::Metadata, 1..9) | (ApiKey::DescribeLogDirs, ..2) => Some(&[0xff; 4][..]),
             (ApiKey::Metadata | ApiKey::DescribeLogDirs, _) => Some(&[0][..]),
@@ -59,9 +59,9 @@ impl Waiting {
             ) => None,
             _ => return false,
         };
-        let wants_all = || of_all.is_some_and(|null| incoming.body.starts_with(null));
+        let requests_all = || all_topics_prefix.is_some_and(|null| incoming.body.starts_with(null));
         incoming.body.len() > NAMES_BYTES_MAX
-            || wants_all() && self.partitions.view.image().topics.len() > TOPICS_MAX
+            || requests_all() && self.partitions.view.image().topics.len() > TOPICS_MAX
     }
 
     /// The directory that a produce would wait for.
@@ -69,7 +69,7 @@ impl Waiting {
         let request = ProduceRequest::from_bytes(incoming.body.clone(), incoming.version).ok()?;
         let is_slow = |dir: &usize| {
             let dir = self.partitions.dirs.get(*dir);
-            dir.pace.is_slow() && !dir.is_offline()
+            dir.health.is_slow() && !dir.is_offline()
         };
         request.topic_data.iter().find_map(|topic| {
             let id = if incoming.version >= 13 {

@@ -11,7 +11,7 @@ pub(crate) use super::waiters::WaiterId;
 use super::waiters::Watchable;
 use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox, Reply, ReplyTo};
-use crate::stripes::key_of;
+use crate::stripes::stripe_key;
 
 /// An event that a parked request can watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ pub enum WatchKey {
 impl Watchable for WatchKey {
     fn stripe(self) -> u64 {
         match self {
-            WatchKey::Partition(id) => key_of(id),
+            WatchKey::Partition(id) => stripe_key(id),
             WatchKey::Session(id) | WatchKey::Follower(BrokerId(id)) => id.unsigned_abs().into(),
             WatchKey::InternalTopic => 0,
         }
@@ -38,7 +38,7 @@ impl Watchable for WatchKey {
 /// A parked request and its continuation.
 pub(crate) trait Parked: Send + Sync {
     /// Responds if the request is complete or has expired. It must call [`ParkedSlot::leave`] first.
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox);
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox);
 
     /// The kind of delayed operation, if Kafka has metrics for it.
     fn operation(&self) -> Option<DelayedOperation> {
@@ -66,7 +66,7 @@ impl DelayedOperation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DelayedCounts {
     pub operations: usize,
-    pub causes: usize,
+    pub watch_keys: usize,
 }
 
 /// A parked request's handle to its entry in the table.
@@ -79,7 +79,7 @@ pub(crate) struct ParkedSlot<'a> {
 
 impl ParkedSlot<'_> {
     /// Unparks the request. Returns false if another thread did so first and will respond.
-    pub fn leave(&self) -> bool {
+    pub fn unpark(&self) -> bool {
         self.waiting.waiters.take(self.id)
     }
 }
@@ -90,83 +90,83 @@ struct DelayedReply {
 }
 
 impl Parked for DelayedReply {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        if place.expired && place.leave() {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        if slot.expired && slot.unpark() {
             out.replies.push((self.to, self.reply.clone()));
         }
     }
 }
 
 impl Waiting {
-    /// Parks a request and rechecks it, because the event may have occurred since the last check. `of` is the client's
+    /// Parks a request and rechecks it, because the event may have occurred since the last check. `connection` is the client's
     /// connection, if any.
     pub(crate) fn park(
         &self,
         parked: impl Parked + 'static,
-        of: Option<ConnectionId>,
-        causes: Vec<WatchKey>,
+        connection: Option<ConnectionId>,
+        watch_keys: Vec<WatchKey>,
         deadline: Instant,
         out: &mut Outbox,
     ) {
         let parked: Arc<dyn Parked> = Arc::new(parked);
-        let id = self.leave(parked.clone(), of, causes, deadline, out);
-        self.look_again(id, &*parked, false, out);
+        let id = self.park_unchecked(parked.clone(), connection, watch_keys, deadline, out);
+        self.try_complete(id, &*parked, false, out);
     }
 
     /// Delays a response until this time, so that a client that retries immediately causes little load.
-    pub(crate) fn hold_back(&self, to: ReplyTo, reply: Reply, until: Instant, out: &mut Outbox) {
-        let held = DelayedReply { to, reply };
-        self.park(held, Some(to.connection), Vec::new(), until, out);
+    pub(crate) fn delay_reply(&self, to: ReplyTo, reply: Reply, until: Instant, out: &mut Outbox) {
+        let delayed = DelayedReply { to, reply };
+        self.park(delayed, Some(to.connection), Vec::new(), until, out);
     }
 
     /// Parks a request without rechecking it, which is up to the caller. The returned id is for [`Waiting::take`].
-    pub(crate) fn leave(
+    pub(crate) fn park_unchecked(
         &self,
         parked: Arc<dyn Parked>,
-        of: Option<ConnectionId>,
-        causes: Vec<WatchKey>,
+        connection: Option<ConnectionId>,
+        watch_keys: Vec<WatchKey>,
         deadline: Instant,
         out: &mut Outbox,
     ) -> WaiterId {
-        let (id, too_late) = self.waiters.park(of, parked, causes, deadline);
-        if too_late {
+        let (id, must_wake) = self.waiters.park(connection, parked, watch_keys, deadline);
+        if must_wake {
             out.post(Action::WaiterDeadline);
         }
         id
     }
 
     /// Like [`ParkedSlot::leave`], for a request parked by [`Waiting::leave`].
-    pub(crate) fn take(&self, id: WaiterId) -> bool {
+    pub(crate) fn unpark(&self, id: WaiterId) -> bool {
         self.waiters.take(id)
     }
 
     /// Whether it still waits.
-    pub(crate) fn has(&self, id: WaiterId) -> bool {
+    pub(crate) fn is_parked(&self, id: WaiterId) -> bool {
         self.waiters.has(id)
     }
 
     /// Rechecks the requests that wait on this partition, after an append, a high watermark change or a role change.
     pub(crate) fn wake(&self, partition: TopicIdPartition, out: &mut Outbox) {
         let sessions = self.sessions.mark_changed(partition).into_iter();
-        for cause in sessions
+        for key in sessions
             .map(WatchKey::Session)
             .chain([WatchKey::Partition(partition)])
         {
-            self.happened(cause, out);
+            self.notify(key, out);
         }
     }
 
     /// Rechecks every request that watches this event.
-    pub(crate) fn happened(&self, cause: WatchKey, out: &mut Outbox) {
-        for (id, parked) in self.waiters.on(cause) {
-            self.look_again(id, &*parked, false, out);
+    pub(crate) fn notify(&self, key: WatchKey, out: &mut Outbox) {
+        for (id, parked) in self.waiters.watching(key) {
+            self.try_complete(id, &*parked, false, out);
         }
     }
 
     /// Completes all expired requests.
     pub fn expire(&self, now: Now, out: &mut Outbox) {
         for (id, parked) in self.waiters.expired(now.mono) {
-            self.look_again(id, &*parked, true, out);
+            self.try_complete(id, &*parked, true, out);
         }
     }
 
@@ -174,10 +174,10 @@ impl Waiting {
     pub(crate) fn delayed(&self) -> BTreeMap<DelayedOperation, DelayedCounts> {
         let none = DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
         let mut all = BTreeMap::from(none);
-        self.waiters.look_at_all(|parked, causes| {
-            if let Some(delayed) = parked.operation().and_then(|own| all.get_mut(&own)) {
+        self.waiters.for_each(|parked, key_count| {
+            if let Some(delayed) = parked.operation().and_then(|operation| all.get_mut(&operation)) {
                 delayed.operations += 1;
-                delayed.causes += causes;
+                delayed.watch_keys += key_count;
             }
         });
         all
@@ -189,26 +189,26 @@ impl Waiting {
     }
 
     /// Handles a closed client connection.
-    pub fn hung_up(&self, connection: ConnectionId) {
-        self.waiters.hung_up(connection);
+    pub fn on_disconnect(&self, connection: ConnectionId) {
+        self.waiters.on_disconnect(connection);
     }
 
-    /// Marks a request of this connection as held elsewhere until [`Waiting::go_on`].
+    /// Marks a request of this connection as held elsewhere until [`Waiting::release`].
     pub(crate) fn hold(&self, connection: ConnectionId) {
         self.waiters.hold(connection);
     }
 
     /// Called once the held request has been executed, and parked if necessary.
-    pub(crate) fn go_on(&self, connection: ConnectionId) {
-        self.waiters.go_on(connection);
+    pub(crate) fn release(&self, connection: ConnectionId) {
+        self.waiters.release(connection);
     }
 
-    fn look_again(&self, id: WaiterId, parked: &dyn Parked, expired: bool, out: &mut Outbox) {
-        let place = ParkedSlot {
+    fn try_complete(&self, id: WaiterId, parked: &dyn Parked, expired: bool, out: &mut Outbox) {
+        let slot = ParkedSlot {
             waiting: self,
             expired,
             id,
         };
-        parked.look_again(&place, out);
+        parked.try_complete(&slot, out);
     }
 }

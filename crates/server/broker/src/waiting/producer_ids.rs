@@ -75,24 +75,24 @@ impl ProducerIds {
 
     /// Whether an id is available for the transaction coordinator. If not, [`TxnEvent::ProducerIds`] is posted when a
     /// block is granted or refused.
-    pub(crate) fn are_at_hand(self: &Arc<Self>, out: &mut Outbox) -> bool {
+    pub(crate) fn ensure_available(self: &Arc<Self>, out: &mut Outbox) -> bool {
         let mut block = self.block();
-        let are_there = block.next < block.end;
-        if !are_there {
+        let is_available = block.next < block.end;
+        if !is_available {
             block.coordinator_waits = true;
             self.request_block(&mut block, out);
         }
-        are_there
+        is_available
     }
 
     /// Responds with a new id, either now or once the controller grants a block.
     pub(crate) fn respond_with_new_id(self: &Arc<Self>, to: ReplyTo, out: &mut Outbox) {
         let mut block = self.block();
         if let Some(id) = block.take() {
-            return out.reply(to, &granted(id));
+            return out.reply(to, &success_response(id));
         }
         if block.waiting.len() >= WAITING_MAX {
-            return out.reply(to, &refused(ErrorCode::CoordinatorLoadInProgress));
+            return out.reply(to, &error_response(ErrorCode::CoordinatorLoadInProgress));
         }
         block.waiting.push_back(to);
         self.request_block(&mut block, out);
@@ -120,7 +120,7 @@ impl ControllerCallback for ProducerIds {
         if response.error_code != 0 {
             for to in std::mem::take(&mut block.waiting) {
                 // The error is retriable, and the broker may be registered by the time the client retries.
-                out.reply(to, &refused(ErrorCode::CoordinatorLoadInProgress));
+                out.reply(to, &error_response(ErrorCode::CoordinatorLoadInProgress));
             }
             return;
         }
@@ -130,13 +130,13 @@ impl ControllerCallback for ProducerIds {
             let Some(id) = block.take() else {
                 return self.request_block(&mut block, out);
             };
-            out.reply(to, &granted(id));
+            out.reply(to, &success_response(id));
             block.waiting.pop_front();
         }
     }
 }
 
-fn granted(producer_id: i64) -> InitProducerIdResponse {
+fn success_response(producer_id: i64) -> InitProducerIdResponse {
     InitProducerIdResponse {
         producer_id,
         producer_epoch: 0,
@@ -144,7 +144,7 @@ fn granted(producer_id: i64) -> InitProducerIdResponse {
     }
 }
 
-pub(crate) fn refused(code: ErrorCode) -> InitProducerIdResponse {
+pub(crate) fn error_response(code: ErrorCode) -> InitProducerIdResponse {
     InitProducerIdResponse {
         error_code: code.code(),
         producer_id: -1,

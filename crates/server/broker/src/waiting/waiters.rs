@@ -27,7 +27,7 @@ pub trait Watchable: Copy + Ord {
 
 struct Parked<C, W: ?Sized> {
     waiter: Arc<W>,
-    causes: Vec<C>,
+    watch_keys: Vec<C>,
     deadline: Instant,
 }
 
@@ -80,7 +80,7 @@ pub struct Waiters<C, W: ?Sized> {
     stripes: Stripes<Stripe<C, W>>,
     watches: Stripes<Mutex<Watches<C, W>>>,
     /// When the expiry thread next runs, unless it is woken.
-    watched_until: AtomicU64,
+    next_check: AtomicU64,
 }
 
 impl<C, W: ?Sized> Default for Waiters<C, W> {
@@ -88,7 +88,7 @@ impl<C, W: ?Sized> Default for Waiters<C, W> {
         Waiters {
             stripes: Stripes::default(),
             watches: Stripes::default(),
-            watched_until: AtomicU64::new(Instant::NEVER.0),
+            next_check: AtomicU64::new(Instant::NEVER.0),
         }
     }
 }
@@ -98,49 +98,49 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<C: Watchable, W: ?Sized> Waiters<C, W> {
-    fn stripe(&self, of: Option<ConnectionId>) -> &Stripe<C, W> {
-        self.stripes.of(of.map_or(0, |connection| connection.0))
+    fn stripe(&self, connection: Option<ConnectionId>) -> &Stripe<C, W> {
+        self.stripes.get(connection.map_or(0, |connection| connection.0))
     }
 
-    fn watches(&self, cause: C) -> MutexGuard<'_, Watches<C, W>> {
-        lock(self.watches.of(cause.stripe()))
+    fn watches(&self, key: C) -> MutexGuard<'_, Watches<C, W>> {
+        lock(self.watches.get(key.stripe()))
     }
 
     /// Parks a waiter. The caller must recheck its condition afterwards, since it may have missed a wake-up. Returns
     /// whether the expiry thread must be woken because it would otherwise sleep past this deadline.
     pub fn park(
         &self,
-        of: Option<ConnectionId>,
+        connection: Option<ConnectionId>,
         waiter: Arc<W>,
-        causes: Vec<C>,
+        watch_keys: Vec<C>,
         deadline: Instant,
     ) -> (WaiterId, bool) {
-        let stripe = self.stripe(of);
+        let stripe = self.stripe(connection);
         let mut table = lock(&stripe.table);
-        let id = WaiterId(of, table.next);
+        let id = WaiterId(connection, table.next);
         table.next += 1;
-        for &cause in &causes {
-            self.watches(cause).insert((cause, id), waiter.clone());
+        for &key in &watch_keys {
+            self.watches(key).insert((key, id), waiter.clone());
         }
         table.by_deadline.insert((deadline, id));
         let parked = Parked {
             waiter,
-            causes,
+            watch_keys,
             deadline,
         };
         table.parked.insert(id, parked);
         stripe.publish_earliest(&table);
         // Most deadlines are later, and a load leaves the cache line shared.
-        let too_late = deadline.0 < self.watched_until.load(Ordering::SeqCst)
-            && deadline.0 < self.watched_until.fetch_min(deadline.0, Ordering::SeqCst);
-        (id, too_late)
+        let must_wake = deadline.0 < self.next_check.load(Ordering::SeqCst)
+            && deadline.0 < self.next_check.fetch_min(deadline.0, Ordering::SeqCst);
+        (id, must_wake)
     }
 
     /// The waiters that watch this event, to be rechecked outside the lock.
-    pub fn on(&self, cause: C) -> Vec<(WaiterId, Arc<W>)> {
-        let watches = self.watches(cause);
-        let from = watches.range((cause, WaiterId(None, 0))..);
-        let found = from.take_while(|((watched, _), _)| *watched == cause);
+    pub fn watching(&self, key: C) -> Vec<(WaiterId, Arc<W>)> {
+        let watches = self.watches(key);
+        let from = watches.range((key, WaiterId(None, 0))..);
+        let found = from.take_while(|((watched, _), _)| *watched == key);
         found.map(|((_, id), w)| (*id, w.clone())).collect()
     }
 
@@ -155,8 +155,8 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         };
         table.by_deadline.remove(&(parked.deadline, id));
         self.stripe(id.0).publish_earliest(table);
-        for &cause in &parked.causes {
-            self.watches(cause).remove(&(cause, id));
+        for &key in &parked.watch_keys {
+            self.watches(key).remove(&(key, id));
         }
         true
     }
@@ -169,23 +169,23 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
         lock(&self.stripe(Some(connection)).table)
     }
 
-    /// Marks a request of this connection as held elsewhere until [`Waiters::go_on`].
+    /// Marks a request of this connection as held elsewhere until [`Waiters::release`].
     pub fn hold(&self, connection: ConnectionId) {
         self.table(connection).held.insert(connection);
     }
 
     /// Called once the held request has been executed, and parked if necessary. If its connection closed meanwhile, its
     /// waiters are removed.
-    pub fn go_on(&self, connection: ConnectionId) {
-        let is_there = self.table(connection).held.remove(&connection);
-        if !is_there {
+    pub fn release(&self, connection: ConnectionId) {
+        let is_open = self.table(connection).held.remove(&connection);
+        if !is_open {
             reached("a connection ended while its produce was held");
-            self.hung_up(connection);
+            self.on_disconnect(connection);
         }
     }
 
     /// Removes the waiters of a closed connection, regardless of their deadlines.
-    pub fn hung_up(&self, connection: ConnectionId) {
+    pub fn on_disconnect(&self, connection: ConnectionId) {
         let mut table = self.table(connection);
         table.held.remove(&connection);
         let all = WaiterId(Some(connection), 0)..=WaiterId(Some(connection), u64::MAX);
@@ -207,10 +207,10 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     }
 
     /// Visits all waiters with their number of causes. The callback must be fast, because it blocks parking.
-    pub fn look_at_all(&self, mut look: impl FnMut(&W, usize)) {
+    pub fn for_each(&self, mut visit: impl FnMut(&W, usize)) {
         for stripe in self.stripes.iter() {
             for parked in lock(&stripe.table).parked.values() {
-                look(&parked.waiter, parked.causes.len());
+                visit(&parked.waiter, parked.watch_keys.len());
             }
         }
     }
@@ -218,12 +218,12 @@ impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     /// Returns the earliest deadline, until which the caller sleeps. Only a waiter with an earlier deadline wakes it.
     pub fn watch(&self) -> Option<Instant> {
         // A waiter that is parked in a stripe after it was read finds no scheduled check, and wakes the caller.
-        self.watched_until.store(Instant::NEVER.0, Ordering::SeqCst);
+        self.next_check.store(Instant::NEVER.0, Ordering::SeqCst);
         let mut next = Instant::NEVER.0;
         for stripe in self.stripes.iter() {
             next = next.min(stripe.earliest().0);
         }
-        self.watched_until.fetch_min(next, Ordering::SeqCst);
+        self.next_check.fetch_min(next, Ordering::SeqCst);
         Some(Instant(next)).filter(|next| *next != Instant::NEVER)
     }
 }
@@ -250,12 +250,12 @@ mod tests {
     fn waiters_of_all_stripes_expire_in_the_order_of_their_deadlines() {
         let waiters = Waiters::default();
         for n in 0..100 {
-            let of = Some(ConnectionId(n));
-            waiters.park(of, Arc::new(100 - n), vec!['a', '!'], Instant(100 - n));
+            let connection = Some(ConnectionId(n));
+            waiters.park(connection, Arc::new(100 - n), vec!['a', '!'], Instant(100 - n));
         }
         assert_eq!(waiters.watch(), Some(Instant(1)));
-        assert_eq!(waiters.on('a').len(), 100);
-        assert!(waiters.on('A').is_empty(), "it has the same stripe");
+        assert_eq!(waiters.watching('a').len(), 100);
+        assert!(waiters.watching('A').is_empty(), "it has the same stripe");
         let expired = waiters.expired(Instant(60));
         assert!(expired.iter().map(|(_, deadline)| **deadline).eq(1..=60));
         assert!(expired.iter().all(|(id, _)| waiters.take(*id)));
@@ -268,12 +268,12 @@ mod tests {
         let (a, b) = ('a', 'b');
         let (first, _) = waiters.park(None, Arc::new("first"), vec![a, b], Instant(20));
         let (second, _) = waiters.park(None, Arc::new("second"), vec![b], Instant(10));
-        assert_eq!(waiters.on(a).len(), 1);
-        assert_eq!(waiters.on(b).len(), 2);
+        assert_eq!(waiters.watching(a).len(), 1);
+        assert_eq!(waiters.watching(b).len(), 2);
         assert_eq!(waiters.expired(Instant(10))[0].0, second);
         assert!(waiters.take(first));
         assert!(!waiters.take(first));
-        assert!(waiters.on(a).is_empty());
+        assert!(waiters.watching(a).is_empty());
         assert_eq!(waiters.watch(), Some(Instant(10)));
         assert!(waiters.take(second));
         assert!(is_empty(&waiters));
@@ -283,16 +283,16 @@ mod tests {
     #[test]
     fn a_closed_connection_removes_its_waiters() {
         let waiters = Waiters::default();
-        let [closed, stays] = [1, 2].map(ConnectionId);
-        let park = |of, at| waiters.park(of, Arc::new(()), vec!['a'], Instant(at)).0;
+        let [closed, open] = [1, 2].map(ConnectionId);
+        let park = |connection, at| waiters.park(connection, Arc::new(()), vec!['a'], Instant(at)).0;
         let late = u64::MAX - 1;
         park(Some(closed), late);
-        let others = [park(Some(stays), late), park(None, late)];
+        let others = [park(Some(open), late), park(None, late)];
         park(Some(closed), 10);
-        waiters.hung_up(closed);
-        let mut left: Vec<_> = waiters.on('a').into_iter().map(|(id, _)| id).collect();
-        left.reverse();
-        assert_eq!(left, others);
+        waiters.on_disconnect(closed);
+        let mut remaining: Vec<_> = waiters.watching('a').into_iter().map(|(id, _)| id).collect();
+        remaining.reverse();
+        assert_eq!(remaining, others);
         assert_eq!(waiters.watch(), Some(Instant(late)));
         for id in others {
             assert!(waiters.take(id));
@@ -303,20 +303,20 @@ mod tests {
     #[test]
     fn a_held_request_is_not_parked_for_a_closed_connection() {
         let waiters = Waiters::default();
-        let [closed, stays] = [1, 2].map(ConnectionId);
-        let park = |of| {
+        let [closed, open] = [1, 2].map(ConnectionId);
+        let park = |connection| {
             waiters
-                .park(Some(of), Arc::new(()), vec!['a'], Instant(20))
+                .park(Some(connection), Arc::new(()), vec!['a'], Instant(20))
                 .0
         };
         waiters.hold(closed);
-        waiters.hold(stays);
-        waiters.hung_up(closed);
-        let [dropped, waits] = [closed, stays].map(park);
-        waiters.go_on(closed);
-        waiters.go_on(stays);
+        waiters.hold(open);
+        waiters.on_disconnect(closed);
+        let [dropped, parked] = [closed, open].map(park);
+        waiters.release(closed);
+        waiters.release(open);
         assert!(!waiters.take(dropped));
-        assert!(waiters.take(waits));
+        assert!(waiters.take(parked));
         assert!(is_empty(&waiters));
     }
 

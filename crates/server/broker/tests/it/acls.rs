@@ -16,9 +16,9 @@ fn start() -> TestNode {
     start_with("")
 }
 
-fn start_with(more: &str) -> TestNode {
-    let mut node = TestNode::start(&format!("{PROPERTIES}{more}"));
-    be(&mut node, "root");
+fn start_with(extra: &str) -> TestNode {
+    let mut node = TestNode::start(&format!("{PROPERTIES}{extra}"));
+    log_in_as(&mut node, "root");
     let topic = create_topics_request::CreatableTopic {
         name: "orders".into(),
         num_partitions: 1,
@@ -34,13 +34,13 @@ fn start_with(more: &str) -> TestNode {
 }
 
 /// Sets the principal of the following requests.
-fn be(node: &mut TestNode, name: &str) {
+fn log_in_as(node: &mut TestNode, name: &str) {
     node.principal = Some(Principal::user(name));
 }
 
 fn send<R: Request>(node: &mut TestNode, request: &R) -> R::Response {
-    let on = node.connect();
-    node.request(on, R::API_KEY.max_version(), request)
+    let connection = node.connect();
+    node.request(connection, R::API_KEY.max_version(), request)
 }
 
 fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
@@ -57,7 +57,7 @@ fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
 
 /// The error code that bob receives for the topic.
 fn topic_code(node: &mut TestNode) -> i16 {
-    be(node, "bob");
+    log_in_as(node, "bob");
     let topic = metadata_request::MetadataRequestTopic {
         name: Some("orders".into()),
         ..Default::default()
@@ -73,7 +73,7 @@ fn topic_code(node: &mut TestNode) -> i16 {
 fn a_topic_without_acls_may_be_open_to_everyone() {
     let mut node = start_with("allow.everyone.if.no.acl.found=true");
     assert_eq!(topic_code(&mut node), 0);
-    be(&mut node, "root");
+    log_in_as(&mut node, "root");
     let creations = vec![allow_reading("User:alice")];
     send(&mut node, &CreateAclsRequest { creations });
     assert_eq!(topic_code(&mut node), TopicAuthorizationFailed.code());
@@ -82,8 +82,8 @@ fn a_topic_without_acls_may_be_open_to_everyone() {
 #[test]
 fn an_acl_grants_access_until_it_is_deleted() {
     let mut node = start();
-    let refused = TopicAuthorizationFailed.code();
-    assert_eq!(topic_code(&mut node), refused);
+    let denied = TopicAuthorizationFailed.code();
+    assert_eq!(topic_code(&mut node), denied);
     let creations = vec![allow_reading("User:bob")];
     let request = CreateAclsRequest { creations };
     let code = send(&mut node, &request).results[0].error_code;
@@ -92,11 +92,11 @@ fn an_acl_grants_access_until_it_is_deleted() {
         ClusterAuthorizationFailed.code(),
         "not by bob himself"
     );
-    be(&mut node, "root");
+    log_in_as(&mut node, "root");
     assert_eq!(send(&mut node, &request).results[0].error_code, 0);
     assert_eq!(topic_code(&mut node), 0);
 
-    be(&mut node, "root");
+    log_in_as(&mut node, "root");
     let all = DescribeAclsRequest {
         resource_type_filter: ResourceType::Any.code(),
         pattern_type_filter: PatternType::Any.code(),
@@ -123,7 +123,7 @@ fn an_acl_grants_access_until_it_is_deleted() {
     let deleted = &send(&mut node, &request).filter_results[0];
     assert_eq!((deleted.error_code, deleted.matching_acls.len()), (0, 1));
     assert!(send(&mut node, &all).resources.is_empty());
-    assert_eq!(topic_code(&mut node), refused);
+    assert_eq!(topic_code(&mut node), denied);
 }
 
 /// CVE-2026-112375: a client that may not alter a broker learns nothing from how a value is rejected, and a value from
@@ -134,8 +134,8 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
     let secret = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(secret.path(), "key=471100\n").expect("it is written");
     let reference = format!("${{file:{}:key}}", secret.path().display());
-    let mut alter = |who: &str, key: &'static str| {
-        be(&mut node, who);
+    let mut alter = |user: &str, key: &'static str| {
+        log_in_as(&mut node, user);
         let config = incremental_alter_configs_request::AlterableConfig {
             name: key.into(),
             config_operation: 0,
@@ -156,10 +156,10 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
             response.error_message.unwrap_or_default().to_string(),
         )
     };
-    let refused = ClusterAuthorizationFailed.code();
+    let denied = ClusterAuthorizationFailed.code();
     for key in ["log.retention.ms", "no.such.key", "node.id"] {
         let (code, reason) = alter("bob", key);
-        assert_eq!(code, refused, "{key}: {reason}");
+        assert_eq!(code, denied, "{key}: {reason}");
         assert!(!reason.contains("file"), "{key}: {reason}");
     }
     let (code, reason) = alter("root", "log.retention.ms");
@@ -168,7 +168,7 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
 }
 
 /// Sends a request as a broker forwards it for a client.
-fn forwarded<R: Request>(node: &mut TestNode, who: &Principal, request: &R) -> R::Response {
+fn forwarded<R: Request>(node: &mut TestNode, user: &Principal, request: &R) -> R::Response {
     let version = R::API_KEY.max_version();
     let header = RequestHeader {
         request_api_key: R::API_KEY.code(),
@@ -179,10 +179,10 @@ fn forwarded<R: Request>(node: &mut TestNode, who: &Principal, request: &R) -> R
     let frame = milena_connection::call::encode_with(header, |w| request.encode(w, version));
     let envelope = EnvelopeRequest {
         request_data: frame.expect("it fits").slice(4..),
-        request_principal: Some(who.to_bytes().expect("it is short")),
+        request_principal: Some(user.to_bytes().expect("it is short")),
         client_host_address: vec![10, 0, 0, 7].into(),
     };
-    be(node, "root");
+    log_in_as(node, "root");
     node.listener = CONTROLLERS;
     let response = send(node, &envelope);
     node.listener = 0;
@@ -195,23 +195,23 @@ fn forwarded<R: Request>(node: &mut TestNode, who: &Principal, request: &R) -> R
 fn tokens_for_other_users_require_an_acl() {
     let mut node = start();
     let alice = Principal::user("alice");
-    let own = CreateDelegationTokenRequest {
+    let own_token = CreateDelegationTokenRequest {
         max_lifetime_ms: -1,
         ..Default::default()
     };
-    let made = forwarded(&mut node, &alice, &own);
-    assert_eq!(made.error_code, 0);
+    let created = forwarded(&mut node, &alice, &own_token);
+    assert_eq!(created.error_code, 0);
     let secret = TokenSecret::new("sesame");
-    assert_eq!(*made.hmac, secret.hmac(&made.token_id), "by the node's key");
+    assert_eq!(*created.hmac, secret.hmac(&created.token_id), "by the node's key");
     let for_bob = CreateDelegationTokenRequest {
         owner_principal_type: Some("User".into()),
         owner_principal_name: Some("bob".into()),
-        ..own.clone()
+        ..own_token.clone()
     };
-    let refused = forwarded(&mut node, &alice, &for_bob);
+    let denied = forwarded(&mut node, &alice, &for_bob);
     let code = ErrorCode::DelegationTokenAuthorizationFailed.code();
     assert_eq!(
-        (refused.error_code, &*refused.principal_name),
+        (denied.error_code, &*denied.principal_name),
         (code, "bob")
     );
     let root = Principal::user("root");
@@ -221,9 +221,9 @@ fn tokens_for_other_users_require_an_acl() {
     let mut by_token = alice.clone();
     by_token.by_token = true;
     let code = ErrorCode::DelegationTokenRequestNotAllowed.code();
-    assert_eq!(forwarded(&mut node, &by_token, &own).error_code, code);
+    assert_eq!(forwarded(&mut node, &by_token, &own_token).error_code, code);
     let renew = RenewDelegationTokenRequest {
-        hmac: made.hmac.clone(),
+        hmac: created.hmac.clone(),
         renew_period_ms: -1,
     };
     assert_eq!(forwarded(&mut node, &by_token, &renew).error_code, code);

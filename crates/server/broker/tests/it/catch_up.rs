@@ -19,7 +19,7 @@ use milena_protocol::{
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use crate::keys::{OTHER, TIMEOUT, create_at, fetched, read, register_other, sent, set};
+use crate::keys::{OTHER, TIMEOUT, create_at, fetch_response_bytes, decode_call, register_other, sent_calls, set};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -47,19 +47,19 @@ fn add_replica(node: &mut TestNode, replicas: [i32; 2]) {
         }],
         ..Default::default()
     };
-    let on = node.connect();
+    let connection = node.connect();
     assert_eq!(
-        node.request(on, 0, &request).responses[0].partitions[0].error_code,
+        node.request(connection, 0, &request).responses[0].partitions[0].error_code,
         0
     );
-    node.pass(100);
+    node.advance(100);
 }
 
 fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
-    let calls = sent(node, ApiKey::Fetch).into_iter().map(|(.., call)| call);
+    let calls = sent_calls(node, ApiKey::Fetch).into_iter().map(|(.., call)| call);
     calls
-        .filter(|call| call.lane == PeerChannel::CatchUp(0))
-        .map(read)
+        .filter(|call| call.channel == PeerChannel::CatchUp(0))
+        .map(decode_call)
         .collect()
 }
 
@@ -78,10 +78,10 @@ fn a_catch_up_fetch_has_the_configured_limits() {
 fn a_throttled_catch_up_fetch_fits_into_the_quota() {
     let mut node = start("");
     create_at(&mut node, TOPIC, 1, &[OTHER]);
-    let on = node.connect();
+    let connection = node.connect();
     set(
         &mut node,
-        on,
+        connection,
         2,
         TOPIC,
         "follower.replication.throttled.replicas",
@@ -89,7 +89,7 @@ fn a_throttled_catch_up_fetch_fits_into_the_quota() {
     );
     set(
         &mut node,
-        on,
+        connection,
         4,
         "1",
         "follower.replication.throttled.rate",
@@ -101,17 +101,17 @@ fn a_throttled_catch_up_fetch_fits_into_the_quota() {
 }
 
 /// Opens a session for a catch-up fetch, and reports an empty log.
-fn has_an_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
-    if call.lane != PeerChannel::CatchUp(0) {
+fn respond_with_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
+    if call.channel != PeerChannel::CatchUp(0) {
         return Err(CallError::Unknown);
     }
-    let topics = read::<FetchRequest>(call).topics.into_iter();
+    let topics = decode_call::<FetchRequest>(call).topics.into_iter();
     let responses = topics.map(|topic| FetchableTopicResponse {
         topic_id: topic.topic_id,
         partitions: vec![PartitionData::default()],
         ..Default::default()
     });
-    Ok(fetched(&FetchResponse {
+    Ok(fetch_response_bytes(&FetchResponse {
         session_id: SESSION,
         responses: responses.collect(),
         ..Default::default()
@@ -121,10 +121,10 @@ fn has_an_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
 #[test]
 fn a_fetcher_without_partitions_closes_its_session() {
     let mut node = start("");
-    node.peers = has_an_empty_log;
+    node.peers = respond_with_empty_log;
     create_at(&mut node, TOPIC, 1, &[OTHER]);
     add_replica(&mut node, [OTHER, 1]);
-    node.pass(5000);
+    node.advance(5000);
     let fetches = catch_up_fetches(&node).into_iter();
     let fetches: Vec<_> = fetches
         .map(|f| (f.session_id, f.session_epoch, f.topics.len()))
@@ -174,9 +174,9 @@ impl Authorizer for DeniesReplication {
 fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     let mut node = start("max.incremental.fetch.session.cache.slots=1");
     create_at(&mut node, TOPIC, 1, &[1, OTHER]);
-    let on = node.connect();
+    let connection = node.connect();
     let open = |node: &mut TestNode, replica_id| {
-        node.request(on, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
+        node.request(connection, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
             .session_id
     };
     let consumer = open(&mut node, CONSUMER);
@@ -185,7 +185,7 @@ fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     assert_eq!(open(&mut node, OTHER), 0);
     node.authorizer = None;
     assert_ne!(open(&mut node, OTHER), 0);
-    let evicted = node.request(on, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
+    let evicted = node.request(connection, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
     assert_eq!(evicted.error_code, ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(open(&mut node, CONSUMER), 0);
 }
@@ -223,8 +223,8 @@ fn produce_to_each(node: &mut TestNode, partitions: i32) {
         }],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 9, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 9, &request);
     assert!(
         response.responses[0]
             .partition_responses
@@ -238,12 +238,12 @@ fn produce_to_each(node: &mut TestNode, partitions: i32) {
 fn catch_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>, usize) {
     let counter = Arc::new(ReadCounter::default());
     node.authorizer = Some(counter.clone());
-    let (on, mut session_id, mut order) = (node.connect(), 0, Vec::new());
+    let (connection, mut session_id, mut order) = (node.connect(), 0, Vec::new());
     let mut offsets = vec![0; partitions as usize];
     let mut positions: Vec<_> = (0..partitions).map(|partition| (partition, 0)).collect();
     for epoch in 0..partitions / 2 {
         let response = node.request(
-            on,
+            connection,
             VERSION,
             &fetch(replica_id, (session_id, epoch), &positions),
         );
@@ -289,10 +289,10 @@ fn lagging_partitions_take_turns_at_a_linear_cost() {
 fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
     let mut node = start("");
     create_at(&mut node, TOPIC, 1, &[1]);
-    let on = node.connect();
+    let connection = node.connect();
     set(
         &mut node,
-        on,
+        connection,
         2,
         TOPIC,
         "leader.replication.throttled.replicas",
@@ -300,7 +300,7 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
     );
     set(
         &mut node,
-        on,
+        connection,
         4,
         "1",
         "leader.replication.throttled.rate",
@@ -319,26 +319,26 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
                 .is_some_and(|records| !records.is_empty())
         })
     };
-    let first = node.request(on, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
+    let first = node.request(connection, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
     assert!(has_records(&first));
     let next = |node: &mut TestNode, epoch, positions: &[(i32, i64)]| {
         has_records(&node.request(
-            on,
+            connection,
             VERSION,
             &fetch(OTHER, (first.session_id, epoch), positions),
         ))
     };
     assert!(!next(&mut node, 1, &[(0, 1)]));
-    node.pass(200);
+    node.advance(200);
     assert!(!next(&mut node, 2, &[]));
     set(
         &mut node,
-        on,
+        connection,
         4,
         "1",
         "leader.replication.throttled.rate",
         "1000000".into(),
     );
-    node.pass(200);
+    node.advance(200);
     assert!(next(&mut node, 3, &[]));
 }

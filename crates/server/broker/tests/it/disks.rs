@@ -27,16 +27,16 @@ fn config(log_dirs: &[&str]) -> NodeConfig {
     NodeConfig::from_properties(&properties).unwrap().0
 }
 
-fn format_them(disk: &Arc<dyn Disk>, seed: u64) {
+fn format_dirs(disk: &Arc<dyn Disk>, seed: u64) {
     let mut request = FormatRequest::new(&config(&[ONE, TWO]), CLUSTER);
     request.ignore_formatted = true;
     format(disk, &request, &mut Prng::new(seed), Timestamp(1)).unwrap();
 }
 
 /// A node with two directories. The second one holds a partition, as the metadata log in the first one says.
-fn used() -> Arc<dyn Disk> {
+fn used_disk() -> Arc<dyn Disk> {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-    format_them(&disk, 1);
+    format_dirs(&disk, 1);
     let ids = [ONE, TWO].map(|dir| directory_id(&*disk, Path::new(dir)));
     let id = Uuid::from_parts(7, 7);
     let broker = RegisterBrokerRecord {
@@ -68,7 +68,7 @@ fn used() -> Arc<dyn Disk> {
 
 /// Starts and stops the node. Returns the error if it refused to start.
 fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
-    let bound = HostInfo {
+    let host = HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
@@ -77,7 +77,7 @@ fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
         remote_storage: None,
     };
     let mut out = Outbox::default();
-    let parts = start(config(log_dirs), &bound, disk.clone(), 1, at(5), &mut out);
+    let parts = start(config(log_dirs), &host, disk.clone(), 1, at(5), &mut out);
     parts.map(drop).map_err(|error| error.to_string())
 }
 
@@ -98,7 +98,7 @@ fn set_meta(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
 
 #[test]
 fn an_empty_directory_is_refused_if_it_held_partitions() {
-    let disk = used();
+    let disk = used_disk();
     rename(&disk, TWO, SPARE);
     disk.create_dir_all(Path::new(TWO)).unwrap();
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
@@ -106,14 +106,14 @@ fn an_empty_directory_is_refused_if_it_held_partitions() {
     assert!(message.contains("format --ignore-formatted -t"), "{message}");
     assert_eq!(meta(&disk, TWO), None, "the mount point is left empty");
     // The disk is permanently lost, and its replacement is formatted as the error advises.
-    format_them(&disk, 2);
+    format_dirs(&disk, 2);
     assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
 }
 
 /// Formatting it automatically would lose the controller's votes and committed records.
 #[test]
 fn an_empty_metadata_log_directory_is_refused_with_the_same_hint() {
-    let disk = used();
+    let disk = used_disk();
     rename(&disk, ONE, SPARE);
     disk.create_dir_all(Path::new(ONE)).unwrap();
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
@@ -122,7 +122,7 @@ fn an_empty_metadata_log_directory_is_refused_with_the_same_hint() {
 
 #[test]
 fn a_newly_added_empty_directory_is_accepted() {
-    let disk = used();
+    let disk = used_disk();
     assert_eq!(start_on(&disk, &[ONE, TWO, "/data/three"]), Ok(()));
     assert!(meta(&disk, "/data/three").is_some());
 }
@@ -130,7 +130,7 @@ fn a_newly_added_empty_directory_is_accepted() {
 /// Without a metadata log that describes the node, the directory's former contents are unknown.
 #[test]
 fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
-    let disk = used();
+    let disk = used_disk();
     let metadata = Path::new(ONE).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
     let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
@@ -139,14 +139,14 @@ fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
     let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
     assert!(message.contains("is missing or empty"), "{message}");
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(2));
-    format_them(&disk, 2);
+    format_dirs(&disk, 2);
     let new = start_on(&disk, &[ONE, TWO, "/data/three"]);
     assert_eq!(new, Ok(()), "a new node has nothing to miss");
 }
 
 #[test]
 fn swapped_disks_are_refused() {
-    let disk = used();
+    let disk = used_disk();
     let swap = || {
         rename(&disk, ONE, SPARE);
         rename(&disk, TWO, ONE);
@@ -161,7 +161,7 @@ fn swapped_disks_are_refused() {
 
 #[test]
 fn a_copy_of_another_directory_is_refused() {
-    let disk = used();
+    let disk = used_disk();
     set_meta(&disk, TWO, &meta(&disk, ONE).unwrap());
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
     assert!(message.contains("one is a copy of the other"), "{message}");
@@ -170,11 +170,11 @@ fn a_copy_of_another_directory_is_refused() {
 /// A refused directory may belong to another node. The other directories keep their clean shutdown markers.
 #[test]
 fn a_refused_start_changes_no_directory() {
-    let disk = used();
+    let disk = used_disk();
     let marker = Path::new(ONE).join(".kafka_cleanshutdown");
     replace(&*disk, &marker, b"{\"version\":0,\"brokerEpoch\":9}").unwrap();
-    let own = meta(&disk, TWO).unwrap();
-    set_meta(&disk, TWO, &own.replace("node.id=1", "node.id=2"));
+    let original = meta(&disk, TWO).unwrap();
+    set_meta(&disk, TWO, &original.replace("node.id=1", "node.id=2"));
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
     assert!(message.contains("belongs to node 2"), "{message}");
     assert!(disk.stat(&marker).unwrap().is_some());
@@ -183,7 +183,7 @@ fn a_refused_start_changes_no_directory() {
 /// Kafka before 3.7 formatted directories without ids. Kafka 4.4 adds them at its next startup.
 #[test]
 fn a_directory_without_an_id_gets_a_permanent_one() {
-    let disk = used();
+    let disk = used_disk();
     let old = meta(&disk, TWO).unwrap();
     let old = old.lines().filter(|line| !line.starts_with("directory.id"));
     let old: String = old.map(|line| format!("{line}\n")).collect();

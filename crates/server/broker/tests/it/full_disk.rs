@@ -45,9 +45,9 @@ fn create_wide(
         topics: vec![topic],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 7, &request);
-    node.pass(100);
+    let connection = node.connect();
+    let response = node.request(connection, 7, &request);
+    node.advance(100);
     response.topics[0].error_code
 }
 
@@ -57,7 +57,7 @@ fn write(node: &mut TestNode, topic: &'static str, records: usize) -> bool {
 }
 
 fn write_to(node: &mut TestNode, topic: &'static str, index: i32, records: usize) -> bool {
-    let on = node.connect();
+    let connection = node.connect();
     let mut batch = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
         timestamp: node.now.wall,
@@ -80,7 +80,7 @@ fn write_to(node: &mut TestNode, topic: &'static str, index: i32, records: usize
             }],
             ..Default::default()
         };
-        let response = node.request(on, 12, &request);
+        let response = node.request(connection, 12, &request);
         response.responses[0].partition_responses[0].error_code == 0
     })
 }
@@ -91,13 +91,13 @@ fn delete(node: &mut TestNode, topic: &'static str) {
         timeout_ms: 1_000,
         ..Default::default()
     };
-    let on = node.connect();
-    assert_eq!(node.request(on, 5, &request).responses[0].error_code, 0);
-    node.pass(100);
+    let connection = node.connect();
+    assert_eq!(node.request(connection, 5, &request).responses[0].error_code, 0);
+    node.advance(100);
 }
 
 /// The log start offset.
-fn begin(node: &mut TestNode, topic: &'static str) -> i64 {
+fn log_start(node: &mut TestNode, topic: &'static str) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![list_offsets_request::ListOffsetsTopic {
@@ -109,8 +109,8 @@ fn begin(node: &mut TestNode, topic: &'static str) -> i64 {
         }],
         ..Default::default()
     };
-    let on = node.connect();
-    node.request(on, 7, &request).topics[0].partitions[0].offset
+    let connection = node.connect();
+    node.request(connection, 7, &request).topics[0].partitions[0].offset
 }
 
 /// Sets or deletes `retention.on.full`, and returns the error code.
@@ -128,15 +128,15 @@ fn set(node: &mut TestNode, topic: &'static str, value: Option<&str>) -> i16 {
         }],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 1, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 1, &request);
     assert_eq!(response.responses.len(), 1, "{response:?}");
-    node.pass(100);
+    node.advance(100);
     response.responses[0].error_code
 }
 
 /// The topic's `retention.on.full` according to DescribeConfigs.
-fn shown(node: &mut TestNode, topic: &'static str) -> Option<String> {
+fn described_value(node: &mut TestNode, topic: &'static str) -> Option<String> {
     let request = DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
             resource_type: TOPIC,
@@ -145,17 +145,17 @@ fn shown(node: &mut TestNode, topic: &'static str) -> Option<String> {
         }],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 4, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 4, &request);
     let config = response.results[0].configs.first()?;
     config.value.as_ref().map(Str::to_string)
 }
 
 /// A node whose disk is nearly full.
-fn crowded() -> (SimDisk, TestNode) {
+fn nearly_full_node() -> (SimDisk, TestNode) {
     let sim = SimDisk::new(1);
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
-    let mut node = TestNode::on(
+    let mut node = TestNode::start_on(
         disk.clone(),
         Path::new("/data"),
         "log.dir.reserve.bytes=65536\n",
@@ -173,19 +173,19 @@ fn crowded() -> (SimDisk, TestNode) {
 
 #[test]
 fn only_a_topic_with_retention_on_full_drops_its_oldest_segments() {
-    let (_sim, mut node) = crowded();
+    let (_sim, mut node) = nearly_full_node();
     assert!(write(&mut node, "kept", 20));
     assert!(
         write(&mut node, "ring", 500),
         "more than five times the room"
     );
-    assert!(begin(&mut node, "ring") > 300);
-    assert_eq!(begin(&mut node, "kept"), 0);
+    assert!(log_start(&mut node, "ring") > 300);
+    assert_eq!(log_start(&mut node, "kept"), 0);
 
     assert_eq!(set(&mut node, "ring", None), 0);
     assert!(!write(&mut node, "ring", 500), "it refuses like others now");
     assert!(!write(&mut node, "kept", 1));
-    assert_eq!(begin(&mut node, "kept"), 0);
+    assert_eq!(log_start(&mut node, "kept"), 0);
 }
 
 /// Opens all segments of the topic `ring`. Like a hard link, this keeps their space in use after they are removed.
@@ -198,36 +198,36 @@ fn hold_segments(sim: &SimDisk) -> Vec<Arc<dyn File>> {
 
 #[test]
 fn space_that_is_freed_late_costs_no_further_segments() {
-    let (sim, mut node) = crowded();
+    let (sim, mut node) = nearly_full_node();
     assert!(write(&mut node, "ring", 50));
-    assert_eq!(begin(&mut node, "ring"), 0);
-    let held = hold_segments(&sim);
+    assert_eq!(log_start(&mut node, "ring"), 0);
+    let open_segments = hold_segments(&sim);
     assert!(!write(&mut node, "ring", 100));
     // Records are accepted again from 256 KiB of free space, and a segment has three records.
-    let first = begin(&mut node, "ring");
+    let first = log_start(&mut node, "ring");
     assert!((1..=30).contains(&first), "{first}");
     for _ in 0..10 {
-        node.pass(3_000);
+        node.advance(3_000);
         assert!(!write(&mut node, "ring", 1));
     }
-    assert_eq!(begin(&mut node, "ring"), first);
-    drop(held);
+    assert_eq!(log_start(&mut node, "ring"), first);
+    drop(open_segments);
     assert!(write(&mut node, "ring", 1));
-    assert_eq!(begin(&mut node, "ring"), first);
+    assert_eq!(log_start(&mut node, "ring"), first);
     assert!(write(&mut node, "ring", 200));
 }
 
 #[test]
 fn segments_are_dropped_again_after_a_timeout_that_doubles() {
-    let (sim, mut node) = crowded();
+    let (sim, mut node) = nearly_full_node();
     assert!(write(&mut node, "ring", 85));
     let _held = hold_segments(&sim);
     assert!(!write(&mut node, "ring", 100));
     let drops = [61_000, 61_000, 61_000].map(|millis| {
-        let before = begin(&mut node, "ring");
-        node.pass(millis);
+        let before = log_start(&mut node, "ring");
+        node.advance(millis);
         assert!(!write(&mut node, "ring", 1));
-        begin(&mut node, "ring") > before
+        log_start(&mut node, "ring") > before
     });
     assert_eq!(drops, [true, false, true]);
 }
@@ -237,7 +237,7 @@ const WIDE: i32 = 40;
 
 fn with_small_reserve(sim: &SimDisk) -> TestNode {
     let keys = "log.dir.reserve.bytes=131072\nlog.segment.delete.delay.ms=1000\nlog.retention.check.interval.ms=20000\n";
-    TestNode::on(Arc::new(sim.clone()), Path::new("/data"), keys)
+    TestNode::start_on(Arc::new(sim.clone()), Path::new("/data"), keys)
 }
 
 /// A node whose disk has no free byte, with a record in each partition of the topic `wide`.
@@ -285,7 +285,7 @@ fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
         assert!(!write(&mut node, "fill", 1));
     }
     delete(&mut node, "fill");
-    node.pass(2_000);
+    node.advance(2_000);
     sim.set_quota(None);
     assert!(write(&mut node, "wide", 1));
     node.parts.broker.partitions.close(node.now);
@@ -295,10 +295,10 @@ fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
 #[test]
 fn retention_frees_a_full_disk_with_many_partitions() {
     let (_sim, mut node) = full_with_many_partitions("1000");
-    node.pass(30_000);
+    node.advance(30_000);
     assert_eq!(offsets_of_wide(&node), (1, 1));
     delete(&mut node, "fill");
-    node.pass(2_000);
+    node.advance(2_000);
     assert!(write(&mut node, "wide", 1));
 }
 
@@ -322,14 +322,14 @@ fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
 fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
     let sim = SimDisk::new(1);
     let keys = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n";
-    let mut node = TestNode::on(Arc::new(sim.clone()), Path::new("/data"), keys);
+    let mut node = TestNode::start_on(Arc::new(sim.clone()), Path::new("/data"), keys);
     let fetch_offsets = |node: &mut TestNode| {
         let request = OffsetFetchRequest {
             group_id: "g".into(),
             ..Default::default()
         };
-        let on = node.connect();
-        node.request(on, 7, &request).error_code
+        let connection = node.connect();
+        node.request(connection, 7, &request).error_code
     };
     let internal = "/data/__consumer_offsets-0";
     sim.fail(Op::CreateDir, internal, ErrorKind::StorageFull, u32::MAX);
@@ -337,19 +337,19 @@ fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
         coordinator_keys: vec!["g".into()],
         ..Default::default()
     };
-    let on = node.connect();
-    node.request(on, 6, &find);
-    node.pass(3_000);
+    let connection = node.connect();
+    node.request(connection, 6, &find);
+    node.advance(3_000);
     assert_ne!(fetch_offsets(&mut node), 0);
     sim.heal();
-    node.pass(3_000);
+    node.advance(3_000);
     assert_eq!(fetch_offsets(&mut node), 0);
 }
 
 /// A node with two log directories. The second one does not hold the metadata log.
 fn with_two_directories(sim: &SimDisk) -> TestNode {
     let dirs = "log.dirs=/first,/second\n";
-    TestNode::on(Arc::new(sim.clone()), Path::new("/first"), dirs)
+    TestNode::start_on(Arc::new(sim.clone()), Path::new("/first"), dirs)
 }
 
 fn is_marked_clean(sim: &SimDisk, dir: &str) -> bool {
@@ -374,9 +374,9 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
             }],
             ..Default::default()
         };
-        let on = node.connect();
-        assert_eq!(node.request(on, 7, &request).topics[0].error_code, 0);
-        node.pass(61_000);
+        let connection = node.connect();
+        assert_eq!(node.request(connection, 7, &request).topics[0].error_code, 0);
+        node.advance(61_000);
         let partitions = &node.parts.broker.partitions;
         assert_eq!(partitions.dirs.get(1).is_offline(), is_offline, "{op:?}");
         partitions.close(node.now);
@@ -392,10 +392,10 @@ fn a_sync_without_space_is_survived_for_a_checkpoint_but_not_for_a_segment() {
         for topic in ["a", "b"] {
             assert_eq!(create(&mut node, topic, &[]), 0);
         }
-        node.pass(61_000);
+        node.advance(61_000);
         sim.fail(Op::Sync, file, ErrorKind::StorageFull, 1);
         let is_written = write(&mut node, "a", 10);
-        node.pass(61_000);
+        node.advance(61_000);
         let dirs = node.parts.broker.partitions.dirs.all();
         assert_eq!(
             dirs.iter().any(|dir| dir.is_offline()),
@@ -437,11 +437,11 @@ fn a_sync_that_fails_during_recovery_is_not_repeated() {
 
 #[test]
 fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
-    let (_sim, mut node) = crowded();
-    assert_eq!(shown(&mut node, "ring").as_deref(), Some("true"));
-    assert_eq!(shown(&mut node, "kept"), None);
+    let (_sim, mut node) = nearly_full_node();
+    assert_eq!(described_value(&mut node, "ring").as_deref(), Some("true"));
+    assert_eq!(described_value(&mut node, "kept"), None);
     assert_eq!(set(&mut node, "kept", Some("true")), 0);
-    assert_eq!(shown(&mut node, "kept").as_deref(), Some("true"));
+    assert_eq!(described_value(&mut node, "kept").as_deref(), Some("true"));
 
     let invalid = ErrorCode::InvalidConfig.code();
     assert_eq!(set(&mut node, "kept", Some("maybe")), invalid);
@@ -461,5 +461,5 @@ fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
 
     delete(&mut node, "ring");
     assert_eq!(create(&mut node, "ring", &[]), 0);
-    assert_eq!(shown(&mut node, "ring"), None);
+    assert_eq!(described_value(&mut node, "ring"), None);
 }

@@ -29,7 +29,7 @@ pub const OTHER: i32 = 2;
 pub const TIMEOUT: &str = "broker.session.timeout.ms=3600000\n";
 
 /// Registers the other broker. If it does not `serve`, it is in no ISR.
-pub fn register_other(node: &mut TestNode, serves: bool) {
+pub fn register_other(node: &mut TestNode, is_serving: bool) {
     let features = milena_metadata::supported_features().into_iter();
     let features = features.map(|(name, range)| broker_registration_request::Feature {
         name: name.into(),
@@ -51,17 +51,17 @@ pub fn register_other(node: &mut TestNode, serves: bool) {
         ..Default::default()
     };
     node.listener = CONTROLLERS;
-    let on = node.connect();
-    let registered = node.request(on, 4, &registration);
+    let connection = node.connect();
+    let registered = node.request(connection, 4, &registration);
     assert_eq!(registered.error_code, 0);
-    if serves {
+    if is_serving {
         let heartbeat = BrokerHeartbeatRequest {
             broker_id: OTHER,
             broker_epoch: registered.broker_epoch,
             current_metadata_offset: registered.broker_epoch,
             ..Default::default()
         };
-        assert!(!node.request(on, 1, &heartbeat).is_fenced);
+        assert!(!node.request(connection, 1, &heartbeat).is_fenced);
     }
     node.listener = BROKERS;
 }
@@ -83,16 +83,16 @@ pub fn create_at(node: &mut TestNode, name: &'static str, partitions: i32, repli
         topics: vec![topic],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 7, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
-    node.pass(100);
+    node.advance(100);
 }
 
 /// Sets one dynamic config of a resource (2 is a topic, 4 a broker, 16 a metrics subscription).
 pub fn set(
     node: &mut TestNode,
-    on: ConnectionId,
+    connection: ConnectionId,
     kind: i8,
     resource: &'static str,
     key: &'static str,
@@ -111,19 +111,19 @@ pub fn set(
         }],
         ..Default::default()
     };
-    let response = node.request(on, 1, &request);
+    let response = node.request(connection, 1, &request);
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Sends a request, and returns the response and its latency in milliseconds.
 pub fn timed<R: Request>(node: &mut TestNode, version: i16, request: &R) -> (R::Response, u128) {
-    let (on, sent_at) = (node.connect(), node.now);
-    let response = node.request(on, version, request);
+    let (connection, sent_at) = (node.connect(), node.now);
+    let response = node.request(connection, version, request);
     (response, node.now.mono.since(sent_at.mono).as_millis())
 }
 
 /// Decodes a request to another node.
-pub fn read<R: Request>(call: &PeerCall) -> R {
+pub fn decode_call<R: Request>(call: &PeerCall) -> R {
     let version = R::API_KEY.max_version();
     let frame = call.request.frame(version, 0, None).unwrap();
     let (_, _, body) = call::request(frame.slice(4..)).unwrap().unwrap();
@@ -131,7 +131,7 @@ pub fn read<R: Request>(call: &PeerCall) -> R {
 }
 
 /// The requests of one API to other nodes, each with its send time and timeout in milliseconds.
-pub fn sent(node: &TestNode, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
+pub fn sent_calls(node: &TestNode, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
     let calls = node
         .calls
         .iter()
@@ -155,11 +155,11 @@ num.replica.fetchers=3
     let mut node = TestNode::start(&format!("{TIMEOUT}{keys}"));
     register_other(&mut node, true);
     create_at(&mut node, TOPIC, 6, &[OTHER, 1]);
-    let fetches = sent(&node, ApiKey::Fetch);
-    let lanes: BTreeSet<PeerChannel> = fetches.iter().map(|(_, _, call)| call.lane).collect();
-    assert_eq!(lanes, (0..3).map(PeerChannel::Fetch).collect());
+    let fetches = sent_calls(&node, ApiKey::Fetch);
+    let channels: BTreeSet<PeerChannel> = fetches.iter().map(|(_, _, call)| call.channel).collect();
+    assert_eq!(channels, (0..3).map(PeerChannel::Fetch).collect());
     for (_, time_limit, call) in fetches {
-        let fetch: FetchRequest = read(call);
+        let fetch: FetchRequest = decode_call(call);
         assert_eq!(
             (fetch.min_bytes, fetch.max_wait_ms, time_limit),
             (7, 70, 1234)
@@ -168,7 +168,7 @@ num.replica.fetchers=3
 }
 
 /// Responds that the leader's log starts after this node's log ends.
-fn names_a_snapshot(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn respond_with_snapshot_id(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
         return Err(CallError::Unknown);
     }
@@ -191,11 +191,11 @@ fn names_a_snapshot(call: &PeerCall) -> Result<RawResponse, CallError> {
         }],
         ..Default::default()
     };
-    Ok(fetched(&response))
+    Ok(fetch_response_bytes(&response))
 }
 
 /// Encodes another node's response to a fetch.
-pub fn fetched(response: &FetchResponse) -> RawResponse {
+pub fn fetch_response_bytes(response: &FetchResponse) -> RawResponse {
     let version = ApiKey::Fetch.max_version();
     let mut writer = Writer::new();
     let header = ResponseHeader { correlation_id: 0 };
@@ -214,10 +214,10 @@ controller.quorum.request.timeout.ms=1234
 controller.quorum.retry.backoff.ms=77
 controller.quorum.election.backoff.max.ms=800
 ";
-    let mut node = TestNode::begin(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
-    node.peers = names_a_snapshot;
+    let mut node = TestNode::start_without_waiting(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
+    node.peers = respond_with_snapshot_id;
     node.listener = CONTROLLERS;
-    let on = node.connect();
+    let connection = node.connect();
     let elected = begin_quorum_epoch_request::PartitionData {
         leader_id: OTHER,
         leader_epoch: 5,
@@ -230,16 +230,16 @@ controller.quorum.election.backoff.max.ms=800
         }],
         ..Default::default()
     };
-    node.request(on, 0, &request);
-    node.pass(100);
-    let (_, time_limit, fetch) = sent(&node, ApiKey::Fetch)[0];
+    node.request(connection, 0, &request);
+    node.advance(100);
+    let (_, time_limit, fetch) = sent_calls(&node, ApiKey::Fetch)[0];
     assert_eq!(
-        (read::<FetchRequest>(fetch).max_bytes, time_limit),
+        (decode_call::<FetchRequest>(fetch).max_bytes, time_limit),
         (1111, 1234)
     );
-    let tries = sent(&node, ApiKey::FetchSnapshot);
-    assert_eq!(read::<FetchSnapshotRequest>(tries[0].2).max_bytes, 2222);
-    assert_eq!(tries[1].0 - tries[0].0, 77);
+    let attempts = sent_calls(&node, ApiKey::FetchSnapshot);
+    assert_eq!(decode_call::<FetchSnapshotRequest>(attempts[0].2).max_bytes, 2222);
+    assert_eq!(attempts[1].0 - attempts[0].0, 77);
 
     // The second preferred successor leaves half of the time to the first.
     let resigned = end_quorum_epoch_request::PartitionData {
@@ -255,11 +255,11 @@ controller.quorum.election.backoff.max.ms=800
         }],
         ..Default::default()
     };
-    node.forget();
+    node.clear_results();
     let resigned_at = node.now.mono.as_millis();
-    node.request(on, 0, &request);
-    node.pass(500);
-    assert_eq!(sent(&node, ApiKey::Vote)[0].0 - resigned_at, 400);
+    node.request(connection, 0, &request);
+    node.advance(500);
+    assert_eq!(sent_calls(&node, ApiKey::Vote)[0].0 - resigned_at, 400);
 }
 
 #[test]
@@ -271,10 +271,10 @@ fn brokers_reach_each_other_by_the_listener_of_their_protocol() {
     };
     let (config, _) = set("PLAINTEXT").unwrap();
     assert_eq!(config.inter_broker_listener(), "PLAINTEXT");
-    let refused = set("SSL").unwrap_err().to_string();
+    let error = set("SSL").unwrap_err().to_string();
     assert!(
-        refused.contains("listener SSL is not advertised"),
-        "{refused}"
+        error.contains("listener SSL is not advertised"),
+        "{error}"
     );
 }
 
@@ -319,9 +319,9 @@ offsets.retention.check.interval.ms=10000
     create_at(&mut node, TOPIC, 1, &[1]);
     create_at(&mut node, OFFSETS, 1, &[1]);
     assert_eq!(commit(&mut node).0, 0);
-    node.pass(119_000);
+    node.advance(119_000);
     assert_eq!(committed(&mut node), 9);
-    node.pass(12_000);
+    node.advance(12_000);
     assert_eq!(committed(&mut node), -1);
 }
 
@@ -337,15 +337,15 @@ request.timeout.ms=2500
     for topic in [OFFSETS, TRANSACTIONS] {
         create_at(&mut node, topic, 1, &[1, OTHER]);
     }
-    let given_up = ErrorCode::CoordinatorNotAvailable.code();
-    assert_eq!(commit(&mut node), (given_up, 1500));
+    let timeout_code = ErrorCode::CoordinatorNotAvailable.code();
+    assert_eq!(commit(&mut node), (timeout_code, 1500));
     let request = InitProducerIdRequest {
         transactional_id: Some("x".into()),
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
     let (response, elapsed_ms) = timed(&mut node, 4, &request);
-    assert_eq!((response.error_code, elapsed_ms), (given_up, 2500));
+    assert_eq!((response.error_code, elapsed_ms), (timeout_code, 2500));
 }
 
 /// The previous transaction's markers do not reach the other broker.
@@ -360,9 +360,9 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     create_at(&mut node, TOPIC, 1, &[1]);
     create_at(&mut node, "there", 1, &[OTHER]);
     create_at(&mut node, TRANSACTIONS, 1, &[1]);
-    let on = node.connect();
+    let connection = node.connect();
     let name = Str::from("x");
-    let (id, epoch) = init(&mut node, on, Some(name.clone()));
+    let (id, epoch) = init(&mut node, connection, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: name.clone(),
         v3_and_below_producer_id: id,
@@ -373,14 +373,14 @@ add.partitions.to.txn.retry.backoff.max.ms=700
         }],
         ..Default::default()
     };
-    node.request(on, 3, &request);
+    node.request(connection, 3, &request);
     let request = EndTxnRequest {
         transactional_id: name.clone(),
         producer_id: id,
         producer_epoch: epoch,
         committed: true,
     };
-    let ended = node.request(on, 5, &request);
+    let ended = node.request(connection, 5, &request);
     assert_eq!(ended.error_code, 0);
     let next = (ended.producer_id, ended.producer_epoch);
     let (response, elapsed_ms) = timed(&mut node, 12, &first_batch(Some(name), next, b"value"));
@@ -389,7 +389,7 @@ add.partitions.to.txn.retry.backoff.max.ms=700
 }
 
 /// A partition's log end offset.
-fn end_of(node: &mut TestNode, topic: &'static str) -> i64 {
+fn log_end_offset(node: &mut TestNode, topic: &'static str) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![list_offsets_request::ListOffsetsTopic {
@@ -411,29 +411,29 @@ fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
     create_at(&mut node, TOPIC, 1, &[1]);
     create_at(&mut node, OFFSETS, 1, &[1]);
     let mut epoch = 0;
-    let mut beat = |node: &mut TestNode| {
-        let joins = epoch == 0;
+    let mut heartbeat = |node: &mut TestNode| {
+        let is_join = epoch == 0;
         let request = ConsumerGroupHeartbeatRequest {
             group_id: "g".into(),
             member_id: "m".into(),
             member_epoch: epoch,
-            rebalance_timeout_ms: if joins { 10_000 } else { -1 },
-            subscribed_topic_regex: joins.then(|| "t.*".into()),
-            topic_partitions: joins.then(Vec::new),
+            rebalance_timeout_ms: if is_join { 10_000 } else { -1 },
+            subscribed_topic_regex: is_join.then(|| "t.*".into()),
+            topic_partitions: is_join.then(Vec::new),
             ..Default::default()
         };
         let response = timed(node, 1, &request).0;
         assert_eq!(response.error_code, 0, "{response:?}");
         epoch = response.member_epoch;
-        node.pass(1000);
-        end_of(node, OFFSETS)
+        node.advance(1000);
+        log_end_offset(node, OFFSETS)
     };
-    (0..5).for_each(|_| _ = beat(&mut node));
-    let settled = beat(&mut node);
-    node.pass(12_000);
-    assert_eq!(beat(&mut node), settled, "after 18 s");
-    node.pass(3000);
-    assert_eq!(beat(&mut node), settled + 1, "after 22 s");
+    (0..5).for_each(|_| _ = heartbeat(&mut node));
+    let settled = heartbeat(&mut node);
+    node.advance(12_000);
+    assert_eq!(heartbeat(&mut node), settled, "after 18 s");
+    node.advance(3000);
+    assert_eq!(heartbeat(&mut node), settled + 1, "after 22 s");
 }
 
 /// The rate is averaged over the retained windows, so an oversized fetch counts until its window expires.
@@ -446,21 +446,21 @@ replication.quota.window.size.seconds=2
     let mut node = TestNode::start(keys);
     register_other(&mut node, false);
     create_at(&mut node, TOPIC, 1, &[1, OTHER]);
-    let on = node.connect();
+    let connection = node.connect();
     let replicas = "leader.replication.throttled.replicas";
-    set(&mut node, on, 2, TOPIC, replicas, "*".into());
+    set(&mut node, connection, 2, TOPIC, replicas, "*".into());
     set(
         &mut node,
-        on,
+        connection,
         4,
         "1",
         "leader.replication.throttled.rate",
         "1000".into(),
     );
-    let producer = init(&mut node, on, None);
-    let produced = node.request(on, 9, &first_batch(None, producer, &[0; 5000]));
+    let producer = init(&mut node, connection, None);
+    let produced = node.request(connection, 9, &first_batch(None, producer, &[0; 5000]));
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
-    let copied = |node: &mut TestNode| {
+    let fetched_bytes = |node: &mut TestNode| {
         let request = FetchRequest {
             replica_id: OTHER,
             topics: vec![fetch_request::FetchTopic {
@@ -479,15 +479,15 @@ replication.quota.window.size.seconds=2
             _ => 0,
         }
     };
-    assert!(copied(&mut node) > 5000);
-    node.pass(3900);
+    assert!(fetched_bytes(&mut node) > 5000);
+    node.advance(3900);
     assert_eq!(
-        copied(&mut node),
+        fetched_bytes(&mut node),
         0,
         "two windows of two seconds are not over"
     );
-    node.pass(200);
-    assert!(copied(&mut node) > 5000);
+    node.advance(200);
+    assert!(fetched_bytes(&mut node) > 5000);
 }
 
 #[test]
@@ -495,9 +495,9 @@ fn logs_are_flushed_by_the_scheduler_where_it_is_set() {
     for (key, flushed) in [("", 0), ("log.flush.scheduler.interval.ms=2000\n", 1)] {
         let mut node = TestNode::start(key);
         create_at(&mut node, TOPIC, 1, &[1]);
-        let on = node.connect();
-        let producer = init(&mut node, on, None);
-        node.request(on, 9, &first_batch(None, producer, b"value"));
+        let connection = node.connect();
+        let producer = init(&mut node, connection, None);
+        node.request(connection, 9, &first_batch(None, producer, b"value"));
         let recovery_point = |node: &TestNode| {
             let open = node.parts.broker.partitions.all_open();
             let (_, hosted) = open
@@ -507,7 +507,7 @@ fn logs_are_flushed_by_the_scheduler_where_it_is_set() {
             hosted.partition.reader().recovery_point().0
         };
         assert_eq!(recovery_point(&node), 0);
-        node.pass(4100);
+        node.advance(4100);
         assert_eq!(recovery_point(&node), flushed, "{key}");
     }
 }
@@ -519,20 +519,20 @@ fn the_metadata_log_rolls_by_the_configured_size_and_age() {
 metadata.log.segment.bytes=8388608
 metadata.log.segment.ms=60000
 ";
-    let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), keys);
+    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), keys);
     let segments = || {
         let dir = Path::new(DATA).join("__cluster_metadata-0");
         let files = disk.list(&dir).unwrap().into_iter();
         files.filter(|file| file.name.ends_with(".log")).count()
     };
-    let on = node.connect();
+    let connection = node.connect();
     let write = |node: &mut TestNode, i: usize| {
         let value = ["a", "b"][i % 2].repeat(30_000);
-        set(node, on, 16, "s", "metrics", value);
+        set(node, connection, 16, "s", "metrics", value);
     };
     (0..300).for_each(|i| write(&mut node, i));
     assert_eq!(segments(), 2, "9 MB");
-    node.pass(60_000);
+    node.advance(60_000);
     write(&mut node, 300);
     assert_eq!(segments(), 3, "a minute");
 }
@@ -541,7 +541,7 @@ metadata.log.segment.ms=60000
 fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
     let disk = SimDisk::new(1);
     let key = "metadata.log.max.record.bytes.between.snapshots=20000\n";
-    let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), key);
+    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), key);
     create_at(&mut node, TOPIC, 1, &[1]);
     let snapshots = || {
         let dir = Path::new(DATA).join("__cluster_metadata-0");
@@ -551,17 +551,17 @@ fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
         names
     };
     assert_eq!(snapshots().len(), 1, "that of the format");
-    let on = node.connect();
-    set(&mut node, on, 16, "s", "metrics", "a".repeat(30_000));
-    node.pass(1000);
-    let taken = snapshots();
-    assert_eq!(taken.len(), 2, "{taken:?}");
-    assert!(taken[1].ends_with(".checkpoint"), "{taken:?}");
+    let connection = node.connect();
+    set(&mut node, connection, 16, "s", "metrics", "a".repeat(30_000));
+    node.advance(1000);
+    let names = snapshots();
+    assert_eq!(names.len(), 2, "{names:?}");
+    assert!(names[1].ends_with(".checkpoint"), "{names:?}");
     drop(node);
 
     let disk = Arc::new(disk.fork(1));
-    let mut node = TestNode::on(disk, Path::new(DATA), "");
-    assert_eq!(end_of(&mut node, TOPIC), 0, "the topic is in the snapshot");
+    let mut node = TestNode::start_on(disk, Path::new(DATA), "");
+    assert_eq!(log_end_offset(&mut node, TOPIC), 0, "the topic is in the snapshot");
 }
 
 /// Runs the work sequentially, and records the requested parallelism.
@@ -569,9 +569,9 @@ fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
 struct RecordingWorkers(AtomicUsize);
 
 impl Workers for RecordingWorkers {
-    fn each(&self, at_once: usize, count: usize, piece: &(dyn Fn(usize) + Sync)) {
-        self.0.store(at_once, Ordering::Relaxed);
-        (0..count).for_each(piece);
+    fn run(&self, parallelism: usize, count: usize, job: &(dyn Fn(usize) + Sync)) {
+        self.0.store(parallelism, Ordering::Relaxed);
+        (0..count).for_each(job);
     }
 }
 
@@ -579,18 +579,18 @@ impl Workers for RecordingWorkers {
 fn as_many_logs_are_closed_at_once_as_there_are_threads() {
     let mut node = TestNode::start("num.recovery.threads.per.data.dir=3\n");
     create_at(&mut node, TOPIC, 5, &[1]);
-    let team = Arc::new(RecordingWorkers::default());
+    let workers = Arc::new(RecordingWorkers::default());
     let partitions = &node.parts.broker.partitions;
-    partitions.work_by(team.clone());
+    partitions.set_workers(workers.clone());
     partitions.close(node.now);
-    assert_eq!(team.0.load(Ordering::Relaxed), 3);
+    assert_eq!(workers.0.load(Ordering::Relaxed), 3);
 }
 
 #[test]
 fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
     const COMMITS: u64 = 20;
     let disk = SimDisk::new(1);
-    let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), "");
+    let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), "");
     create_at(&mut node, TOPIC, 1, &[1]);
     create_at(&mut node, OFFSETS, 1, &[1]);
     for _ in 0..COMMITS {
@@ -600,7 +600,7 @@ fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
     let [single, together] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
         let key = format!("offsets.load.buffer.size={bytes}\n");
-        let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), &key);
+        let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), &key);
         assert_eq!(committed(&mut node), 9);
         disk.calls(Op::Read)
     });
@@ -613,7 +613,7 @@ fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
 #[test]
 fn get_telemetry_subscriptions_returns_telemetry_max_bytes() {
     let mut node = TestNode::start("telemetry.max.bytes=700\n");
-    let on = node.connect();
-    let response = node.request(on, 0, &GetTelemetrySubscriptionsRequest::default());
+    let connection = node.connect();
+    let response = node.request(connection, 0, &GetTelemetrySubscriptionsRequest::default());
     assert_eq!((response.error_code, response.telemetry_max_bytes), (0, 700));
 }

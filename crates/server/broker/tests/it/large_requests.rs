@@ -28,13 +28,13 @@ fn start(partitions: i32) -> TestNode {
         ..Default::default()
     };
     send(&mut node, 6, &find);
-    node.pass(1000);
+    node.advance(1000);
     node
 }
 
 fn send<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::Response {
-    let on = node.connect();
-    node.request(on, version, request)
+    let connection = node.connect();
+    node.request(connection, version, request)
 }
 
 fn unknown_names() -> impl Iterator<Item = Str> {

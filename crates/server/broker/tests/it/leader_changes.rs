@@ -7,14 +7,14 @@ use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use crate::keys::{OTHER, TIMEOUT, create_at, fetched, read, register_other, sent, set, timed};
+use crate::keys::{OTHER, TIMEOUT, create_at, fetch_response_bytes, decode_call, register_other, sent_calls, set, timed};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
 const VERSION: i16 = 11;
 const WAIT_MS: i32 = 5000;
 
-fn with_other() -> TestNode {
+fn node_with_peer() -> TestNode {
     let mut node = TestNode::start(&format!("{TIMEOUT}num.replica.fetchers=1"));
     register_other(&mut node, true);
     node
@@ -37,15 +37,15 @@ fn long_poll(replica_id: i32) -> FetchRequest {
 
 #[test]
 fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
-    let mut node = with_other();
+    let mut node = node_with_peer();
     create_at(&mut node, TOPIC, 1, &[1, OTHER]);
-    node.pass(6000);
+    node.advance(6000);
     let parked = [OTHER, -1].map(|replica_id| {
-        let on = node.connect();
-        (on, node.send(on, VERSION, &long_poll(replica_id)))
+        let connection = node.connect();
+        (connection, node.send(connection, VERSION, &long_poll(replica_id)))
     });
     let completed =
-        |node: &mut TestNode| parked.map(|(on, sequence)| node.response_bytes(on, sequence).is_some());
+        |node: &mut TestNode| parked.map(|(connection, sequence)| node.response_bytes(connection, sequence).is_some());
     create_at(&mut node, "unreplicated", 1, &[1]);
     assert_eq!(completed(&mut node), [false, false]);
     create_at(&mut node, "replicated", 1, &[1, OTHER]);
@@ -54,7 +54,7 @@ fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
 
 #[test]
 fn the_long_polls_of_a_follower_double_after_a_leader_change() {
-    let mut node = with_other();
+    let mut node = node_with_peer();
     create_at(&mut node, TOPIC, 1, &[1, OTHER]);
     let request = long_poll(OTHER);
     let waits = [(); 8].map(|()| timed(&mut node, VERSION, &request).1);
@@ -66,10 +66,10 @@ fn the_long_polls_of_a_follower_double_after_a_leader_change() {
 
 #[test]
 fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
-    let mut node = with_other();
+    let mut node = node_with_peer();
     create_at(&mut node, TOPIC, 1, &[1, OTHER]);
     // The follower does not fetch, so it leaves the ISR.
-    node.pass(50_000);
+    node.advance(50_000);
     let (response, elapsed_ms) = timed(&mut node, VERSION, &long_poll(OTHER));
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     assert_eq!(elapsed_ms, 0);
@@ -80,12 +80,12 @@ fn first_fetch(call: &PeerCall, data: PartitionData) -> Result<RawResponse, Call
     if call.request.api() != ApiKey::Fetch {
         return Err(CallError::Unknown);
     }
-    let request: FetchRequest = read(call);
+    let request: FetchRequest = decode_call(call);
     let (topic_id, first) = (request.topics[0].topic_id, &request.topics[0].partitions[0]);
     if (first.partition, first.fetch_offset) != (0, 0) {
         return Err(CallError::Unknown);
     }
-    Ok(fetched(&FetchResponse {
+    Ok(fetch_response_bytes(&FetchResponse {
         responses: vec![FetchableTopicResponse {
             topic_id,
             partitions: vec![data],
@@ -95,7 +95,7 @@ fn first_fetch(call: &PeerCall, data: PartitionData) -> Result<RawResponse, Call
     }))
 }
 
-fn is_not_elected_yet(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn respond_not_elected(call: &PeerCall) -> Result<RawResponse, CallError> {
     let data = PartitionData {
         error_code: ErrorCode::UnknownLeaderEpoch.code(),
         ..Default::default()
@@ -105,16 +105,16 @@ fn is_not_elected_yet(call: &PeerCall) -> Result<RawResponse, CallError> {
 
 #[test]
 fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
-    let mut node = with_other();
-    node.peers = is_not_elected_yet;
+    let mut node = node_with_peer();
+    node.peers = respond_not_elected;
     create_at(&mut node, TOPIC, 1, &[OTHER, 1]);
-    node.pass(3400);
-    let fetches = sent(&node, ApiKey::Fetch);
-    let gaps: Vec<u64> = fetches.windows(2).map(|two| two[1].0 - two[0].0).collect();
+    node.advance(3400);
+    let fetches = sent_calls(&node, ApiKey::Fetch);
+    let gaps: Vec<u64> = fetches.windows(2).map(|pair| pair[1].0 - pair[0].0).collect();
     assert_eq!(gaps, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
 }
 
-fn has_a_large_record(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn respond_with_large_record(call: &PeerCall) -> Result<RawResponse, CallError> {
     let mut builder = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
         timestamp: Timestamp(1),
@@ -132,16 +132,16 @@ fn has_a_large_record(call: &PeerCall) -> Result<RawResponse, CallError> {
 /// Partition 0 exceeds the rate. Partition 1 has had no response from its leader, as after a leader change.
 #[test]
 fn an_in_sync_follower_is_not_throttled_before_its_first_response() {
-    let mut node = with_other();
+    let mut node = node_with_peer();
     create_at(&mut node, TOPIC, 2, &[OTHER, 1]);
-    let on = node.connect();
+    let connection = node.connect();
     let replicas = "follower.replication.throttled.replicas";
-    set(&mut node, on, 2, TOPIC, replicas, "*".into());
+    set(&mut node, connection, 2, TOPIC, replicas, "*".into());
     let rate = "follower.replication.throttled.rate";
-    set(&mut node, on, 4, "1", rate, "10".into());
-    node.peers = has_a_large_record;
-    node.pass(3000);
-    let fetches = sent(&node, ApiKey::Fetch);
-    let last: FetchRequest = read(fetches.last().unwrap().2);
+    set(&mut node, connection, 4, "1", rate, "10".into());
+    node.peers = respond_with_large_record;
+    node.advance(3000);
+    let fetches = sent_calls(&node, ApiKey::Fetch);
+    let last: FetchRequest = decode_call(fetches.last().unwrap().2);
     assert!(last.topics[0].partitions.iter().any(|p| p.partition == 1));
 }

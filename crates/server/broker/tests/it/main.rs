@@ -10,7 +10,7 @@ mod leader_changes;
 mod test_node;
 mod memory;
 mod metrics;
-mod pace;
+mod stalled_disks;
 mod publisher;
 mod quorum;
 mod quotas;

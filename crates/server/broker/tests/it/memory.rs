@@ -24,7 +24,7 @@ use milena_protocol::{
     Records, Str, TxnOffsetCommitRequest,
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
-use milena_testkit::kept_memory;
+use milena_testkit::retained_memory;
 
 use crate::test_node::TestNode;
 use crate::quotas::set_quota;
@@ -61,74 +61,74 @@ type Scenario = fn(&mut TestNode, ConnectionId, u64);
 const SCENARIOS: &[(&str, Scenario)] = &[
     ("fetches partitions that are not there", fetch_unknown),
     ("fetches and leaves its session", fetch_known),
-    ("waits for records and is gone", fetch_for_ever),
+    ("waits for records and is gone", fetch_forever),
     ("joins a classic group and is gone", join),
     ("joins a consumer group and is gone", heartbeat),
     ("joins a consumer group and leaves", heartbeat_twice),
     ("commits offsets for a group without members", commit),
     ("ends a transaction", transact),
-    ("leaves a transaction open", begin),
+    ("leaves a transaction open", leave_transaction_open),
     ("writes to an unknown transaction", produce_refused),
     ("commits offsets in an unknown transaction", commit_refused),
     ("produces with a producer id of its own", produce_idempotent),
     ("asks for topics that are not there", metadata),
-    ("makes a topic and deletes it", topic),
-    ("has a client id of its own, and quotas", count),
+    ("makes a topic and deletes it", create_and_delete_topic),
+    ("has a client id of its own, and quotas", use_quota),
 ];
 
 #[test]
 fn client_state_is_freed_when_it_expires() {
     let mut node = TestNode::start(SHORT_EXPIRY);
-    let on = node.connect();
-    create(&mut node, on, TOPIC);
-    make_coordinators(&mut node, on);
+    let connection = node.connect();
+    create(&mut node, connection, TOPIC);
+    create_coordinators(&mut node, connection);
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
         set_quota(&mut node, &[("client-id", None)], key, Some(1e9));
     }
     // The first visits create permanent state, such as topics and map capacity.
     let mut number = 0;
-    let mut round = |node: &mut TestNode, visit: Scenario| {
+    let mut round = |node: &mut TestNode, scenario: Scenario| {
         for _ in 0..REQUESTS_PER_ROUND {
             number += 1;
-            let on = node.connect();
-            visit(node, on, number);
-            node.hang_up(on);
+            let connection = node.connect();
+            scenario(node, connection, number);
+            node.disconnect(connection);
         }
-        node.pass(EXPIRY_MS);
-        node.forget();
+        node.advance(EXPIRY_MS);
+        node.clear_results();
     };
-    let mut wrong = Vec::new();
-    for (what, visit) in SCENARIOS {
-        round(&mut node, *visit);
-        let mut kept = || kept_memory(|| round(&mut node, *visit)) / REQUESTS_PER_ROUND as i64;
+    let mut leaks = Vec::new();
+    for (description, scenario) in SCENARIOS {
+        round(&mut node, *scenario);
+        let mut retained = || retained_memory(|| round(&mut node, *scenario)) / REQUESTS_PER_ROUND as i64;
         // A shared buffer may grow once, but a leak shows in every round.
-        let kept = match kept() {
-            few @ ..=RETAINED_BYTES_MAX => few,
-            _ => kept(),
+        let retained = match retained() {
+            bytes @ ..=RETAINED_BYTES_MAX => bytes,
+            _ => retained(),
         };
-        println!("{kept} bytes: {what}");
-        if kept > RETAINED_BYTES_MAX {
-            wrong.push(format!("{what}: {kept} bytes stay of each"));
+        println!("{retained} bytes: {description}");
+        if retained > RETAINED_BYTES_MAX {
+            leaks.push(format!("{description}: {retained} bytes stay of each"));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(leaks.is_empty(), "{leaks:#?}");
 }
 
 /// Creates the coordinators' internal topics by sending FindCoordinator requests.
-pub fn make_coordinators(node: &mut TestNode, on: ConnectionId) {
+pub fn create_coordinators(node: &mut TestNode, connection: ConnectionId) {
     for key_type in [0, 1] {
         let request = FindCoordinatorRequest {
             key_type,
             coordinator_keys: vec!["first".into()],
             ..Default::default()
         };
-        node.request(on, 4, &request);
-        node.pass(5000);
-        assert_eq!(node.request(on, 4, &request).coordinators[0].error_code, 0);
+        node.request(connection, 4, &request);
+        node.advance(5000);
+        assert_eq!(node.request(connection, 4, &request).coordinators[0].error_code, 0);
     }
 }
 
-pub fn create(node: &mut TestNode, on: ConnectionId, name: &str) {
+pub fn create(node: &mut TestNode, connection: ConnectionId, name: &str) {
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: Str::copy(name),
@@ -138,7 +138,7 @@ pub fn create(node: &mut TestNode, on: ConnectionId, name: &str) {
         }],
         ..Default::default()
     };
-    let response = node.request(on, 7, &request);
+    let response = node.request(connection, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
@@ -159,26 +159,26 @@ fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
     }
 }
 
-fn fetch_unknown(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn fetch_unknown(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let first = number as i32 * 10 + 1;
-    let response = node.request(on, 11, &fetch(first..first + 10));
+    let response = node.request(connection, 11, &fetch(first..first + 10));
     assert_eq!(response.responses[0].partitions[0].error_code, 3);
 }
 
-fn fetch_known(node: &mut TestNode, on: ConnectionId, _: u64) {
-    node.request(on, 11, &fetch(0..1));
+fn fetch_known(node: &mut TestNode, connection: ConnectionId, _: u64) {
+    node.request(connection, 11, &fetch(0..1));
 }
 
-fn fetch_for_ever(node: &mut TestNode, on: ConnectionId, _: u64) {
+fn fetch_forever(node: &mut TestNode, connection: ConnectionId, _: u64) {
     let request = FetchRequest {
         max_wait_ms: FOREVER,
         min_bytes: FOREVER,
         ..fetch(0..1)
     };
-    node.send(on, 11, &request);
+    node.send(connection, 11, &request);
 }
 
-fn join(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn join(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let request = JoinGroupRequest {
         group_id: format!("classic-{number}").into(),
         session_timeout_ms: 10_000,
@@ -190,39 +190,39 @@ fn join(node: &mut TestNode, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = node.request(on, 5, &request);
-    let again = JoinGroupRequest {
+    let response = node.request(connection, 5, &request);
+    let rejoin = JoinGroupRequest {
         member_id: response.member_id,
         ..request
     };
-    assert_eq!(node.request(on, 5, &again).error_code, 0);
+    assert_eq!(node.request(connection, 5, &rejoin).error_code, 0);
 }
 
-fn heartbeat(node: &mut TestNode, on: ConnectionId, number: u64) {
-    let joined = beat(node, on, number, 0);
+fn heartbeat(node: &mut TestNode, connection: ConnectionId, number: u64) {
+    let joined = send_heartbeat(node, connection, number, 0);
     assert_eq!(joined, 0);
 }
 
-fn heartbeat_twice(node: &mut TestNode, on: ConnectionId, number: u64) {
-    assert_eq!(beat(node, on, number, 0), 0);
-    assert_eq!(beat(node, on, number, -1), 0);
+fn heartbeat_twice(node: &mut TestNode, connection: ConnectionId, number: u64) {
+    assert_eq!(send_heartbeat(node, connection, number, 0), 0);
+    assert_eq!(send_heartbeat(node, connection, number, -1), 0);
 }
 
-fn beat(node: &mut TestNode, on: ConnectionId, number: u64, member_epoch: i32) -> i16 {
-    let joins = member_epoch == 0;
+fn send_heartbeat(node: &mut TestNode, connection: ConnectionId, number: u64, member_epoch: i32) -> i16 {
+    let is_join = member_epoch == 0;
     let request = ConsumerGroupHeartbeatRequest {
         group_id: format!("consumer-{number}").into(),
         member_id: "m".into(),
         member_epoch,
-        rebalance_timeout_ms: if joins { 10_000 } else { -1 },
-        subscribed_topic_names: joins.then(|| vec![TOPIC.into()]),
-        topic_partitions: joins.then(Vec::new),
+        rebalance_timeout_ms: if is_join { 10_000 } else { -1 },
+        subscribed_topic_names: is_join.then(|| vec![TOPIC.into()]),
+        topic_partitions: is_join.then(Vec::new),
         ..Default::default()
     };
-    node.request(on, 0, &request).error_code
+    node.request(connection, 0, &request).error_code
 }
 
-fn commit(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn commit(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let request = OffsetCommitRequest {
         group_id: format!("loose-{number}").into(),
         generation_id_or_member_epoch: -1,
@@ -233,26 +233,26 @@ fn commit(node: &mut TestNode, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = node.request(on, 8, &request);
+    let response = node.request(connection, 8, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// A producer's id and epoch.
 pub type Producer = (i64, i16);
 
-pub fn init(node: &mut TestNode, on: ConnectionId, id: Option<Str>) -> Producer {
+pub fn init(node: &mut TestNode, connection: ConnectionId, id: Option<Str>) -> Producer {
     let request = InitProducerIdRequest {
         transactional_id: id,
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let response = node.request(on, 4, &request);
+    let response = node.request(connection, 4, &request);
     assert_eq!(response.error_code, 0);
     (response.producer_id, response.producer_epoch)
 }
 
-fn produce(node: &mut TestNode, on: ConnectionId, name: Option<Str>, producer: Producer) -> i16 {
-    let response = node.request(on, 9, &first_batch(name, producer, b"value"));
+fn produce(node: &mut TestNode, connection: ConnectionId, name: Option<Str>, producer: Producer) -> i16 {
+    let response = node.request(connection, 9, &first_batch(name, producer, b"value"));
     response.responses[0].partition_responses[0].error_code
 }
 
@@ -281,13 +281,13 @@ pub fn first_batch(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> Pr
     }
 }
 
-fn begin(node: &mut TestNode, on: ConnectionId, number: u64) {
-    begin_transaction(node, on, number);
+fn leave_transaction_open(node: &mut TestNode, connection: ConnectionId, number: u64) {
+    begin_transaction(node, connection, number);
 }
 
-pub fn begin_transaction(node: &mut TestNode, on: ConnectionId, number: u64) -> (Str, Producer) {
+pub fn begin_transaction(node: &mut TestNode, connection: ConnectionId, number: u64) -> (Str, Producer) {
     let name = Str::from(format!("transactional-{number}"));
-    let producer = init(node, on, Some(name.clone()));
+    let producer = init(node, connection, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: name.clone(),
         v3_and_below_producer_id: producer.0,
@@ -298,28 +298,28 @@ pub fn begin_transaction(node: &mut TestNode, on: ConnectionId, number: u64) -> 
         }],
         ..Default::default()
     };
-    node.request(on, 3, &request);
-    assert_eq!(produce(node, on, Some(name.clone()), producer), 0);
+    node.request(connection, 3, &request);
+    assert_eq!(produce(node, connection, Some(name.clone()), producer), 0);
     (name, producer)
 }
 
-fn transact(node: &mut TestNode, on: ConnectionId, number: u64) {
-    let (transactional_id, producer) = begin_transaction(node, on, number);
+fn transact(node: &mut TestNode, connection: ConnectionId, number: u64) {
+    let (transactional_id, producer) = begin_transaction(node, connection, number);
     let request = EndTxnRequest {
         transactional_id,
         producer_id: producer.0,
         producer_epoch: producer.1,
         committed: true,
     };
-    assert_eq!(node.request(on, 3, &request).error_code, 0);
+    assert_eq!(node.request(connection, 3, &request).error_code, 0);
 }
 
-fn produce_refused(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn produce_refused(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let producer = (1_000_000_000 + number as i64, 0);
-    assert_ne!(produce(node, on, Some("nobody".into()), producer), 0);
+    assert_ne!(produce(node, connection, Some("nobody".into()), producer), 0);
 }
 
-fn commit_refused(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn commit_refused(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let request = TxnOffsetCommitRequest {
         transactional_id: "nobody".into(),
         group_id: format!("nobody-{number}").into(),
@@ -331,23 +331,23 @@ fn commit_refused(node: &mut TestNode, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = node.request(on, 3, &request);
+    let response = node.request(connection, 3, &request);
     assert_ne!(response.topics[0].partitions[0].error_code, 0);
 }
 
-pub fn produce_idempotent(node: &mut TestNode, on: ConnectionId, _: u64) {
-    let producer = init(node, on, None);
-    assert_eq!(produce(node, on, None, producer), 0);
+pub fn produce_idempotent(node: &mut TestNode, connection: ConnectionId, _: u64) {
+    let producer = init(node, connection, None);
+    assert_eq!(produce(node, connection, None, producer), 0);
 }
 
-fn count(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn use_quota(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let before = std::mem::replace(&mut node.client_id, format!("client-{number}").into());
-    assert_eq!(produce(node, on, None, (-1, -1)), 0);
-    node.request(on, 11, &fetch(0..1));
+    assert_eq!(produce(node, connection, None, (-1, -1)), 0);
+    node.request(connection, 11, &fetch(0..1));
     node.client_id = before;
 }
 
-fn metadata(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn metadata(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
             name: Some(format!("unknown-{number}").into()),
@@ -356,12 +356,12 @@ fn metadata(node: &mut TestNode, on: ConnectionId, number: u64) {
         allow_auto_topic_creation: false,
         ..Default::default()
     };
-    node.request(on, 9, &request);
+    node.request(connection, 9, &request);
 }
 
-fn topic(node: &mut TestNode, on: ConnectionId, number: u64) {
+fn create_and_delete_topic(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let name = format!("short-lived-{number}");
-    create(node, on, &name);
+    create(node, connection, &name);
     let request = DeleteTopicsRequest {
         topics: vec![DeleteTopicState {
             name: Some(name.into()),
@@ -369,5 +369,5 @@ fn topic(node: &mut TestNode, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    assert_eq!(node.request(on, 6, &request).responses[0].error_code, 0);
+    assert_eq!(node.request(connection, 6, &request).responses[0].error_code, 0);
 }

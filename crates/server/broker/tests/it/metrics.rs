@@ -51,7 +51,7 @@ fn each_name_is_exported_once_and_totals_never_decrease() {
     });
     let client = node.connect();
     create(&mut node, client, TOPIC);
-    node.pass(1_000);
+    node.advance(1_000);
     produce_idempotent(&mut node, client, 0);
     let messages = |node: &TestNode| {
         let all = page(node).series;
@@ -61,7 +61,7 @@ fn each_name_is_exported_once_and_totals_never_decrease() {
         seen.map(|(series, value)| (series.replace(name, ""), *value))
             .collect::<Vec<_>>()
     };
-    let of_topic = format!("[(\"topic\", Text({TOPIC:?}))]");
-    assert_eq!(messages(&node), [(of_topic, 1.0), ("[]".into(), 1.0)]);
+    let topic_labels = format!("[(\"topic\", Text({TOPIC:?}))]");
+    assert_eq!(messages(&node), [(topic_labels, 1.0), ("[]".into(), 1.0)]);
     assert!(metrics::is_ready(&node.parts.broker));
 }

@@ -9,17 +9,17 @@ use crate::permission_table::{self, Node, Listener};
 const KAFKA: &str = include_str!("../../../../../dev/interop/rights.txt");
 
 impl Node for TestNode {
-    fn request_as<R: Request>(&mut self, user: &str, on: Listener, version: i16, request: &R) -> R::Response {
+    fn request_as<R: Request>(&mut self, user: &str, listener: Listener, version: i16, request: &R) -> R::Response {
         self.principal = Some(Principal::user(user));
-        self.listener = on as usize;
+        self.listener = listener as usize;
         let connection = self.connect();
         let response = TestNode::request(self, connection, version, request);
-        self.hang_up(connection);
+        self.disconnect(connection);
         response
     }
 
     fn wait(&mut self) {
-        self.pass(100);
+        self.advance(100);
     }
 }
 
@@ -34,27 +34,27 @@ fn each_api_checks_the_same_acls_as_kafka() {
          share.coordinator.state.topic.num.partitions=1\ngroup.consumer.assignment.interval.ms=0\n\
          listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\ninter.broker.listener.name=PLAINTEXT\n",
     );
-    let ours = permission_table::of(&mut node);
+    let milena = permission_table::build(&mut node);
     let sections = |table: &str| -> Vec<String> {
         let parts = table.split("\n== ").skip(1);
         parts.map(|part| part.trim().to_owned()).collect()
     };
-    let (ours, kafka) = (sections(&ours), sections(KAFKA));
-    let differing = ours
+    let (milena, kafka) = (sections(&milena), sections(KAFKA));
+    let differing = milena
         .iter()
         .zip(&kafka)
-        .filter(|(ours, kafka)| ours != kafka);
-    let shown: Vec<String> = differing
-        .map(|(ours, kafka)| format!("{ours}\n-- Apache Kafka: --\n{kafka}\n"))
+        .filter(|(milena, kafka)| milena != kafka);
+    let differences: Vec<String> = differing
+        .map(|(milena, kafka)| format!("{milena}\n-- Apache Kafka: --\n{kafka}\n"))
         .collect();
     assert!(
-        shown.is_empty(),
+        differences.is_empty(),
         "{} differ:\n{}",
-        shown.len(),
-        shown.join("\n")
+        differences.len(),
+        differences.join("\n")
     );
     assert_eq!(
-        ours.len(),
+        milena.len(),
         kafka.len(),
         "regenerate the file with `cargo xtask interop rights`"
     );

@@ -35,20 +35,20 @@ struct Check {
 }
 
 impl Check {
-    fn refuses<Q: Request>(&mut self, listener: usize, request: Q, codes: &[ErrorCode]) {
+    fn rejects<Q: Request>(&mut self, listener: usize, request: Q, codes: &[ErrorCode]) {
         let (lowest, highest) = (Q::MIN_VERSION, Q::API_KEY.max_version());
         // Earlier versions also get a response, although it may have no field for the code.
         for version in lowest..highest {
             if request.encode(&mut Writer::new(), version).is_ok() {
                 self.node.listener = listener;
-                let on = self.node.connect();
-                self.node.request(on, version, &request);
+                let connection = self.node.connect();
+                self.node.request(connection, version, &request);
             }
         }
-        self.refuses_in(listener, highest, request, codes);
+        self.rejects_at_version(listener, highest, request, codes);
     }
 
-    fn refuses_in<Q: Request>(
+    fn rejects_at_version<Q: Request>(
         &mut self,
         listener: usize,
         version: i16,
@@ -56,10 +56,10 @@ impl Check {
         codes: &[ErrorCode],
     ) {
         self.node.listener = listener;
-        let on = self.node.connect();
-        let response = self.node.request(on, version, &request);
+        let connection = self.node.connect();
+        let response = self.node.request(connection, version, &request);
         let mut found = BTreeSet::new();
-        gather(&Json::of(&response, version).unwrap(), &mut found);
+        collect_codes(&Json::of(&response, version).unwrap(), &mut found);
         let expected: BTreeSet<i64> = codes.iter().map(|code| code.code().into()).collect();
         assert_eq!(found, expected, "{:?} v{version}: {response:?}", Q::API_KEY);
         self.tried.insert(Q::API_KEY);
@@ -67,16 +67,16 @@ impl Check {
 }
 
 /// Collects the nonzero error codes of a response.
-fn gather(json: &Json, codes: &mut BTreeSet<i64>) {
+fn collect_codes(json: &Json, codes: &mut BTreeSet<i64>) {
     match json {
-        Json::Array(items) => items.iter().for_each(|item| gather(item, codes)),
+        Json::Array(items) => items.iter().for_each(|item| collect_codes(item, codes)),
         Json::Object(members) => {
             for (name, value) in members {
                 match value {
                     Json::Int(code) if name.ends_with("rrorCode") && *code != 0 => {
                         codes.insert(*code);
                     }
-                    other => gather(other, codes),
+                    other => collect_codes(other, codes),
                 }
             }
         }
@@ -84,9 +84,9 @@ fn gather(json: &Json, codes: &mut BTreeSet<i64>) {
     }
 }
 
-fn strict() -> Check {
+fn deny_all_check() -> Check {
     let mut node = TestNode::start("offsets.topic.replication.factor=1\n");
-    let on = node.connect();
+    let connection = node.connect();
     let topic = create_topics_request::CreatableTopic {
         name: TOPIC.into(),
         num_partitions: 1,
@@ -97,7 +97,7 @@ fn strict() -> Check {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(node.request(on, 7, &request).topics[0].error_code, 0);
+    assert_eq!(node.request(connection, 7, &request).topics[0].error_code, 0);
     node.authorizer = Some(Arc::new(DenyAll));
     Check {
         node,
@@ -114,7 +114,7 @@ macro_rules! request_with {
 
 #[test]
 fn a_client_without_permissions_is_rejected_by_every_api() {
-    let mut check = strict();
+    let mut check = deny_all_check();
     records(&mut check);
     topics(&mut check);
     groups(&mut check);
@@ -144,9 +144,9 @@ fn records(check: &mut Check) {
             topic_data: vec![topic],
         })
     };
-    check.refuses_in(BROKERS, 9, produce(None), &[TopicAuthorizationFailed]);
+    check.rejects_at_version(BROKERS, 9, produce(None), &[TopicAuthorizationFailed]);
     let code = TransactionalIdAuthorizationFailed;
-    check.refuses_in(BROKERS, 9, produce(Some("x")), &[code]);
+    check.rejects_at_version(BROKERS, 9, produce(Some("x")), &[code]);
     let fetch = |topic: &'static str, replica_id| {
         let topic = request_with!(FetchTopic {
             topic: topic.into(),
@@ -160,10 +160,10 @@ fn records(check: &mut Check) {
         })
     };
     for topic in [TOPIC, "unknown"] {
-        check.refuses_in(BROKERS, 11, fetch(topic, -1), &[TopicAuthorizationFailed]);
+        check.rejects_at_version(BROKERS, 11, fetch(topic, -1), &[TopicAuthorizationFailed]);
     }
-    check.refuses_in(BROKERS, 11, fetch(TOPIC, 2), &[TopicAuthorizationFailed]);
-    check.refuses(
+    check.rejects_at_version(BROKERS, 11, fetch(TOPIC, 2), &[TopicAuthorizationFailed]);
+    check.rejects(
         CONTROLLERS,
         FetchRequest::default(),
         &[ClusterAuthorizationFailed],
@@ -179,7 +179,7 @@ fn offsets(check: &mut Check) {
     let request = request_with!(ListOffsetsRequest {
         topics: vec![topic]
     });
-    check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
+    check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
     let topic = request_with!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
         topic: TOPIC.into(),
         partitions: vec![Default::default()],
@@ -187,7 +187,7 @@ fn offsets(check: &mut Check) {
     let request = request_with!(OffsetForLeaderEpochRequest {
         topics: vec![topic]
     });
-    check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
+    check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
     let topic = request_with!(delete_records_request::DeleteRecordsTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
@@ -195,7 +195,7 @@ fn offsets(check: &mut Check) {
     let request = request_with!(DeleteRecordsRequest {
         topics: vec![topic]
     });
-    check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
+    check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
     let topic = request_with!(describe_producers_request::TopicRequest {
         name: TOPIC.into(),
         partition_indexes: vec![0],
@@ -204,15 +204,15 @@ fn offsets(check: &mut Check) {
         topics: vec![topic.clone()],
         share_group: Some("group".into()),
     });
-    check.refuses(BROKERS, backlog, &[GroupAuthorizationFailed]);
+    check.rejects(BROKERS, backlog, &[GroupAuthorizationFailed]);
     let request = request_with!(DescribeProducersRequest {
         topics: vec![topic]
     });
-    check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
+    check.rejects(BROKERS, request, &[TopicAuthorizationFailed]);
 }
 
 fn topics(check: &mut Check) {
-    let refused = [TopicAuthorizationFailed];
+    let denied = [TopicAuthorizationFailed];
     for name in [TOPIC, "unknown"] {
         let topic = request_with!(metadata_request::MetadataRequestTopic {
             name: Some(name.into()),
@@ -220,29 +220,29 @@ fn topics(check: &mut Check) {
         let request = request_with!(MetadataRequest {
             topics: Some(vec![topic])
         });
-        check.refuses(BROKERS, request, &refused);
+        check.rejects(BROKERS, request, &denied);
         let topic = request_with!(describe_topic_partitions_request::TopicRequest { name: name.into() });
         let request = request_with!(DescribeTopicPartitionsRequest {
             topics: vec![topic],
             response_partition_limit: 10,
         });
-        check.refuses(BROKERS, request, &refused);
+        check.rejects(BROKERS, request, &denied);
         let topic = request_with!(delete_topics_request::DeleteTopicState {
             name: Some(name.into()),
         });
         let request = request_with!(DeleteTopicsRequest {
             topics: vec![topic]
         });
-        check.refuses(BROKERS, request, &refused);
+        check.rejects(BROKERS, request, &denied);
         let request = request_with!(DeleteTopicsRequest {
             topic_names: vec![name.into()]
         });
-        check.refuses_in(BROKERS, 5, request, &refused);
+        check.rejects_at_version(BROKERS, 5, request, &denied);
     }
-    let on = check.node.connect();
+    let connection = check.node.connect();
     let all = check
         .node
-        .request(on, 12, &request_with!(MetadataRequest { topics: None }));
+        .request(connection, 12, &request_with!(MetadataRequest { topics: None }));
     assert!(all.topics.is_empty(), "topic names are not disclosed");
     let topic = request_with!(create_topics_request::CreatableTopic {
         name: "new".into(),
@@ -252,7 +252,7 @@ fn topics(check: &mut Check) {
     let request = request_with!(CreateTopicsRequest {
         topics: vec![topic]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let topic = request_with!(create_partitions_request::CreatePartitionsTopic {
         name: TOPIC.into(),
         count: 2,
@@ -260,13 +260,13 @@ fn topics(check: &mut Check) {
     let request = request_with!(CreatePartitionsRequest {
         topics: vec![topic]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     configs(check);
 }
 
 /// A topic, a broker and a group.
 fn configs(check: &mut Check) {
-    let refused = [
+    let denied = [
         TopicAuthorizationFailed,
         ClusterAuthorizationFailed,
         GroupAuthorizationFailed,
@@ -281,7 +281,7 @@ fn configs(check: &mut Check) {
     let request = request_with!(DescribeConfigsRequest {
         resources: described.into()
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let altered = resources.map(|(resource_type, name)| {
         request_with!(alter_configs_request::AlterConfigsResource {
             resource_type,
@@ -291,7 +291,7 @@ fn configs(check: &mut Check) {
     let request = request_with!(AlterConfigsRequest {
         resources: altered.into()
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let altered = resources.map(|(resource_type, name)| {
         request_with!(incremental_alter_configs_request::AlterConfigsResource {
             resource_type,
@@ -301,37 +301,37 @@ fn configs(check: &mut Check) {
     let request = request_with!(IncrementalAlterConfigsRequest {
         resources: altered.into()
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
 }
 
 fn groups(check: &mut Check) {
-    let refused = [GroupAuthorizationFailed];
+    let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(JoinGroupRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(SyncGroupRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(HeartbeatRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(LeaveGroupRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(ConsumerGroupHeartbeatRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(DescribeGroupsRequest {
         groups: vec![group()]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(ConsumerGroupDescribeRequest {
         group_ids: vec![group()]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(DeleteGroupsRequest {
         groups_names: vec![group()]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(OffsetDeleteRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
-    check.refuses(BROKERS, ListGroupsRequest::default(), &[]);
+    check.rejects(BROKERS, request, &denied);
+    check.rejects(BROKERS, ListGroupsRequest::default(), &[]);
     let topic = request_with!(offset_commit_request::OffsetCommitRequestTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
@@ -340,12 +340,12 @@ fn groups(check: &mut Check) {
         group_id: group(),
         topics: vec![topic],
     });
-    check.refuses_in(BROKERS, 9, request, &refused);
-    let of_group = request_with!(offset_fetch_request::OffsetFetchRequestGroup { group_id: group() });
+    check.rejects_at_version(BROKERS, 9, request, &denied);
+    let request_group = request_with!(offset_fetch_request::OffsetFetchRequestGroup { group_id: group() });
     let request = request_with!(OffsetFetchRequest {
-        groups: vec![of_group]
+        groups: vec![request_group]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let topic = request_with!(offset_fetch_request::OffsetFetchRequestTopic {
         name: TOPIC.into(),
         partition_indexes: vec![0],
@@ -354,8 +354,8 @@ fn groups(check: &mut Check) {
         group_id: group(),
         topics: Some(vec![topic]),
     });
-    check.refuses_in(BROKERS, 1, request.clone(), &refused);
-    check.refuses_in(BROKERS, 7, request, &refused);
+    check.rejects_at_version(BROKERS, 1, request.clone(), &denied);
+    check.rejects_at_version(BROKERS, 7, request, &denied);
     for (key_type, code) in [
         (0, GroupAuthorizationFailed),
         (1, TransactionalIdAuthorizationFailed),
@@ -365,21 +365,21 @@ fn groups(check: &mut Check) {
             key_type,
             coordinator_keys: vec!["k".into()],
         });
-        check.refuses(BROKERS, request, &[code]);
+        check.rejects(BROKERS, request, &[code]);
     }
 }
 
 fn share_states(check: &mut Check) {
-    macro_rules! refused {
+    macro_rules! denied {
         ($($request:ident $module:ident $topic:ident;)*) => {$(
             let topic = request_with!($module::$topic {
                 partitions: vec![Default::default()],
             });
             let request = request_with!($request { topics: vec![topic] });
-            check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
+            check.rejects(BROKERS, request, &[ClusterAuthorizationFailed]);
         )*};
     }
-    refused! {
+    denied! {
         InitializeShareGroupStateRequest initialize_share_group_state_request InitializeStateData;
         ReadShareGroupStateRequest read_share_group_state_request ReadStateData;
         WriteShareGroupStateRequest write_share_group_state_request WriteStateData;
@@ -389,14 +389,14 @@ fn share_states(check: &mut Check) {
 }
 
 fn share_groups(check: &mut Check) {
-    let refused = [GroupAuthorizationFailed];
+    let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(ShareGroupHeartbeatRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(ShareGroupDescribeRequest {
         group_ids: vec![group()]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let described = request_with!(
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
             group_id: group()
@@ -405,48 +405,48 @@ fn share_groups(check: &mut Check) {
     let request = request_with!(DescribeShareGroupOffsetsRequest {
         groups: vec![described]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(AlterShareGroupOffsetsRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(DeleteShareGroupOffsetsRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let member_id = || Some(Str::from("m"));
     let request = request_with!(ShareFetchRequest {
         group_id: Some(group()),
         member_id: member_id(),
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(ShareAcknowledgeRequest {
         group_id: Some(group()),
         member_id: member_id(),
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
 }
 
 fn streams_groups(check: &mut Check) {
-    let refused = [GroupAuthorizationFailed];
+    let denied = [GroupAuthorizationFailed];
     let group = || Str::from("g");
     let request = request_with!(StreamsGroupHeartbeatRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(StreamsGroupDescribeRequest {
         group_ids: vec![group()]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(StreamsGroupTopologyDescriptionUpdateRequest { group_id: group() });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
 }
 
 fn transactions(check: &mut Check) {
-    let refused = [TransactionalIdAuthorizationFailed];
+    let denied = [TransactionalIdAuthorizationFailed];
     let id = || Str::from("x");
     let request = request_with!(InitProducerIdRequest {
         transactional_id: Some(id()),
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(InitProducerIdRequest {
         transactional_id: None
     });
-    check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
+    check.rejects(BROKERS, request, &[ClusterAuthorizationFailed]);
     let topic = request_with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
         name: TOPIC.into(),
         partitions: vec![0],
@@ -455,22 +455,22 @@ fn transactions(check: &mut Check) {
         v3_and_below_transactional_id: id(),
         v3_and_below_topics: vec![topic],
     });
-    check.refuses_in(BROKERS, 3, request, &refused);
+    check.rejects_at_version(BROKERS, 3, request, &denied);
     let request = AddPartitionsToTxnRequest::default();
-    check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
+    check.rejects(BROKERS, request, &[ClusterAuthorizationFailed]);
     let request = request_with!(AddOffsetsToTxnRequest {
         transactional_id: id()
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(EndTxnRequest {
         transactional_id: id()
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(DescribeTransactionsRequest {
         transactional_ids: vec![id()]
     });
-    check.refuses(BROKERS, request, &refused);
-    check.refuses(BROKERS, ListTransactionsRequest::default(), &[]);
+    check.rejects(BROKERS, request, &denied);
+    check.rejects(BROKERS, ListTransactionsRequest::default(), &[]);
     let topic = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
@@ -478,7 +478,7 @@ fn transactions(check: &mut Check) {
     let request = request_with!(TxnOffsetCommitRequest {
         topics: vec![topic]
     });
-    check.refuses_in(BROKERS, 5, request, &refused);
+    check.rejects_at_version(BROKERS, 5, request, &denied);
     let topic = request_with!(write_txn_markers_request::WritableTxnMarkerTopic {
         name: TOPIC.into(),
         partition_indexes: vec![0],
@@ -489,17 +489,17 @@ fn transactions(check: &mut Check) {
     let request = request_with!(WriteTxnMarkersRequest {
         markers: vec![marker]
     });
-    check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
+    check.rejects(BROKERS, request, &[ClusterAuthorizationFailed]);
 }
 
 fn cluster(check: &mut Check) {
-    let refused = [ClusterAuthorizationFailed];
-    macro_rules! refuses {
+    let denied = [ClusterAuthorizationFailed];
+    macro_rules! rejects {
         ($($request:ident),* $(,)?) => {
-            $(check.refuses(BROKERS, $request::default(), &refused);)*
+            $(check.rejects(BROKERS, $request::default(), &denied);)*
         };
     }
-    refuses!(
+    rejects!(
         DescribeQuorumRequest,
         AddRaftVoterRequest,
         RemoveRaftVoterRequest,
@@ -519,21 +519,21 @@ fn cluster(check: &mut Check) {
     let request = request_with!(AlterClientQuotasRequest {
         entries: vec![entry]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let deletion =
         request_with!(alter_user_scram_credentials_request::ScramCredentialDeletion { name: "u".into() });
     let request = request_with!(AlterUserScramCredentialsRequest {
         deletions: vec![deletion]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(CreateAclsRequest {
         creations: vec![Default::default()]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(DeleteAclsRequest {
         filters: vec![Default::default()]
     });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let topic = request_with!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
         name: TOPIC.into(),
         partitions: vec![0],
@@ -542,12 +542,12 @@ fn cluster(check: &mut Check) {
         topics: vec![topic]
     });
     let request = request_with!(AlterReplicaLogDirsRequest { dirs: vec![dir] });
-    check.refuses(BROKERS, request, &refused);
+    check.rejects(BROKERS, request, &denied);
     let request = request_with!(DescribeClusterRequest {
         endpoint_type: 1,
         include_cluster_authorized_operations: true,
     });
-    check.refuses(BROKERS, request, &[]);
+    check.rejects(BROKERS, request, &[]);
     apis_without_acls(check);
 }
 
@@ -557,37 +557,37 @@ fn apis_without_acls(check: &mut Check) {
         client_software_name: "lone".into(),
         client_software_version: "1".into(),
     });
-    check.refuses(BROKERS, request, &[]);
+    check.rejects(BROKERS, request, &[]);
     let request = GetTelemetrySubscriptionsRequest::default();
-    check.refuses(BROKERS, request, &[]);
+    check.rejects(BROKERS, request, &[]);
     // It has no instance.
     let request = PushTelemetryRequest::default();
-    check.refuses(BROKERS, request, &[InvalidRequest]);
-    check.refuses(
+    check.rejects(BROKERS, request, &[InvalidRequest]);
+    check.rejects(
         BROKERS,
         SaslHandshakeRequest::default(),
         &[IllegalSaslState],
     );
-    check.refuses(
+    check.rejects(
         BROKERS,
         SaslAuthenticateRequest::default(),
         &[IllegalSaslState],
     );
-    let refused = [DelegationTokenRequestNotAllowed];
-    check.refuses(BROKERS, CreateDelegationTokenRequest::default(), &refused);
-    check.refuses(BROKERS, RenewDelegationTokenRequest::default(), &refused);
-    check.refuses(BROKERS, ExpireDelegationTokenRequest::default(), &refused);
-    check.refuses(BROKERS, DescribeDelegationTokenRequest::default(), &refused);
+    let denied = [DelegationTokenRequestNotAllowed];
+    check.rejects(BROKERS, CreateDelegationTokenRequest::default(), &denied);
+    check.rejects(BROKERS, RenewDelegationTokenRequest::default(), &denied);
+    check.rejects(BROKERS, ExpireDelegationTokenRequest::default(), &denied);
+    check.rejects(BROKERS, DescribeDelegationTokenRequest::default(), &denied);
 }
 
 /// The requests that other nodes send to a controller.
 fn nodes(check: &mut Check) {
-    macro_rules! refuses {
+    macro_rules! rejects {
         ($($request:ident),* $(,)?) => {
-            $(check.refuses(CONTROLLERS, $request::default(), &[ClusterAuthorizationFailed]);)*
+            $(check.rejects(CONTROLLERS, $request::default(), &[ClusterAuthorizationFailed]);)*
         };
     }
-    refuses!(
+    rejects!(
         VoteRequest,
         BeginQuorumEpochRequest,
         EndQuorumEpochRequest,

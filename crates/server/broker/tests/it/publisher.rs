@@ -38,7 +38,7 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
     let (config, _) = NodeConfig::from_properties(&Properties::parse(NODE).unwrap()).unwrap();
     let request = FormatRequest::new(&config, CLUSTER);
     format(disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
-    let bound = HostInfo {
+    let host = HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
@@ -47,7 +47,7 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
         remote_storage: None,
     };
     let mut out = Outbox::default();
-    start(config, &bound, disk.clone(), 1, at(0), &mut out).unwrap()
+    start(config, &host, disk.clone(), 1, at(0), &mut out).unwrap()
 }
 
 #[test]
@@ -106,8 +106,8 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
         };
         publish(1, topic(old).to_vec());
         let removal = RemoveTopicRecord { topic_id: old };
-        let both = [vec![removal.into()], topic(new).to_vec()].concat();
-        publish(4, both);
+        let records = [vec![removal.into()], topic(new).to_vec()].concat();
+        publish(4, records);
 
         let id = TopicIdPartition::new(new, 0);
         let hosted = parts.broker.partitions.hosted(id).expect("it is here");
@@ -130,14 +130,14 @@ fn a_config_change_reconfigures_only_the_partitions_that_it_can_affect() {
     for name in ["a", "b"] {
         create_at(&mut node, name, 2, &[1]);
     }
-    let on = node.connect();
+    let connection = node.connect();
     let mut reconfigured = |kind, resource, key, value: &str| {
         let all = node.parts.broker.partitions.all_open();
         let before: Vec<_> = all
             .into_iter()
             .map(|(_, hosted)| (hosted.rules(), hosted))
             .collect();
-        set(&mut node, on, kind, resource, key, value.to_owned());
+        set(&mut node, connection, kind, resource, key, value.to_owned());
         let changed = before
             .iter()
             .filter(|(rules, hosted)| !Arc::ptr_eq(rules, &hosted.rules()));

@@ -37,7 +37,7 @@ fn elected(extra: &[(&str, &str)]) -> Quorum {
         properties.set(*key, *value);
     }
     let (config, _) = NodeConfig::from_properties(&properties).expect("good");
-    let bound = HostInfo {
+    let host = HostInfo {
         ports: vec![29193],
         host: "here".into(),
         cores: 1,
@@ -45,7 +45,7 @@ fn elected(extra: &[(&str, &str)]) -> Quorum {
         kerberos: Arc::new(NoKerberos),
         remote_storage: None,
     };
-    let parts = start(config, &bound, disk, 5, at(0), &mut Outbox::default());
+    let parts = start(config, &host, disk, 5, at(0), &mut Outbox::default());
     parts.expect("it starts").quorum
 }
 
@@ -75,7 +75,7 @@ fn records_are_gathered_for_as_long_as_is_set() {
 fn a_leader_responds_to_the_oldest_request_versions() {
     let mut node = TestNode::start("");
     node.listener = 1;
-    let on = node.connect();
+    let connection = node.connect();
     let topic_name = "__cluster_metadata";
     let vote = VoteRequest {
         topics: vec![vote_request::TopicData {
@@ -84,8 +84,8 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let voted = node.request(on, 0, &vote);
-    assert_eq!(voted.topics[0].partitions[0].leader_id, 1);
+    let vote_response = node.request(connection, 0, &vote);
+    assert_eq!(vote_response.topics[0].partitions[0].leader_id, 1);
     let begin = BeginQuorumEpochRequest {
         topics: vec![begin_quorum_epoch_request::TopicData {
             topic_name: topic_name.into(),
@@ -93,8 +93,8 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let begun = node.request(on, 0, &begin);
-    assert_eq!(begun.topics[0].partitions[0].leader_id, 1);
+    let begin_response = node.request(connection, 0, &begin);
+    assert_eq!(begin_response.topics[0].partitions[0].leader_id, 1);
     let end = EndQuorumEpochRequest {
         topics: vec![end_quorum_epoch_request::TopicData {
             topic_name: topic_name.into(),
@@ -102,8 +102,8 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let ended = node.request(on, 0, &end);
-    assert_eq!(ended.topics[0].partitions[0].leader_id, 1);
+    let end_response = node.request(connection, 0, &end);
+    assert_eq!(end_response.topics[0].partitions[0].leader_id, 1);
     let snapshot = FetchSnapshotRequest {
         topics: vec![fetch_snapshot_request::TopicSnapshot {
             name: topic_name.into(),
@@ -111,7 +111,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let response = node.request(on, 0, &snapshot);
+    let response = node.request(connection, 0, &snapshot);
     assert_eq!(response.topics[0].partitions[0].current_leader.leader_id, 1);
     let fetch = FetchRequest {
         topics: vec![fetch_request::FetchTopic {
@@ -121,7 +121,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let refused = node.request(on, 11, &fetch);
-    let code = refused.responses[0].partitions[0].error_code;
+    let rejected = node.request(connection, 11, &fetch);
+    let code = rejected.responses[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::InvalidRequest.code());
 }

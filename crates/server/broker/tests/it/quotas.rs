@@ -38,8 +38,8 @@ pub fn set_quota(
         entries: vec![entry],
         validate_only: false,
     };
-    let on = node.connect();
-    let response = node.request(on, 1, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 1, &request);
     assert_eq!(response.entries[0].error_code, NONE, "{response:?}");
 }
 
@@ -54,20 +54,20 @@ fn create(node: &mut TestNode, name: &'static str, partitions: i32, version: i16
         topics: vec![topic],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, version, &request);
+    let connection = node.connect();
+    let response = node.request(connection, version, &request);
     (response.topics[0].error_code, response.throttle_time_ms)
 }
 
-fn produce(node: &mut TestNode, on: ConnectionId, bytes: usize) -> i32 {
+fn produce(node: &mut TestNode, connection: ConnectionId, bytes: usize) -> i32 {
     let request = first_batch(None, (-1, -1), &vec![0; bytes]);
-    let response = node.request(on, 9, &request);
+    let response = node.request(connection, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, NONE);
     response.throttle_time_ms
 }
 
 /// Fetches from the start of the log in this session.
-fn fetch(node: &mut TestNode, on: ConnectionId, session_id: i32, session_epoch: i32) -> FetchResponse {
+fn fetch(node: &mut TestNode, connection: ConnectionId, session_id: i32, session_epoch: i32) -> FetchResponse {
     let partition = FetchPartition {
         partition_max_bytes: 1,
         ..Default::default()
@@ -77,34 +77,34 @@ fn fetch(node: &mut TestNode, on: ConnectionId, session_id: i32, session_epoch: 
         partitions: vec![partition],
         ..Default::default()
     };
-    let whole = session_epoch == 0;
+    let is_full = session_epoch == 0;
     let request = FetchRequest {
         session_id,
         session_epoch,
         max_wait_ms: 100,
         min_bytes: 1,
-        topics: if whole { vec![topic] } else { Vec::new() },
+        topics: if is_full { vec![topic] } else { Vec::new() },
         ..Default::default()
     };
-    node.request(on, 11, &request)
+    node.request(connection, 11, &request)
 }
 
 #[test]
 fn a_producer_is_served_and_then_throttled() {
     let mut node = TestNode::start("");
-    let on = node.connect();
+    let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
-    assert_eq!(produce(&mut node, on, 500_000), 0, "there is no quota");
+    assert_eq!(produce(&mut node, connection, 500_000), 0, "there is no quota");
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
-    assert_eq!(produce(&mut node, on, 99_000), 0, "ten seconds' worth");
-    let throttle_ms = produce(&mut node, on, 50_000);
+    assert_eq!(produce(&mut node, connection, 99_000), 0, "ten seconds' worth");
+    let throttle_ms = produce(&mut node, connection, 50_000);
     assert!((4_900..5_100).contains(&throttle_ms), "{throttle_ms} ms");
-    node.pass(1_000);
+    node.advance(1_000);
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(100_000.0));
-    assert_eq!(produce(&mut node, on, 1_000), 0, "the new quota holds");
+    assert_eq!(produce(&mut node, connection, 1_000), 0, "the new quota holds");
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
-    node.pass(11_000);
-    assert_eq!(produce(&mut node, on, 1_000), 0, "it is long ago");
+    node.advance(11_000);
+    assert_eq!(produce(&mut node, connection, 1_000), 0, "it is long ago");
 }
 
 #[test]
@@ -116,13 +116,13 @@ controller.quota.window.num=4
 controller.quota.window.size.seconds=5
 ";
     let mut node = TestNode::start(keys);
-    let on = node.connect();
+    let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
-    assert_eq!(produce(&mut node, on, 39_000), 0, "all windows but one");
-    assert!(produce(&mut node, on, 2_000) > 0);
-    node.pass(6_000);
-    assert_eq!(produce(&mut node, on, 39_000), 0, "all windows are over");
+    assert_eq!(produce(&mut node, connection, 39_000), 0, "all windows but one");
+    assert!(produce(&mut node, connection, 2_000) > 0);
+    node.advance(6_000);
+    assert_eq!(produce(&mut node, connection, 39_000), 0, "all windows are over");
     let key = "controller_mutation_rate";
     set_quota(&mut node, CLIENT, key, Some(1.0));
     assert_eq!(create(&mut node, "all", 20, 7), (NONE, 0), "all windows");
@@ -137,30 +137,30 @@ controller.quota.window.size.seconds=5
 #[test]
 fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
     let mut node = TestNode::start("");
-    let on = node.connect();
+    let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
-    produce(&mut node, on, 50_000);
+    produce(&mut node, connection, 50_000);
     set_quota(&mut node, CLIENT, "consumer_byte_rate", Some(10_000.0));
-    let first = fetch(&mut node, on, 0, 0);
+    let first = fetch(&mut node, connection, 0, 0);
     let bytes = |response: &FetchResponse| {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let records = partitions.map(|partition| partition.records.as_ref().unwrap().len());
         records.sum::<usize>()
     };
     assert!(bytes(&first) > 50_000 && first.throttle_time_ms == 0);
-    assert_eq!(bytes(&fetch(&mut node, on, 0, 0)), 0, "twice is too much");
-    let throttled = fetch(&mut node, on, 0, 0);
+    assert_eq!(bytes(&fetch(&mut node, connection, 0, 0)), 0, "twice is too much");
+    let throttled = fetch(&mut node, connection, 0, 0);
     assert!(
         (1..=2_000).contains(&throttled.throttle_time_ms),
         "{throttled:?}"
     );
     assert_eq!(throttled.session_id, 0, "no session begins by it");
     // Within a session, it receives what it missed.
-    let throttled = fetch(&mut node, on, first.session_id, 1);
+    let throttled = fetch(&mut node, connection, first.session_id, 1);
     assert_eq!(throttled.session_id, first.session_id);
     assert!(throttled.responses.is_empty() && throttled.throttle_time_ms > 0);
-    node.pass(11_000);
-    let later = fetch(&mut node, on, first.session_id, 2);
+    node.advance(11_000);
+    let later = fetch(&mut node, connection, first.session_id, 2);
     assert!(bytes(&later) > 50_000, "{later:?}");
 }
 
@@ -168,11 +168,11 @@ fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
 #[test]
 fn a_batch_beyond_all_windows_is_read_and_paid_for() {
     let mut node = TestNode::start("");
-    let on = node.connect();
+    let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
-    produce(&mut node, on, 500_000);
+    produce(&mut node, connection, 500_000);
     set_quota(&mut node, CLIENT, "consumer_byte_rate", Some(10_000.0));
-    let response = fetch(&mut node, on, 0, 0);
+    let response = fetch(&mut node, connection, 0, 0);
     assert_eq!(response.responses.len(), 1);
     assert!(
         (39_000..41_000).contains(&response.throttle_time_ms),
@@ -192,28 +192,28 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
     let (code, throttle_ms) = create(&mut node, "b", 1, 5);
     assert_eq!(code, NONE, "an old client does not know the code");
     assert!((19_000..=20_000).contains(&throttle_ms), "{throttle_ms} ms");
-    let on = node.connect();
+    let connection = node.connect();
     let request = DeleteTopicsRequest {
         topic_names: vec!["a".into()],
         ..Default::default()
     };
-    let response = node.request(on, 5, &request);
+    let response = node.request(connection, 5, &request);
     assert_eq!(response.responses[0].error_code, QUOTA_EXCEEDED);
-    let more = CreatePartitionsTopic {
+    let topic = CreatePartitionsTopic {
         name: "a".into(),
         count: 31,
         assignments: None,
     };
     let request = CreatePartitionsRequest {
-        topics: vec![more],
+        topics: vec![topic],
         ..Default::default()
     };
-    let refused = node.request(on, 3, &request);
-    assert_eq!(refused.results[0].error_code, QUOTA_EXCEEDED);
+    let rejected = node.request(connection, 3, &request);
+    assert_eq!(rejected.results[0].error_code, QUOTA_EXCEEDED);
     node.client_id = "other".into();
-    assert_eq!(node.request(on, 3, &request).results[0].error_code, NONE);
+    assert_eq!(node.request(connection, 3, &request).results[0].error_code, NONE);
     node.client_id = "lone".into();
-    node.pass(21_000);
+    node.advance(21_000);
     assert_eq!(create(&mut node, "c", 1, 7), (NONE, 0));
 }
 
@@ -226,17 +226,17 @@ fn the_request_quota_throttles_a_client_for_at_most_a_second() {
         "request_percentage",
         Some(1.0),
     );
-    let on = node.connect();
-    let send = |node: &mut TestNode| node.request(on, 9, &MetadataRequest::default());
+    let connection = node.connect();
+    let send = |node: &mut TestNode| node.request(connection, 9, &MetadataRequest::default());
     assert_eq!(send(&mut node).throttle_time_ms, 0);
     // The quota for ten seconds is 100 ms of thread time, as measured by the I/O layer.
-    node.busy(std::time::Duration::from_millis(105));
+    node.record_busy(std::time::Duration::from_millis(105));
     let throttle_ms = send(&mut node).throttle_time_ms;
     assert!((490..=500).contains(&throttle_ms), "{throttle_ms} ms");
-    node.busy(std::time::Duration::from_secs(5));
+    node.record_busy(std::time::Duration::from_secs(5));
     assert_eq!(send(&mut node).throttle_time_ms, 1000);
     // Other nodes are exempt.
     node.listener = 1;
     let heartbeat = BrokerHeartbeatRequest::default();
-    assert_eq!(node.request(on, 1, &heartbeat).throttle_time_ms, 0);
+    assert_eq!(node.request(connection, 1, &heartbeat).throttle_time_ms, 0);
 }

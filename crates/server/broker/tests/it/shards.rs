@@ -23,8 +23,8 @@ const GROUPS: usize = 30;
 const BROKER: i8 = 4;
 
 fn send<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::Response {
-    let on = node.connect();
-    node.request(on, version, request)
+    let connection = node.connect();
+    node.request(connection, version, request)
 }
 
 fn groups() -> Vec<Str> {
@@ -86,16 +86,16 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
             assert!(offsets(node).into_iter().eq(0..GROUPS as i64));
             let listed = send(node, 5, &ListGroupsRequest::default());
             assert_eq!(listed.groups.len(), GROUPS);
-            let mut named = groups();
-            named.insert(0, "unknown".into());
+            let mut group_ids = groups();
+            group_ids.insert(0, "unknown".into());
             let describe = DescribeGroupsRequest {
-                groups: named.clone(),
+                groups: group_ids.clone(),
                 ..Default::default()
             };
             let described = send(node, 6, &describe);
-            named.truncate(11);
+            group_ids.truncate(11);
             let delete = DeleteGroupsRequest {
-                groups_names: named,
+                groups_names: group_ids,
             };
             let deleted = send(node, 2, &delete);
             assert!(offsets(node).into_iter().eq(10..GROUPS as i64));
@@ -115,8 +115,8 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
         ..Default::default()
     };
     let is_routed_again = |mailbox: &usize| {
-        let on = node.connect();
-        let Some(Action::Groups(event)) = node.hand_in(on, 3, &request).actions.pop() else {
+        let connection = node.connect();
+        let Some(Action::Groups(event)) = node.handle(connection, 3, &request).actions.pop() else {
             panic!("the request is for the group coordinator");
         };
         let mut out = Outbox::default();
@@ -135,10 +135,10 @@ fn surveys_and_topic_deletions_reach_every_mailbox() {
     let leader_counts: Vec<usize> = leader_counts.collect();
     assert!(!leader_counts.contains(&0) && leader_counts.iter().sum::<usize>() == 7);
     node.post(SurveyEvent::MetricsRequested);
-    node.pass(1000);
-    let survey = node.parts.broker.surveyed.newest().unwrap();
+    node.advance(1000);
+    let survey = node.parts.broker.samples.newest().unwrap();
     assert_eq!(survey.groups.len(), GROUPS);
-    assert_eq!(survey.places(node.now).count(), GROUPS);
+    assert_eq!(survey.group_positions(node.now).count(), GROUPS);
     let delete = DeleteTopicsRequest {
         topic_names: vec![TOPIC.into()],
         timeout_ms: 1000,
@@ -177,7 +177,7 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
                 assigned.insert(member.group_id.clone());
             }
         }
-        node.pass(3000);
+        node.advance(3000);
     }
     assert_eq!(assigned.len(), GROUPS);
 }
@@ -189,15 +189,15 @@ fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
     create_at(&mut node, TOPIC, 12, &[OTHER, 1]);
     // Each of the two threads keeps a fetcher.
     for (set_to, fetchers) in [(4, 4), (3, 3), (2, 2), (1, 2)] {
-        let on = node.connect();
+        let connection = node.connect();
         let key = "num.replica.fetchers";
-        set(&mut node, on, BROKER, "1", key, set_to.to_string());
-        node.pass(3000);
-        node.forget();
-        node.pass(3000);
-        let lanes = node.calls.iter().map(|(_, call)| call.lane);
-        let lanes: BTreeSet<_> = lanes.filter(|l| matches!(l, PeerChannel::Fetch(_))).collect();
-        assert_eq!(lanes, (0..fetchers).map(PeerChannel::Fetch).collect());
+        set(&mut node, connection, BROKER, "1", key, set_to.to_string());
+        node.advance(3000);
+        node.clear_results();
+        node.advance(3000);
+        let channels = node.calls.iter().map(|(_, call)| call.channel);
+        let channels: BTreeSet<_> = channels.filter(|l| matches!(l, PeerChannel::Fetch(_))).collect();
+        assert_eq!(channels, (0..fetchers).map(PeerChannel::Fetch).collect());
     }
 }
 
@@ -236,16 +236,16 @@ fn seconds_to_clean(threads: usize) -> u64 {
         "log.cleaner.threads={threads}\nlog.cleaner.io.max.bytes.per.second=10000\nlog.cleaner.backoff.ms=1000\n\
          log.cleanup.policy=compact\nlog.roll.ms=1"
     );
-    let mut node = TestNode::on(Arc::new(OsDisk), dir.path(), &keys);
+    let mut node = TestNode::start_on(Arc::new(OsDisk), dir.path(), &keys);
     assert_eq!(node.parts.cleaner.shards.len(), threads);
     create_at(&mut node, TOPIC, LOGS, &[1]);
     for _ in 0..2 {
         (0..LOGS).for_each(|partition| produce(&mut node, partition));
-        node.pass(2);
+        node.advance(2);
     }
     let checkpoint = dir.path().join("cleaner-offset-checkpoint");
     let is_done = |_: &u64| {
-        node.pass(1000);
+        node.advance(1000);
         let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
         (0..LOGS).all(|partition| text.contains(&format!("{TOPIC} {partition} 20")))
     };

@@ -26,7 +26,7 @@ const SESSION_LIMIT_REACHED: i16 = 133;
 
 /// A share group's member, as the broker sees it.
 struct Member {
-    on: ConnectionId,
+    connection: ConnectionId,
     id: Str,
     topic: Uuid,
     epoch: i32,
@@ -37,10 +37,10 @@ struct Member {
 type AcquiredRanges = Vec<(i64, i64, i16)>;
 
 impl Member {
-    fn of(node: &mut TestNode, id: &'static str, topic: Uuid) -> Member {
-        let on = node.connect();
+    fn connect(node: &mut TestNode, id: &'static str, topic: Uuid) -> Member {
+        let connection = node.connect();
         Member {
-            on,
+            connection,
             id: id.into(),
             topic,
             epoch: 0,
@@ -53,10 +53,10 @@ impl Member {
             partition_index: 0,
             acknowledgement_batches: acks
                 .iter()
-                .map(|(first, last, what)| fetch::AcknowledgementBatch {
+                .map(|(first, last, ack_type)| fetch::AcknowledgementBatch {
                     first_offset: *first,
                     last_offset: *last,
-                    acknowledge_types: vec![*what],
+                    acknowledge_types: vec![*ack_type],
                 })
                 .collect(),
         };
@@ -88,16 +88,16 @@ impl Member {
     /// Acknowledges records and fetches more.
     fn fetch(&mut self, node: &mut TestNode, acks: &[(i64, i64, i8)], records_max: i32) -> AcquiredRanges {
         let request = self.request(acks, records_max);
-        let response = Member::partition_data(&node.request(self.on, 1, &request));
+        let response = Member::partition_data(&node.request(self.connection, 1, &request));
         assert_eq!((response.error_code, response.acknowledge_error_code), (0, 0));
-        got(&response)
+        acquired_ranges(&response)
     }
 
-    fn acknowledge(&mut self, node: &mut TestNode, first: i64, last: i64, what: i8) -> i16 {
+    fn acknowledge(&mut self, node: &mut TestNode, first: i64, last: i64, ack_type: i8) -> i16 {
         let batch = acknowledge::AcknowledgementBatch {
             first_offset: first,
             last_offset: last,
-            acknowledge_types: vec![what],
+            acknowledge_types: vec![ack_type],
         };
         let partition = acknowledge::AcknowledgePartition {
             partition_index: 0,
@@ -114,16 +114,16 @@ impl Member {
             ..Default::default()
         };
         self.epoch += 1;
-        let response = node.request(self.on, 1, &request);
+        let response = node.request(self.connection, 1, &request);
         assert_eq!(response.error_code, 0);
         response.responses[0].partitions[0].error_code
     }
 }
 
-fn got(data: &PartitionData) -> AcquiredRanges {
+fn acquired_ranges(data: &PartitionData) -> AcquiredRanges {
     let acquired = data.acquired_records.iter();
     acquired
-        .map(|got| (got.first_offset, got.last_offset, got.delivery_count))
+        .map(|range| (range.first_offset, range.last_offset, range.delivery_count))
         .collect()
 }
 
@@ -144,8 +144,8 @@ fn create(node: &mut TestNode, name: &'static str, configs: &[(&'static str, &'s
         timeout_ms: 1000,
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 7, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     response.topics[0].topic_id
 }
@@ -193,8 +193,8 @@ fn send(
             ..Default::default()
         }],
     };
-    let on = node.connect();
-    let response = node.request(on, 9, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -214,8 +214,8 @@ fn configure(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> i
         resources: vec![resource],
         ..Default::default()
     };
-    let on = node.connect();
-    node.request(on, 1, &request).responses[0].error_code
+    let connection = node.connect();
+    node.request(connection, 1, &request).responses[0].error_code
 }
 
 /// Initializes the group's state at the start of the partition.
@@ -235,11 +235,11 @@ fn initialization(topic: Uuid) -> InitializeShareGroupStateRequest {
 }
 
 /// Sets the group's configs and initializes its state at the start of the partition.
-fn begin(node: &mut TestNode, topic: Uuid, configs: &[(&'static str, &'static str)]) {
+fn init_group(node: &mut TestNode, topic: Uuid, configs: &[(&'static str, &'static str)]) {
     assert_eq!(configure(node, configs), 0);
-    let (on, request) = (node.connect(), initialization(topic));
+    let (connection, request) = (node.connect(), initialization(topic));
     for _ in 0..100 {
-        let response = node.request(on, 0, &request);
+        let response = node.request(connection, 0, &request);
         if response.results[0].partitions[0].error_code == 0 {
             return;
         }
@@ -250,20 +250,20 @@ fn begin(node: &mut TestNode, topic: Uuid, configs: &[(&'static str, &'static st
             coordinator_keys: vec![key.into()],
             ..Default::default()
         };
-        node.request(on, 6, &find);
-        node.pass(100);
+        node.request(connection, 6, &find);
+        node.advance(100);
     }
     panic!("the group's state can't be initialized");
 }
 
 /// A fetch of a topic's first partition from offset 0.
-fn fetch_of(node: &TestNode, topic: &str) -> FetchRequest {
-    let dead = node.parts.broker.view.topic_id(topic).expect("it is there");
+fn fetch_request_for(node: &TestNode, topic: &str) -> FetchRequest {
+    let topic_id = node.parts.broker.view.topic_id(topic).expect("it is there");
     FetchRequest {
         max_bytes: 1 << 20,
         session_epoch: -1,
         topics: vec![fetch_request::FetchTopic {
-            topic_id: dead,
+            topic_id,
             partitions: vec![fetch_request::FetchPartition {
                 partition_max_bytes: 1 << 20,
                 ..Default::default()
@@ -275,9 +275,9 @@ fn fetch_of(node: &TestNode, topic: &str) -> FetchRequest {
 }
 
 /// The bytes that such a fetch gets.
-fn fetched(node: &mut TestNode, topic: &str) -> Bytes {
-    let (on, request) = (node.connect(), fetch_of(node, topic));
-    let response = node.request(on, 13, &request);
+fn fetch_bytes(node: &mut TestNode, topic: &str) -> Bytes {
+    let (connection, request) = (node.connect(), fetch_request_for(node, topic));
+    let response = node.request(connection, 13, &request);
     let Some(Records::Bytes(bytes)) = &response.responses[0].partitions[0].records else {
         panic!("{response:?}");
     };
@@ -286,7 +286,7 @@ fn fetched(node: &mut TestNode, topic: &str) -> Bytes {
 
 /// The records of the first batch.
 fn read(node: &mut TestNode, topic: &str) -> Vec<Record> {
-    let batch = batches(fetched(node, topic)).next().unwrap().unwrap();
+    let batch = batches(fetch_bytes(node, topic)).next().unwrap().unwrap();
     batch
         .records(Default::default())
         .map(Result::unwrap)
@@ -301,25 +301,25 @@ const CONFIGS: &str = "share.coordinator.state.topic.replication.factor=1\nshare
          share.coordinator.state.topic.num.partitions=1\nerrors.deadletterqueue.auto.create.topics.enable=true\n\
          default.replication.factor=1\n";
 
-fn start_with(more: &str) -> TestNode {
-    TestNode::start(&format!("{CONFIGS}{more}"))
+fn start_with(extra: &str) -> TestNode {
+    TestNode::start(&format!("{CONFIGS}{extra}"))
 }
 
 #[test]
 fn a_member_beyond_the_session_limit_waits_for_its_refusal() {
     let mut node = start_with("group.share.max.share.sessions=1\ngroup.share.max.size=1");
     let topic = create(&mut node, "t", &[]);
-    begin(&mut node, topic, &[]);
-    let mut a = Member::of(&mut node, "a", topic);
+    init_group(&mut node, topic, &[]);
+    let mut a = Member::connect(&mut node, "a", topic);
     assert_eq!(a.fetch(&mut node, &[], 5), []);
-    let mut b = Member::of(&mut node, "b", topic);
+    let mut b = Member::connect(&mut node, "b", topic);
     b.wait_ms = 5000;
     let request = b.request(&[], 5);
-    let waits = node.send(b.on, 1, &request);
-    node.pass(4900);
-    assert!(node.response::<ShareFetchRequest>(b.on, waits, 1).is_none());
-    node.pass(200);
-    let response = node.response::<ShareFetchRequest>(b.on, waits, 1).unwrap();
+    let sequence = node.send(b.connection, 1, &request);
+    node.advance(4900);
+    assert!(node.response::<ShareFetchRequest>(b.connection, sequence, 1).is_none());
+    node.advance(200);
+    let response = node.response::<ShareFetchRequest>(b.connection, sequence, 1).unwrap();
     assert_eq!(response.error_code, SESSION_LIMIT_REACHED);
 }
 
@@ -331,11 +331,11 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
         ("share.record.lock.duration.ms", "15000"),
         ("share.delivery.count.limit", "10"),
     ];
-    begin(&mut node, topic, &configs);
+    init_group(&mut node, topic, &configs);
     produce(&mut node, "t", 10);
     let (mut a, mut b) = (
-        Member::of(&mut node, "a", topic),
-        Member::of(&mut node, "b", topic),
+        Member::connect(&mut node, "a", topic),
+        Member::connect(&mut node, "b", topic),
     );
     assert_eq!(
         a.fetch(&mut node, &[], 5),
@@ -347,7 +347,7 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
     assert_eq!(b.acknowledge(&mut node, 4, 4, ACCEPT), 121, "it is not its");
     assert_eq!(a.acknowledge(&mut node, 4, 5, RELEASE), 0);
     assert_eq!(b.fetch(&mut node, &[], 5), [(4, 5, 2)]);
-    node.pass(16_000);
+    node.advance(16_000);
     assert_eq!(
         b.fetch(&mut node, &[], 100),
         [(4, 5, 3), (6, 9, 2)],
@@ -357,23 +357,23 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
     // A waiting fetch receives newly produced and released records.
     a.wait_ms = 5000;
     let request = a.request(&[], 5);
-    let waits = node.send(a.on, 1, &request);
-    assert!(node.response::<ShareFetchRequest>(a.on, waits, 1).is_none());
+    let sequence = node.send(a.connection, 1, &request);
+    assert!(node.response::<ShareFetchRequest>(a.connection, sequence, 1).is_none());
     produce(&mut node, "t", 1);
-    let response = node.response::<ShareFetchRequest>(a.on, waits, 1);
-    assert_eq!(got(&Member::partition_data(&response.unwrap())), [(10, 10, 1)]);
+    let response = node.response::<ShareFetchRequest>(a.connection, sequence, 1);
+    assert_eq!(acquired_ranges(&Member::partition_data(&response.unwrap())), [(10, 10, 1)]);
     let request = a.request(&[(10, 10, ACCEPT)], 5);
-    let waits = node.send(a.on, 1, &request);
-    node.hang_up(b.on);
-    let response = node.response::<ShareFetchRequest>(a.on, waits, 1);
+    let sequence = node.send(a.connection, 1, &request);
+    node.disconnect(b.connection);
+    let response = node.response::<ShareFetchRequest>(a.connection, sequence, 1);
     assert_eq!(
-        got(&Member::partition_data(&response.unwrap())),
+        acquired_ranges(&Member::partition_data(&response.unwrap())),
         [(4, 5, 4), (6, 9, 3)]
     );
 
     // After all members leave, the next member still sees the records as accepted.
-    node.hang_up(a.on);
-    let mut c = Member::of(&mut node, "c", topic);
+    node.disconnect(a.connection);
+    let mut c = Member::connect(&mut node, "c", topic);
     assert_eq!(c.fetch(&mut node, &[], 100), [(4, 5, 5), (6, 9, 4)]);
 }
 
@@ -381,28 +381,28 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
 fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
-    begin(&mut node, topic, &[]);
+    init_group(&mut node, topic, &[]);
     produce(&mut node, "t", 1);
-    let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut node, id, topic));
+    let [mut a, mut b] = ["a", "b"].map(|id| Member::connect(&mut node, id, topic));
     assert_eq!(a.fetch(&mut node, &[], 5), [(0, 0, 1)]);
-    let Some(Action::Deferred(departure)) = node.parts.broker.shares.hung_up(a.on) else {
+    let Some(Action::Deferred(departure)) = node.parts.broker.shares.on_disconnect(a.connection) else {
         panic!("the member has no session");
     };
     let mut delayed = Outbox::default();
-    departure.carry_out(node.now, &mut delayed);
+    departure.execute(node.now, &mut delayed);
 
     b.wait_ms = 5000;
     let request = b.request(&[], 5);
-    let sequence = node.send(b.on, 1, &request);
-    node.pass(1000);
-    let early = node.response::<ShareFetchRequest>(b.on, sequence, 1);
+    let sequence = node.send(b.connection, 1, &request);
+    node.advance(1000);
+    let early = node.response::<ShareFetchRequest>(b.connection, sequence, 1);
     assert!(early.is_none(), "{early:?}");
     for action in delayed.actions {
         node.post(action);
     }
-    node.pass(1000);
-    let response = node.response::<ShareFetchRequest>(b.on, sequence, 1);
-    assert_eq!(got(&Member::partition_data(&response.unwrap())), [(0, 0, 2)]);
+    node.advance(1000);
+    let response = node.response::<ShareFetchRequest>(b.connection, sequence, 1);
+    assert_eq!(acquired_ranges(&Member::partition_data(&response.unwrap())), [(0, 0, 2)]);
     assert_eq!(b.acknowledge(&mut node, 0, 0, ACCEPT), 0);
 }
 
@@ -410,14 +410,14 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
 fn a_member_that_hangs_up_while_its_accept_is_stored_locks_nothing() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
-    begin(&mut node, topic, &[]);
+    init_group(&mut node, topic, &[]);
     produce(&mut node, "t", 1);
-    let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut node, id, topic));
+    let [mut a, mut b] = ["a", "b"].map(|id| Member::connect(&mut node, id, topic));
     assert_eq!(a.fetch(&mut node, &[], 5), [(0, 0, 1)]);
     assert_eq!(b.fetch(&mut node, &[], 5), []);
     produce(&mut node, "t", 3);
     let request = a.request(&[(0, 0, ACCEPT)], 5);
-    node.send_and_go(a.on, 1, &request);
+    node.send_and_disconnect(a.connection, 1, &request);
     assert_eq!(
         b.fetch(&mut node, &[], 5),
         [(1, 3, 1)],
@@ -434,17 +434,17 @@ fn backlog(node: &mut TestNode, topic: &'static str) -> Vec<(i64, i64)> {
         }],
         share_group: Some(GROUP.into()),
     };
-    let on = node.connect();
-    let response = node.request(on, 0, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 0, &request);
     let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
-    for pile in &partition.share_backlog {
-        let made = if pile.records > 0 { RECORD_TIMESTAMP.0 } else { -1 };
-        assert_eq!(pile.first_timestamp, made);
+    for count in &partition.share_backlog {
+        let timestamp = if count.records > 0 { RECORD_TIMESTAMP.0 } else { -1 };
+        assert_eq!(count.first_timestamp, timestamp);
     }
-    let piles = partition.share_backlog.iter();
-    piles
-        .map(|pile| (pile.records, pile.first_offset))
+    let counts = partition.share_backlog.iter();
+    counts
+        .map(|count| (count.records, count.first_offset))
         .collect()
 }
 
@@ -452,19 +452,19 @@ fn backlog(node: &mut TestNode, topic: &'static str) -> Vec<(i64, i64)> {
 fn the_backlog_is_reported_with_and_without_members() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
-    begin(&mut node, topic, &[("share.release.delay.ms", "60000")]);
+    init_group(&mut node, topic, &[("share.release.delay.ms", "60000")]);
     produce(&mut node, "t", 6);
     produce(&mut node, "t", 4);
     let none = (0, -1);
     assert_eq!(backlog(&mut node, "t"), [(10, 0), none, none, none]);
-    let mut member = Member::of(&mut node, "a", topic);
+    let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 5), [(0, 5, 1)]);
-    for (offset, what) in [(0, ACCEPT), (1, REJECT), (2, RELEASE), (3, REJECT)] {
-        assert_eq!(member.acknowledge(&mut node, offset, offset, what), 0);
+    for (offset, ack_type) in [(0, ACCEPT), (1, REJECT), (2, RELEASE), (3, REJECT)] {
+        assert_eq!(member.acknowledge(&mut node, offset, offset, ack_type), 0);
     }
-    let at_work = [(4, 6), (2, 4), (1, 2), (2, 1)];
-    assert_eq!(backlog(&mut node, "t"), at_work);
-    node.hang_up(member.on);
+    let in_progress = [(4, 6), (2, 4), (1, 2), (2, 1)];
+    assert_eq!(backlog(&mut node, "t"), in_progress);
+    node.disconnect(member.connection);
     // A departed member's records are available immediately. The released one keeps its delay.
     assert_eq!(backlog(&mut node, "t"), [(6, 4), none, (1, 2), (2, 1)]);
 }
@@ -477,9 +477,9 @@ fn a_rejected_record_goes_to_the_dead_letters() {
         ("errors.deadletterqueue.topic.name", "dlq.t"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
-    begin(&mut node, topic, &configs);
+    init_group(&mut node, topic, &configs);
     produce(&mut node, "t", 3);
-    let mut member = Member::of(&mut node, "a", topic);
+    let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 5), [(0, 2, 1)]);
     assert_eq!(
         member.fetch(
@@ -489,7 +489,7 @@ fn a_rejected_record_goes_to_the_dead_letters() {
         ),
         []
     );
-    node.pass(5000);
+    node.advance(5000);
 
     let letters = read(&mut node, "dlq.t");
     assert_eq!(letters.len(), 1);
@@ -524,9 +524,9 @@ fn released_records_come_later_and_hold_up_no_others() {
         ("share.release.delay.ms", "5000"),
         ("share.not.before.max.ms", "8000"),
     ];
-    begin(&mut node, topic, &configs);
+    init_group(&mut node, topic, &configs);
     produce(&mut node, "t", 2);
-    let mut member = Member::of(&mut node, "a", topic);
+    let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 5), [(0, 1, 1)]);
     // A record whose header requests a longer delay than is allowed.
     produce_with(&mut node, "t", 1, ("not-before", &i64::MAX.to_string()));
@@ -534,11 +534,11 @@ fn released_records_come_later_and_hold_up_no_others() {
     let acks = [(0, 0, ACCEPT), (1, 1, RELEASE)];
     assert_eq!(member.fetch(&mut node, &acks, 5), [(3, 3, 1)]);
     assert_eq!(member.fetch(&mut node, &[(3, 3, ACCEPT)], 5), []);
-    node.pass(4_000);
+    node.advance(4_000);
     assert_eq!(member.fetch(&mut node, &[], 5), []);
-    node.pass(1_000);
+    node.advance(1_000);
     assert_eq!(member.fetch(&mut node, &[], 5), [(1, 1, 2)]);
-    node.pass(3_000);
+    node.advance(3_000);
     assert_eq!(member.fetch(&mut node, &[], 5), [(2, 2, 1)]);
 }
 
@@ -547,7 +547,7 @@ fn without_a_persister_a_group_needs_no_stored_state() {
     let mut node = start_with("group.share.persister.class.name=");
     let topic = create(&mut node, "t", &[]);
     produce(&mut node, "t", 2);
-    let mut a = Member::of(&mut node, "a", topic);
+    let mut a = Member::connect(&mut node, "a", topic);
     assert_eq!(a.fetch(&mut node, &[], 5), [], "it begins at the end");
     produce(&mut node, "t", 3);
     assert_eq!(a.fetch(&mut node, &[], 5), [(2, 4, 1)]);

@@ -23,7 +23,7 @@ log.dirs=/data
 log.dir.reserve.bytes=8388608
 ";
 
-fn bound() -> HostInfo {
+fn host_info() -> HostInfo {
     HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
@@ -42,18 +42,18 @@ fn a_node_starts_without_a_free_byte_as_often_as_it_has_to() {
     let (config, _) = NodeConfig::from_properties(&properties).unwrap();
     let request = FormatRequest::new(&config, CLUSTER);
     format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
-    for life in 0..10 {
+    for restart in 0..10 {
         let mut out = Outbox::default();
         let started = start(
             config.clone(),
-            &bound(),
+            &host_info(),
             disk.clone(),
-            life,
-            at(life),
+            restart,
+            at(restart),
             &mut out,
         );
-        let parts = started.unwrap_or_else(|reason| panic!("life {life}: {reason}"));
-        assert!(!parts.quorum.is_finished(), "life {life}");
+        let parts = started.unwrap_or_else(|reason| panic!("life {restart}: {reason}"));
+        assert!(!parts.quorum.is_finished(), "life {restart}");
         drop((parts, out));
         // Other processes use all remaining space.
         let space = disk.space(Path::new("/data")).unwrap();
@@ -76,7 +76,7 @@ fn a_stop_before_the_registration_leaves_the_epoch_of_the_last() {
     load().write_clean_shutdown(17).unwrap();
 
     let mut out = Outbox::default();
-    let parts = start(config, &bound(), disk.clone(), 1, at(0), &mut out).unwrap();
+    let parts = start(config, &host_info(), disk.clone(), 1, at(0), &mut out).unwrap();
     parts.broker.partitions.close(at(1));
     drop((parts, out));
 

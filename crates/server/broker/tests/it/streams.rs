@@ -42,38 +42,38 @@ fn topology(source: &'static str) -> Topology {
     }
 }
 
-fn beat(node: &mut TestNode, epoch: i32, source: &'static str) -> StreamsGroupHeartbeatResponse {
-    beat_of(node, "m", epoch, source)
+fn heartbeat(node: &mut TestNode, epoch: i32, source: &'static str) -> StreamsGroupHeartbeatResponse {
+    heartbeat_as(node, "m", epoch, source)
 }
 
 /// A heartbeat of a member that is a process by itself.
-fn beat_of(
+fn heartbeat_as(
     node: &mut TestNode,
     member: &'static str,
     epoch: i32,
     source: &'static str,
 ) -> StreamsGroupHeartbeatResponse {
-    let joins = epoch == 0;
+    let is_join = epoch == 0;
     let request = StreamsGroupHeartbeatRequest {
         group_id: "app".into(),
         member_id: member.into(),
-        process_id: joins.then(|| member.into()),
+        process_id: is_join.then(|| member.into()),
         member_epoch: epoch,
-        rebalance_timeout_ms: if joins { 10_000 } else { -1 },
-        topology: joins.then(|| topology(source)),
-        active_tasks: joins.then(Vec::new),
-        standby_tasks: joins.then(Vec::new),
-        warmup_tasks: joins.then(Vec::new),
+        rebalance_timeout_ms: if is_join { 10_000 } else { -1 },
+        topology: is_join.then(|| topology(source)),
+        active_tasks: is_join.then(Vec::new),
+        standby_tasks: is_join.then(Vec::new),
+        warmup_tasks: is_join.then(Vec::new),
         ..Default::default()
     };
-    let on = node.connect();
-    node.request(on, 1, &request)
+    let connection = node.connect();
+    node.request(connection, 1, &request)
 }
 
 /// A node with the topic `in` of two partitions, and a coordinator.
-fn start(more: &str) -> (TestNode, ConnectionId) {
-    let mut node = TestNode::start(&format!("{KEYS}{more}"));
-    let on = node.connect();
+fn start(extra: &str) -> (TestNode, ConnectionId) {
+    let mut node = TestNode::start(&format!("{KEYS}{extra}"));
+    let connection = node.connect();
     let create = CreateTopicsRequest {
         topics: vec![create_topics_request::CreatableTopic {
             name: "in".into(),
@@ -84,40 +84,40 @@ fn start(more: &str) -> (TestNode, ConnectionId) {
         timeout_ms: 1000,
         ..Default::default()
     };
-    assert_eq!(node.request(on, 7, &create).topics[0].error_code, 0);
+    assert_eq!(node.request(connection, 7, &create).topics[0].error_code, 0);
     let find = FindCoordinatorRequest {
         coordinator_keys: vec!["app".into()],
         ..Default::default()
     };
-    node.request(on, 4, &find);
-    node.pass(2000);
-    (node, on)
+    node.request(connection, 4, &find);
+    node.advance(2000);
+    (node, connection)
 }
 
 #[test]
 fn tasks_are_assigned_once_internal_topics_are_created() {
-    let (mut node, on) = start("");
-    let refused = beat(&mut node, 0, "__consumer_offsets");
-    assert_eq!(refused.error_code, 130, "{refused:?}");
-    let joined = beat(&mut node, 0, "in");
+    let (mut node, connection) = start("");
+    let rejected = heartbeat(&mut node, 0, "__consumer_offsets");
+    assert_eq!(rejected.error_code, 130, "{rejected:?}");
+    let joined = heartbeat(&mut node, 0, "in");
     assert_eq!(joined.error_code, 0, "{joined:?}");
     assert_eq!(joined.status.unwrap()[0].status_code, 3);
-    node.pass(2000);
-    let given = beat(&mut node, joined.member_epoch, "in");
+    node.advance(2000);
+    let assigned = heartbeat(&mut node, joined.member_epoch, "in");
     let all = TaskIds {
         subtopology_id: "0".into(),
         partitions: vec![0, 1],
     };
-    assert_eq!(given.active_tasks, Some(vec![all]), "{:?}", given.status);
-    let of_changelog = metadata_request::MetadataRequestTopic {
+    assert_eq!(assigned.active_tasks, Some(vec![all]), "{:?}", assigned.status);
+    let changelog = metadata_request::MetadataRequestTopic {
         name: Some("app-counts-changelog".into()),
         ..Default::default()
     };
     let metadata = MetadataRequest {
-        topics: Some(vec![of_changelog]),
+        topics: Some(vec![changelog]),
         ..Default::default()
     };
-    let found = node.request(on, 12, &metadata);
+    let found = node.request(connection, 12, &metadata);
     assert_eq!(found.topics[0].partitions.len(), 2);
     let configs = DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
@@ -127,7 +127,7 @@ fn tasks_are_assigned_once_internal_topics_are_created() {
         }],
         ..Default::default()
     };
-    let found = node.request(on, 4, &configs);
+    let found = node.request(connection, 4, &configs);
     let policy = found.results[0].configs[0].value.as_deref();
     assert_eq!(policy, Some("compact"));
 }
@@ -147,9 +147,9 @@ fn configure(node: &mut TestNode, key: &'static str, value: &'static str) -> i16
         }],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 1, &request);
-    node.pass(100);
+    let connection = node.connect();
+    let response = node.request(connection, 1, &request);
+    node.advance(100);
     response.responses[0].error_code
 }
 
@@ -175,26 +175,26 @@ group.streams.num.standby.replicas=1
 group.streams.max.size=2
 ",
     );
-    let first = beat(&mut node, 0, "in");
+    let first = heartbeat(&mut node, 0, "in");
     assert_eq!(first.error_code, 0, "{first:?}");
     let response = [first.heartbeat_interval_ms, first.task_offset_interval_ms];
     assert_eq!((response, first.acceptable_recovery_lag), ([6000, 20_000], 77));
     assert!(statuses(&first).contains(&MISSING_TAGS), "{first:?}");
-    let second = beat_of(&mut node, "n", 0, "in");
-    assert_eq!(beat_of(&mut node, "o", 0, "in").error_code, FULL);
-    node.pass(2000);
+    let second = heartbeat_as(&mut node, "n", 0, "in");
+    assert_eq!(heartbeat_as(&mut node, "o", 0, "in").error_code, FULL);
+    node.advance(2000);
     // Each stateful task is active on one member and has a standby on the other.
-    let (mut copies, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
+    let (mut standbys, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
     for _ in 0..4 {
         for (member, epoch) in ["m", "n"].into_iter().zip(&mut epochs) {
-            let response = beat_of(&mut node, member, *epoch, "in");
+            let response = heartbeat_as(&mut node, member, *epoch, "in");
             *epoch = response.member_epoch;
             let standby = response.standby_tasks.into_iter().flatten();
-            copies += standby.map(|ids| ids.partitions.len()).sum::<usize>();
+            standbys += standby.map(|ids| ids.partitions.len()).sum::<usize>();
         }
-        node.pass(100);
+        node.advance(100);
     }
-    assert!(copies >= 2, "{copies}");
+    assert!(standbys >= 2, "{standbys}");
 
     for (key, value) in [
         ("streams.heartbeat.interval.ms", "7000"),
@@ -206,7 +206,7 @@ group.streams.max.size=2
     ] {
         assert_eq!(configure(&mut node, key, value), 0, "{key}");
     }
-    let response = beat(&mut node, epochs[0], "in");
+    let response = heartbeat(&mut node, epochs[0], "in");
     let numbers = [response.heartbeat_interval_ms, response.task_offset_interval_ms];
     assert_eq!(
         (numbers, response.acceptable_recovery_lag),
@@ -218,19 +218,19 @@ group.streams.max.size=2
 #[test]
 fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     let (mut node, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
-    assert_eq!(beat(&mut node, 0, "in").error_code, 0);
-    node.pass(49_000);
-    assert_eq!(beat_of(&mut node, "n", 0, "in").error_code, FULL);
-    node.pass(2000);
+    assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
+    node.advance(49_000);
+    assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, FULL);
+    node.advance(2000);
     assert_eq!(
         configure(&mut node, "streams.session.timeout.ms", "46000"),
         0
     );
-    assert_eq!(beat_of(&mut node, "n", 0, "in").error_code, 0);
-    node.pass(45_000);
-    assert_eq!(beat(&mut node, 0, "in").error_code, FULL);
-    node.pass(2000);
-    assert_eq!(beat(&mut node, 0, "in").error_code, 0);
+    assert_eq!(heartbeat_as(&mut node, "n", 0, "in").error_code, 0);
+    node.advance(45_000);
+    assert_eq!(heartbeat(&mut node, 0, "in").error_code, FULL);
+    node.advance(2000);
+    assert_eq!(heartbeat(&mut node, 0, "in").error_code, 0);
 }
 
 #[test]
@@ -242,17 +242,17 @@ fn assignments_are_delayed_as_the_group_configs_specify() {
     ] {
         assert_eq!(configure(&mut node, key, value), 0, "{key}");
     }
-    let first = beat(&mut node, 0, "in");
-    node.pass(3000);
-    let waits = beat(&mut node, first.member_epoch, "in");
-    assert!(statuses(&waits).contains(&DELAYED), "{waits:?}");
-    node.pass(2000);
-    let works = beat(&mut node, waits.member_epoch, "in");
-    assert!(works.active_tasks.is_some_and(|tasks| !tasks.is_empty()));
-    let second = beat_of(&mut node, "n", 0, "in");
+    let first = heartbeat(&mut node, 0, "in");
+    node.advance(3000);
+    let delayed = heartbeat(&mut node, first.member_epoch, "in");
+    assert!(statuses(&delayed).contains(&DELAYED), "{delayed:?}");
+    node.advance(2000);
+    let assigned = heartbeat(&mut node, delayed.member_epoch, "in");
+    assert!(assigned.active_tasks.is_some_and(|tasks| !tasks.is_empty()));
+    let second = heartbeat_as(&mut node, "n", 0, "in");
     assert!(statuses(&second).contains(&DELAYED), "{second:?}");
-    node.pass(9000);
-    let second = beat_of(&mut node, "n", second.member_epoch, "in");
+    node.advance(9000);
+    let second = heartbeat_as(&mut node, "n", second.member_epoch, "in");
     assert!(!statuses(&second).contains(&DELAYED), "{second:?}");
 }
 
@@ -315,7 +315,7 @@ group.share.max.record.lock.duration.ms=40000
             [0; 2],
             "{key}"
         );
-        let refused = bad.map(|value| configure(&mut node, key, value));
-        assert_eq!(refused, [INVALID_CONFIG; 2], "{key}");
+        let rejected = bad.map(|value| configure(&mut node, key, value));
+        assert_eq!(rejected, [INVALID_CONFIG; 2], "{key}");
     }
 }

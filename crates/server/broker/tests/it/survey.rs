@@ -14,7 +14,7 @@ use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
 
 use crate::keys::{create_at, register_other};
 use crate::test_node::TestNode;
-use crate::memory::{Producer, TOPIC, begin_transaction, create, make_coordinators};
+use crate::memory::{Producer, TOPIC, begin_transaction, create, create_coordinators};
 
 const KEYS: &str = "
 offsets.topic.replication.factor=1
@@ -56,8 +56,8 @@ fn produce(node: &mut TestNode, count: usize, timestamp: i64) {
         }],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 9, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -76,50 +76,50 @@ fn commit(node: &mut TestNode, topic: &'static str, committed_offset: i64) {
         }],
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 8, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 8, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// Reads the metrics once a minute for so long.
-fn watch(node: &mut TestNode, seconds: u64) -> Arc<Survey> {
+fn scrape(node: &mut TestNode, seconds: u64) -> Arc<Survey> {
     for _ in 0..seconds.div_ceil(60) {
         node.post(SurveyEvent::MetricsRequested);
-        node.pass(1_000 * seconds.min(60));
+        node.advance(1_000 * seconds.min(60));
     }
-    node.parts.broker.surveyed.newest().unwrap()
+    node.parts.broker.samples.newest().unwrap()
 }
 
 /// Offset, lag, and lag in whole seconds, of the group's only partition.
-fn place(node: &TestNode, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
-    let places: Vec<_> = survey.places(node.now).collect();
-    let [place] = places[..] else {
-        panic!("{places:?}");
+fn position_of(node: &TestNode, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
+    let positions: Vec<_> = survey.group_positions(node.now).collect();
+    let [position] = positions[..] else {
+        panic!("{positions:?}");
     };
-    assert_eq!((place.group, place.partition), ("g", 0));
-    let seconds = place.lag_seconds.map(|seconds| seconds.round() as i64);
-    (place.offset, place.lag, seconds)
+    assert_eq!((position.group, position.partition), ("g", 0));
+    let seconds = position.lag_seconds.map(|seconds| seconds.round() as i64);
+    (position.offset, position.lag, seconds)
 }
 
 #[test]
 fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
     let mut node = two_records_behind("");
-    node.pass(600_000);
-    assert!(node.parts.broker.surveyed.newest().is_none(), "no scrape");
+    node.advance(600_000);
+    assert!(node.parts.broker.samples.newest().is_none(), "no scrape");
 
     // Records that predate the first survey are dated by their timestamps.
-    let survey = watch(&mut node, 10);
-    assert_eq!(place(&node, &survey), (1, Some(2), Some(610)));
+    let survey = scrape(&mut node, 10);
+    assert_eq!(position_of(&node, &survey), (1, Some(2), Some(610)));
     assert_eq!(survey.groups[0].members, 0);
 
     commit(&mut node, TOPIC, 3);
-    let survey = watch(&mut node, 10);
-    assert_eq!(place(&node, &survey), (3, Some(0), Some(0)));
+    let survey = scrape(&mut node, 10);
+    assert_eq!(position_of(&node, &survey), (3, Some(0), Some(0)));
 
     // Its producer's clock has stopped in 1970.
     produce(&mut node, 1, 1);
-    let survey = watch(&mut node, 120);
-    let (_, lag, seconds) = place(&node, &survey);
+    let survey = scrape(&mut node, 120);
+    let (_, lag, seconds) = position_of(&node, &survey);
     assert_eq!(lag, Some(1));
     assert!((115..=125).contains(&seconds.unwrap()), "{seconds:?}");
 }
@@ -131,33 +131,33 @@ fn end_transaction(node: &mut TestNode, (id, producer): (Str, Producer), committ
         producer_epoch: producer.1,
         committed,
     };
-    let on = node.connect();
-    assert_eq!(node.request(on, 3, &request).error_code, 0);
+    let connection = node.connect();
+    assert_eq!(node.request(connection, 3, &request).error_code, 0);
 }
 
 #[test]
 fn markers_and_aborted_records_are_not_lag() {
     let mut node = two_records_behind("");
-    let on = node.connect();
+    let connection = node.connect();
     // Offset 3 is a record, and offset 4 is its marker.
-    let transaction = begin_transaction(&mut node, on, 1);
+    let transaction = begin_transaction(&mut node, connection, 1);
     end_transaction(&mut node, transaction, true);
     commit(&mut node, TOPIC, 4);
-    let survey = watch(&mut node, 600);
-    assert_eq!(place(&node, &survey), (4, Some(0), Some(0)));
+    let survey = scrape(&mut node, 600);
+    assert_eq!(position_of(&node, &survey), (4, Some(0), Some(0)));
 
-    let transaction = begin_transaction(&mut node, on, 2);
-    let survey = watch(&mut node, 6);
-    let (_, lag, seconds) = place(&node, &survey);
+    let transaction = begin_transaction(&mut node, connection, 2);
+    let survey = scrape(&mut node, 6);
+    let (_, lag, seconds) = position_of(&node, &survey);
     assert!(lag == Some(2) && seconds <= Some(11), "{lag:?} {seconds:?}");
     end_transaction(&mut node, transaction, false);
-    let survey = watch(&mut node, 600);
-    assert_eq!(place(&node, &survey), (4, Some(0), Some(0)));
+    let survey = scrape(&mut node, 600);
+    assert_eq!(position_of(&node, &survey), (4, Some(0), Some(0)));
 
     // The time lag is the age of the new record, not that of the first marker.
     produce(&mut node, 1, 1);
-    let survey = watch(&mut node, 60);
-    let (_, lag, seconds) = place(&node, &survey);
+    let survey = scrape(&mut node, 60);
+    let (_, lag, seconds) = position_of(&node, &survey);
     assert_eq!(lag, Some(4));
     assert!((55..=65).contains(&seconds.unwrap()), "{seconds:?}");
 }
@@ -167,9 +167,9 @@ fn an_offset_beyond_the_end_has_no_lag() {
     let mut node = two_records_behind("");
     for (offset, lag) in [(3, Some(0)), (4, None)] {
         commit(&mut node, TOPIC, offset);
-        let survey = watch(&mut node, 10);
-        assert_eq!(place(&node, &survey), (offset, lag, lag));
-        let is_beyond_end = survey.places(node.now).any(|place| place.is_beyond_end);
+        let survey = scrape(&mut node, 10);
+        assert_eq!(position_of(&node, &survey), (offset, lag, lag));
+        let is_beyond_end = survey.group_positions(node.now).any(|position| position.is_beyond_end);
         assert_eq!(is_beyond_end, lag.is_none());
     }
 }
@@ -185,17 +185,17 @@ fn history(node: &mut TestNode) -> Vec<(i16, i64)> {
         include_lag_history: true,
         ..Default::default()
     };
-    let on = node.connect();
-    let response = node.request(on, 10, &request);
+    let connection = node.connect();
+    let response = node.request(connection, 10, &request);
     let samples = response.groups[0].topics[0].lag_history.iter();
     samples.map(|s| (s.minutes_ago, s.records)).collect()
 }
 
 fn two_records_behind(keys: &str) -> TestNode {
     let mut node = TestNode::start(&format!("{KEYS}{keys}"));
-    let on = node.connect();
-    create(&mut node, on, TOPIC);
-    make_coordinators(&mut node, on);
+    let connection = node.connect();
+    create(&mut node, connection, TOPIC);
+    create_coordinators(&mut node, connection);
     let now = node.now.wall.0;
     produce(&mut node, 3, now);
     commit(&mut node, TOPIC, 1);
@@ -205,9 +205,9 @@ fn two_records_behind(keys: &str) -> TestNode {
 #[test]
 fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
     let mut node = two_records_behind("console.listener=localhost:9080\n");
-    node.pass(60 * 60_000);
+    node.advance(60 * 60_000);
     commit(&mut node, TOPIC, 3);
-    node.pass(10 * 60_000);
+    node.advance(10 * 60_000);
     let samples = history(&mut node);
     for ago in (1..=9).chain(11..=60) {
         let records = if ago < 10 { 0 } else { 2 };
@@ -219,14 +219,14 @@ fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
 #[test]
 fn a_node_without_a_console_keeps_the_lag_once_it_was_requested() {
     let mut node = two_records_behind("");
-    node.pass(5 * 60_000);
+    node.advance(5 * 60_000);
     assert_eq!(history(&mut node), []);
-    node.pass(3 * 60_000);
+    node.advance(3 * 60_000);
     assert_eq!(history(&mut node)[..3], [(3, 2), (2, 2), (1, 2)]);
 }
 
 /// The other broker's responses about its partition.
-fn far_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn remote_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
         ApiKey::ListOffsets => {
             let partition = list_offsets_response::ListOffsetsPartitionResponse {
@@ -243,12 +243,12 @@ fn far_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
                 ..Default::default()
             })
         }
-        ApiKey::Fetch => far_records(batch(1, REMOTE_TIME), 0),
+        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIME), 0),
         _ => Err(CallError::Unknown),
     }
 }
 
-fn far_records(records: Records, error_code: i16) -> Result<RawResponse, CallError> {
+fn remote_records(records: Records, error_code: i16) -> Result<RawResponse, CallError> {
     let partition = fetch_response::PartitionData {
         error_code,
         high_watermark: REMOTE_END,
@@ -268,36 +268,36 @@ fn far_records(records: Records, error_code: i16) -> Result<RawResponse, CallErr
 }
 
 /// The last offset of the partition is a marker.
-fn far_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn remote_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
-        return far_leader(call);
+        return remote_leader(call);
     }
     let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(REMOTE_TIME));
     let mut bytes = marker.unwrap().to_bytes().to_vec();
     bytes[..8].copy_from_slice(&(REMOTE_END - 1).to_be_bytes());
-    far_records(Records::Bytes(bytes.into()), 0)
+    remote_records(Records::Bytes(bytes.into()), 0)
 }
 
 /// Retention has deleted everything, so the log starts at its end.
-fn far_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
+fn remote_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
-        ApiKey::Fetch => far_records(batch(1, REMOTE_TIME), ErrorCode::OffsetOutOfRange.code()),
-        _ => far_leader(call),
+        ApiKey::Fetch => remote_records(batch(1, REMOTE_TIME), ErrorCode::OffsetOutOfRange.code()),
+        _ => remote_leader(call),
     }
 }
 
 #[test]
 fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
-    for leader in [far_marker, far_deleted] {
+    for leader in [remote_marker, remote_deleted] {
         let mut node = TestNode::start(KEYS);
-        let on = node.connect();
-        make_coordinators(&mut node, on);
+        let connection = node.connect();
+        create_coordinators(&mut node, connection);
         register_other(&mut node, true);
         create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
         node.peers = leader;
         commit(&mut node, REMOTE_TOPIC, REMOTE_END - 1);
-        let survey = watch(&mut node, 12);
-        assert_eq!(place(&node, &survey), (REMOTE_END - 1, Some(0), Some(0)));
+        let survey = scrape(&mut node, 12);
+        assert_eq!(position_of(&node, &survey), (REMOTE_END - 1, Some(0), Some(0)));
     }
 }
 
@@ -314,22 +314,22 @@ fn encode_response<R: Request>(body: &R::Response) -> Result<RawResponse, CallEr
 #[test]
 fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     let mut node = TestNode::start(KEYS);
-    let on = node.connect();
-    make_coordinators(&mut node, on);
+    let connection = node.connect();
+    create_coordinators(&mut node, connection);
     register_other(&mut node, true);
     create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
-    node.peers = far_leader;
+    node.peers = remote_leader;
     commit(&mut node, REMOTE_TOPIC, 30);
-    let survey = watch(&mut node, 10);
+    let survey = scrape(&mut node, 10);
     let age = (node.now.wall.0 - REMOTE_TIME) / 1_000;
-    let (offset, lag, seconds) = place(&node, &survey);
+    let (offset, lag, seconds) = position_of(&node, &survey);
     assert_eq!((offset, lag), (30, Some(20)));
     assert!((age..=age + 1).contains(&seconds.unwrap()), "{seconds:?}");
 
-    node.pass(200_000);
-    assert!(node.parts.broker.surveyed.newest().is_none());
-    node.forget();
-    node.pass(200_000);
+    node.advance(200_000);
+    assert!(node.parts.broker.samples.newest().is_none());
+    node.clear_results();
+    node.advance(200_000);
     let mut calls = node.calls.iter();
-    assert!(calls.all(|(_, call)| call.lane != PeerChannel::Survey));
+    assert!(calls.all(|(_, call)| call.channel != PeerChannel::Survey));
 }

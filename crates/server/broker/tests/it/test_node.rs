@@ -35,7 +35,7 @@ pub struct TestNode {
     responses: BTreeMap<(ConnectionId, u64), Frame>,
     connections: u64,
     requests: u64,
-    serves: bool,
+    is_serving: bool,
     /// The requests sent to other nodes, with their times.
     pub calls: Vec<(Now, PeerCall)>,
     /// Produces the responses of other nodes. By default, they are unreachable.
@@ -44,7 +44,7 @@ pub struct TestNode {
     pub listener: usize,
     pub client_id: Str,
     /// The local address that clients connect to.
-    pub arrived_at: IpAddr,
+    pub local_address: IpAddr,
     /// The authorizer for clients.
     pub authorizer: Option<Arc<dyn Authorizer>>,
     /// The clients' principal, or `None` if they are unauthenticated.
@@ -53,27 +53,27 @@ pub struct TestNode {
 }
 
 impl TestNode {
-    /// Formats a directory and starts a combined broker and controller. `more` holds additional property lines.
-    pub fn start(more: &str) -> TestNode {
+    /// Formats a directory and starts a combined broker and controller. `extra` holds additional property lines.
+    pub fn start(extra: &str) -> TestNode {
         let dir = temp_dir();
-        let mut node = TestNode::on(Arc::new(OsDisk), dir.path(), more);
+        let mut node = TestNode::start_on(Arc::new(OsDisk), dir.path(), extra);
         node._dir = Some(dir);
         node
     }
 
     /// Like `start`, on a disk that may hold data from an earlier run.
-    pub fn on(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> TestNode {
-        let mut node = TestNode::begin(disk, dir, more);
-        node.pass(RESPONSE_MS_MAX);
-        assert!(node.serves, "the broker is not let in");
+    pub fn start_on(disk: Arc<dyn Disk>, dir: &Path, extra: &str) -> TestNode {
+        let mut node = TestNode::start_without_waiting(disk, dir, extra);
+        node.advance(RESPONSE_MS_MAX);
+        assert!(node.is_serving, "the broker is not let in");
         node
     }
 
-    /// Like `on`, without waiting until the node serves.
-    pub fn begin(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> TestNode {
+    /// Like `start_on`, without waiting until the node serves.
+    pub fn start_without_waiting(disk: Arc<dyn Disk>, dir: &Path, extra: &str) -> TestNode {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\nlog.dirs={}\n{more}",
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\nlog.dirs={}\n{extra}",
             dir.display()
         );
         let properties = Properties::parse(text.as_bytes()).unwrap();
@@ -81,7 +81,7 @@ impl TestNode {
         let mut request = FormatRequest::new(&config, CLUSTER);
         request.ignore_formatted = true;
         format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
-        let bound = HostInfo {
+        let host = HostInfo {
             ports: vec![9092, 9093],
             host: "n1".to_owned(),
             cores: 1,
@@ -90,7 +90,7 @@ impl TestNode {
             remote_storage: None,
         };
         let mut out = Outbox::default();
-        let parts = start(config, &bound, disk, 1, at(0), &mut out).unwrap();
+        let parts = start(config, &host, disk, 1, at(0), &mut out).unwrap();
         let mut node = TestNode {
             parts,
             now: at(0),
@@ -98,35 +98,35 @@ impl TestNode {
             responses: BTreeMap::new(),
             connections: 0,
             requests: 0,
-            serves: false,
+            is_serving: false,
             calls: Vec::new(),
             peers: |_| Err(CallError::Unknown),
             listener: 0,
             client_id: "lone".into(),
-            arrived_at: IpAddr::V4(Ipv4Addr::LOCALHOST),
+            local_address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             authorizer: None,
             principal: None,
             _dir: None,
         };
-        node.take(out);
+        node.run_outbox(out);
         node
     }
 
     /// Executes the effects in an outbox, and any that they cause.
-    fn take(&mut self, out: Outbox) {
-        self.keep(out);
+    fn run_outbox(&mut self, out: Outbox) {
+        self.collect_outbox(out);
         for _ in 0..ACTIONS_MAX {
             let Some(action) = self.actions.pop_front() else {
                 return;
             };
             let mut out = Outbox::default();
             self.step(action, &mut out);
-            self.keep(out);
+            self.collect_outbox(out);
         }
         panic!("one thing leads to another without end");
     }
 
-    fn keep(&mut self, out: Outbox) {
+    fn collect_outbox(&mut self, out: Outbox) {
         for (to, reply) in out.replies {
             match reply {
                 Reply::Now(frame) => drop(self.responses.insert((to.connection, to.sequence), frame)),
@@ -143,24 +143,24 @@ impl TestNode {
             ($($field:ident: $mailbox:ty { action: $action:ident($event:ty), $($rest:tt)* })*) => {
                 match action {
                     $(Action::$action(event) => parts.$field.step(event, now, out),)*
-                    effect => self.carry_out(effect, out),
+                    effect => self.execute(effect, out),
                 }
             };
         }
         each_mailbox!(step);
     }
 
-    fn carry_out(&mut self, effect: Action, out: &mut Outbox) {
+    fn execute(&mut self, effect: Action, out: &mut Outbox) {
         let (parts, now) = (&self.parts, self.now);
         match effect {
             Action::Call(call) => {
-                out.post(call.end((self.peers)(&call)).into_action());
+                out.post(call.complete((self.peers)(&call)).into_action());
                 self.calls.push((now, *call));
             }
-            Action::Deferred(work) => work.carry_out(now, out),
+            Action::Deferred(work) => work.execute(now, out),
             Action::LargeReply(reply) => reply.send(out),
             Action::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
-            Action::Unfenced => self.serves = true,
+            Action::Unfenced => self.is_serving = true,
             Action::WaiterDeadline | Action::ShutdownApproved => {}
             Action::Halt(reason) => panic!("the node halts: {reason}"),
             action => unreachable!("{action:?} is for a mailbox"),
@@ -171,11 +171,11 @@ impl TestNode {
     pub fn post(&mut self, action: impl Into<Action>) {
         let mut out = Outbox::default();
         out.post(action);
-        self.take(out);
+        self.run_outbox(out);
     }
 
     /// Advances the clock, running everything that becomes due.
-    pub fn pass(&mut self, millis: u64) {
+    pub fn advance(&mut self, millis: u64) {
         let end = self.now.mono.as_millis() + millis;
         loop {
             let due = self.next_deadline().0.div_ceil(1_000_000);
@@ -204,13 +204,13 @@ impl TestNode {
         let now = self.now;
         let mut out = Outbox::default();
         self.parts.broker.waiting.expire(now, &mut out);
-        self.take(out);
+        self.run_outbox(out);
         macro_rules! tick {
             ($($mailbox:ident: $type:ty { $($rest:tt)* })*) => {$(
                 if self.parts.$mailbox.deadline() <= now.mono {
                     let mut out = Outbox::default();
                     self.parts.$mailbox.tick(now, &mut out);
-                    self.take(out);
+                    self.run_outbox(out);
                 }
             )*};
         }
@@ -223,35 +223,35 @@ impl TestNode {
         ConnectionId(self.connections)
     }
 
-    pub fn hang_up(&mut self, connection: ConnectionId) {
-        self.parts.broker.hung_up(connection);
+    pub fn disconnect(&mut self, connection: ConnectionId) {
+        self.parts.broker.on_disconnect(connection);
         let mut out = Outbox::default();
         out.actions
-            .extend(self.parts.broker.shares.hung_up(connection));
-        self.take(out);
+            .extend(self.parts.broker.shares.on_disconnect(connection));
+        self.run_outbox(out);
     }
 
     /// Sends a request without waiting for its response.
-    pub fn send<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> u64 {
-        let out = self.hand_in(on, version, request);
-        self.take(out);
+    pub fn send<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) -> u64 {
+        let out = self.handle(connection, version, request);
+        self.run_outbox(out);
         self.requests
     }
 
     /// Sends a request and disconnects before any of its effects run.
-    pub fn send_and_go<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) {
-        let out = self.hand_in(on, version, request);
-        self.hang_up(on);
-        self.take(out);
+    pub fn send_and_disconnect<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) {
+        let out = self.handle(connection, version, request);
+        self.disconnect(connection);
+        self.run_outbox(out);
     }
 
     /// Handles a request, and returns its effects without running them.
-    pub fn hand_in<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> Outbox {
+    pub fn handle<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) -> Outbox {
         let mut writer = Writer::new();
         request.encode(&mut writer, version).unwrap();
         self.requests += 1;
         let body = writer.into_bytes().unwrap();
-        let (caller, incoming) = self.request(on, R::API_KEY, version, body);
+        let (caller, incoming) = self.build_request(connection, R::API_KEY, version, body);
         let mut out = Outbox::default();
         let reply = milena_broker::handle(&self.parts.broker, &caller, incoming, &mut out);
         out.replies.push((caller.to, reply));
@@ -259,9 +259,9 @@ impl TestNode {
     }
 
     /// Builds a request as the I/O layer delivers it.
-    fn request(
+    fn build_request(
         &self,
-        on: ConnectionId,
+        connection: ConnectionId,
         api: ApiKey,
         version: i16,
         body: Bytes,
@@ -277,10 +277,10 @@ impl TestNode {
         };
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let client = ClientConnection {
-            connection: on,
+            connection,
             host,
             port: 0,
-            arrived_at: self.arrived_at,
+            local_address: self.local_address,
             listener: self.listener,
             session: self.parts.broker.view.begin_session(
                 self.listener,
@@ -296,16 +296,16 @@ impl TestNode {
     }
 
     /// Records the processing time of a client request, as the I/O layer would.
-    pub fn busy(&mut self, time: Duration) {
-        let on = self.connect();
-        let (caller, incoming) = self.request(on, ApiKey::Metadata, 0, Bytes::new());
+    pub fn record_busy(&mut self, time: Duration) {
+        let connection = self.connect();
+        let (caller, incoming) = self.build_request(connection, ApiKey::Metadata, 0, Bytes::new());
         let quotas = &self.parts.broker.view.quotas;
-        let share = quotas.timed(&caller, &incoming).expect("it has a quota");
-        quotas.record_time(&share, time, self.now.mono);
+        let quota = quotas.time_quota(&caller, &incoming).expect("it has a quota");
+        quotas.record_time(&quota, time, self.now.mono);
     }
 
     /// Drops uncollected results.
-    pub fn forget(&mut self) {
+    pub fn clear_results(&mut self) {
         self.responses.clear();
         self.calls.clear();
     }
@@ -313,27 +313,27 @@ impl TestNode {
     /// The response to a request, if it is ready.
     pub fn response<R: Request>(
         &mut self,
-        on: ConnectionId,
+        connection: ConnectionId,
         sequence: u64,
         version: i16,
     ) -> Option<R::Response> {
-        let bytes = self.response_bytes(on, sequence)?;
+        let bytes = self.response_bytes(connection, sequence)?;
         Some(call::decode::<R>(bytes, version).unwrap())
     }
 
     /// The response to a request as the client receives it, if it is ready.
-    pub fn response_bytes(&mut self, on: ConnectionId, sequence: u64) -> Option<Bytes> {
-        self.responses.remove(&(on, sequence)).as_ref().map(bytes_of)
+    pub fn response_bytes(&mut self, connection: ConnectionId, sequence: u64) -> Option<Bytes> {
+        self.responses.remove(&(connection, sequence)).as_ref().map(bytes_of)
     }
 
     /// Sends a request and waits for its response.
-    pub fn request<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> R::Response {
-        let sequence = self.send(on, version, request);
+    pub fn request<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) -> R::Response {
+        let sequence = self.send(connection, version, request);
         for _ in 0..RESPONSE_MS_MAX {
-            if let Some(response) = self.response::<R>(on, sequence, version) {
+            if let Some(response) = self.response::<R>(connection, sequence, version) {
                 return response;
             }
-            self.pass(1);
+            self.advance(1);
         }
         panic!("no answer to {:?}", R::API_KEY);
     }

@@ -43,7 +43,7 @@ const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 /// The peer of a connection.
 pub struct Peer {
     pub address: std::net::SocketAddr,
-    pub end: ClientConnection,
+    pub client: ClientConnection,
     /// The authentication deadline. `None` on a listener without SASL, and after it has been checked.
     pub login_deadline: Option<Instant>,
     pub traffic: Arc<Traffic>,
@@ -57,15 +57,15 @@ pub async fn serve(
     edge: Arc<Edge>,
     mut replies: UnboundedReceiver<SequencedReply>,
 ) {
-    let memory = match edge.broker.view.listener_kind(peer.end.listener) {
+    let memory = match edge.broker.view.listener_kind(peer.client.listener) {
         // Requests of the quorum never wait for memory that clients use.
         ListenerKind::Controller => RequestMemory::default(),
         ListenerKind::Broker => edge.request_memory.clone(),
     };
     let mut task = ConnectionTask {
-        logs_in: peer.end.session.has_login(),
+        is_login_pending: peer.client.session.has_login(),
         connection: Connection::new(edge.limits),
-        claim: memory.claim(),
+        reservation: memory.reservation(),
         transmit: Transmit::default(),
         tls,
         outbox: Outbox::default(),
@@ -74,12 +74,12 @@ pub async fn serve(
         peer,
         edge,
     };
-    let ended = task.run(&mut stream, &mut replies).await;
+    let result = task.run(&mut stream, &mut replies).await;
     if let Some(tls) = &mut task.tls {
         tls.close(&stream);
     }
     let peer = task.peer.address;
-    match (ended, task.connection.refused()) {
+    match (result, task.connection.close_reason()) {
         (Err(error), _) => debug!(%peer, %error, "connection lost"),
         (Ok(()), None) => debug!(%peer, "connection closed"),
         (Ok(()), Some(reason)) => {
@@ -102,10 +102,10 @@ enum Wait {
 
 impl Wait {
     /// Completes when sending can continue, or never if there is nothing to send. Cancel-safe.
-    async fn over(&mut self, writing: &WriteHalf<'_>) -> io::Result<()> {
+    async fn ready(&mut self, writer: &WriteHalf<'_>) -> io::Result<()> {
         match self {
             Wait::Nothing => std::future::pending().await,
-            Wait::Socket => writing.writable().await,
+            Wait::Socket => writer.writable().await,
             Wait::Disk(read) => read.await,
         }
     }
@@ -113,7 +113,7 @@ impl Wait {
 
 struct ConnectionTask {
     connection: Connection,
-    claim: Reservation,
+    reservation: Reservation,
     transmit: Transmit,
     /// `None` on a listener without TLS.
     tls: Option<Box<Tls>>,
@@ -122,7 +122,7 @@ struct ConnectionTask {
     edge: Arc<Edge>,
     times: RequestTimes,
     /// Whether the client still has to authenticate.
-    logs_in: bool,
+    is_login_pending: bool,
     /// Bytes were received or sent since the connection was last checked for being idle.
     was_used: bool,
 }
@@ -132,7 +132,7 @@ struct ConnectionTask {
 impl Drop for ConnectionTask {
     fn drop(&mut self) {
         self.edge.deliver(&mut self.outbox);
-        self.edge.close(&self.peer.end);
+        self.edge.close(&self.peer.client);
     }
 }
 
@@ -142,16 +142,16 @@ impl ConnectionTask {
         stream: &mut TcpStream,
         replies: &mut UnboundedReceiver<SequencedReply>,
     ) -> io::Result<()> {
-        let (mut reading, writing) = stream.split();
+        let (mut reader, writer) = stream.split();
         let mut wait = Wait::Nothing;
-        let idle_after = self.idle_after();
-        let login_takes = self.peer.login_deadline.map(|deadline| deadline - Instant::now());
-        let mut idle = pin!(sleep(login_takes.or(idle_after).unwrap_or(NEVER)));
+        let idle_timeout = self.idle_timeout();
+        let login_timeout = self.peer.login_deadline.map(|deadline| deadline - Instant::now());
+        let mut idle = pin!(sleep(login_timeout.or(idle_timeout).unwrap_or(NEVER)));
         loop {
             self.execute().await;
-            self.execute_pipelined(&mut reading).await?;
+            self.execute_pipelined(&mut reader).await?;
             if !matches!(wait, Wait::Disk(_)) {
-                wait = self.send(&writing)?;
+                wait = self.send(&writer)?;
             }
             if matches!(wait, Wait::Nothing) {
                 match self.connection.next_step() {
@@ -160,7 +160,7 @@ impl ConnectionTask {
                     Next::Wait => {}
                 }
             }
-            let missing = self.claim.missing(&self.connection.input);
+            let missing = self.reservation.missing(&self.connection.input);
             let muted = self.muted_for();
             tokio::select! {
                 biased;
@@ -168,28 +168,28 @@ impl ConnectionTask {
                     let Some(reply) = reply else { return Ok(()) };
                     self.receive_replies(*reply, replies);
                 }
-                ready = wait.over(&writing) => {
+                ready = wait.ready(&writer) => {
                     ready?;
                     wait = Wait::Nothing;
                     self.was_used = true;
                 }
-                () = self.claim.take(missing), if missing > 0 && self.connection.wants_input() => {}
-                read = read_some(&mut reading, &mut self.tls, &mut self.connection),
-                    if missing == 0 && self.connection.wants_input() =>
+                () = self.reservation.acquire(missing), if missing > 0 && self.connection.accepts_input() => {}
+                read = read_some(&mut reader, &mut self.tls, &mut self.connection),
+                    if missing == 0 && self.connection.accepts_input() =>
                 {
                     let count = read?;
                     self.count_read(count);
                     if count == 0 {
-                        if self.is_of_quorum() {
+                        if self.is_controller_listener() {
                             return Ok(()); // the quorum must learn immediately that a node is gone
                         }
                         self.connection.end_input();
                     }
                 }
-                () = pause(muted), if muted.is_some() => {}
-                () = &mut idle => match self.served_for(idle_after) {
+                () = throttle(muted), if muted.is_some() => {}
+                () = &mut idle => match self.next_check_in(idle_timeout) {
                     Duration::ZERO => return Ok(()),
-                    left => idle.as_mut().reset(Instant::now() + left),
+                    remaining => idle.as_mut().reset(Instant::now() + remaining),
                 }
             }
         }
@@ -197,16 +197,16 @@ impl ConnectionTask {
 
     /// Executes the next requests if they are in the socket already, so that several responses share one write. A write
     /// wakes the client, which can cost more than appending a small batch. This never waits for the client.
-    async fn execute_pipelined(&mut self, reading: &mut ReadHalf<'_>) -> io::Result<()> {
+    async fn execute_pipelined(&mut self, reader: &mut ReadHalf<'_>) -> io::Result<()> {
         for _ in 0..PIPELINED_READS_MAX {
             let input = &self.connection.input;
             let is_small = (input.frame_bytes()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
-            if !is_small || self.claim.missing(input) > 0 || !self.connection.wants_input() {
+            if !is_small || self.reservation.missing(input) > 0 || !self.connection.accepts_input() {
                 break;
             }
             let count = tokio::select! {
                 biased;
-                read = read_some(reading, &mut self.tls, &mut self.connection) => read?,
+                read = read_some(reader, &mut self.tls, &mut self.connection) => read?,
                 () = std::future::ready(()) => 0,
             };
             // The next read reports the end of the stream again.
@@ -221,23 +221,23 @@ impl ConnectionTask {
 
     fn count_read(&mut self, bytes: usize) {
         self.peer.traffic.bytes_in.add(bytes as u64);
-        self.times.has_read();
+        self.times.on_read();
         self.was_used = true;
     }
 
     /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
     fn log_protocol_error(&self, reason: &ProtocolError) {
-        let (peer, listener) = (self.peer.address, self.peer.end.listener);
-        if self.peer.end.session.is_refused() {
+        let (peer, listener) = (self.peer.address, self.peer.client.listener);
+        if self.peer.client.session.has_failed() {
             // The failed login is logged already.
             return debug!(%peer, "connection closed: {reason}");
         }
-        let speaks_tls = matches!(reason, ProtocolError::FrameLength { announced, .. }
+        let is_tls_handshake = matches!(reason, ProtocolError::FrameLength { announced, .. }
             if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE));
         let listener = self.edge.broker.view.listener_name(listener);
-        match self.edge.client_error_is_due(peer.ip()) {
+        match self.edge.client_errors_to_log(peer.ip()) {
             None => debug!(%peer, listener, "connection closed: {reason}"),
-            Some(count) if speaks_tls && self.tls.is_none() => {
+            Some(count) if is_tls_handshake && self.tls.is_none() => {
                 warn!(%peer, listener, count, "connection closed: it speaks TLS, and this listener does not");
             }
             Some(count) => warn!(%peer, listener, count, "connection closed: {reason}"),
@@ -245,20 +245,20 @@ impl ConnectionTask {
     }
 
     /// `connections.max.idle.ms`, or `None` if it is negative.
-    fn idle_after(&self) -> Option<Duration> {
+    fn idle_timeout(&self) -> Option<Duration> {
         let layers = self.edge.broker.view.layers();
         let millis = layers.current().long("connections.max.idle.ms");
         u64::try_from(millis).ok().map(Duration::from_millis)
     }
 
     /// The time until the next check of the connection, or zero if it must be closed now.
-    fn served_for(&mut self, idle_after: Option<Duration>) -> Duration {
+    fn next_check_in(&mut self, idle_timeout: Option<Duration>) -> Duration {
         // The deadline applies only to the first login, not to a re-authentication in progress.
-        if self.peer.login_deadline.take().is_none() || !self.logs_in {
-            return idle_after.map_or(NEVER, |idle_after| self.until_idle(idle_after));
+        if self.peer.login_deadline.take().is_none() || !self.is_login_pending {
+            return idle_timeout.map_or(NEVER, |idle_timeout| self.until_idle(idle_timeout));
         }
-        let (peer, listener) = (self.peer.address, self.peer.end.listener);
-        if let Some(count) = self.edge.client_error_is_due(peer.ip()) {
+        let (peer, listener) = (self.peer.address, self.peer.client.listener);
+        if let Some(count) = self.edge.client_errors_to_log(peer.ip()) {
             let (listener, seconds) = (
                 self.edge.broker.view.listener_name(listener),
                 LOGIN_TIMEOUT.as_secs(),
@@ -268,11 +268,11 @@ impl ConnectionTask {
         Duration::ZERO
     }
 
-    /// The remaining idle time, or zero if the connection has been idle for `idle_after`. Only requests are
+    /// The remaining idle time, or zero if the connection has been idle for `idle_timeout`. Only requests are
     /// timestamped, so other bytes count as having just arrived.
-    fn until_idle(&mut self, idle_after: Duration) -> Duration {
+    fn until_idle(&mut self, idle_timeout: Duration) -> Duration {
         if std::mem::take(&mut self.was_used) {
-            return idle_after;
+            return idle_timeout;
         }
         let idle = self
             .edge
@@ -280,7 +280,7 @@ impl ConnectionTask {
             .now()
             .mono
             .since(self.peer.traffic.last_request.get());
-        idle_after.saturating_sub(idle)
+        idle_timeout.saturating_sub(idle)
     }
 
     /// The remaining throttle time, or zero if it has just expired.
@@ -292,35 +292,35 @@ impl ConnectionTask {
 
     fn receive_replies(&mut self, first: (u64, Reply), replies: &mut UnboundedReceiver<SequencedReply>) {
         self.was_used = true;
-        self.settle(first);
+        self.set_reply(first);
         while let Ok(reply) = replies.try_recv() {
-            self.settle(*reply);
+            self.set_reply(*reply);
         }
     }
 
-    fn settle(&mut self, (sequence, reply): (u64, Reply)) {
+    fn set_reply(&mut self, (sequence, reply): (u64, Reply)) {
         self.times.on_response(sequence, &self.edge.clock);
-        self.connection.settle(sequence, reply);
+        self.connection.set_reply(sequence, reply);
         self.count_login();
     }
 
     /// Records the outcome of authentication once.
     fn count_login(&mut self) {
-        let (session, traffic) = (&self.peer.end.session, &self.peer.traffic);
-        if !self.logs_in {
+        let (session, traffic) = (&self.peer.client.session, &self.peer.traffic);
+        if !self.is_login_pending {
             return;
         }
-        let is_in = session.expects() == ExpectedFrame::Request;
-        if session.is_refused() {
-            traffic.refused_logins.add(1);
-        } else if is_in {
+        let is_authenticated = session.expects() == ExpectedFrame::Request;
+        if session.has_failed() {
+            traffic.failed_logins.add(1);
+        } else if is_authenticated {
             traffic.logins.add(1);
         }
-        self.logs_in = !is_in && !session.is_refused();
+        self.is_login_pending = !is_authenticated && !session.has_failed();
     }
 
-    fn is_of_quorum(&self) -> bool {
-        self.edge.broker.view.listener_kind(self.peer.end.listener) == ListenerKind::Controller
+    fn is_controller_listener(&self) -> bool {
+        self.edge.broker.view.listener_kind(self.peer.client.listener) == ListenerKind::Controller
     }
 
     /// Executes every request that has arrived and may run.
@@ -338,13 +338,13 @@ impl ConnectionTask {
     }
 
     fn next_request(&mut self) -> Option<Incoming> {
-        let (edge, end) = (&self.edge, &self.peer.end);
-        let serves = |api, version| {
-            serves(&edge.broker.view, end.listener, api, version)
-                && end.session.takes(api, || edge.clock.now().mono)
+        let (edge, client) = (&self.edge, &self.peer.client);
+        let supports = |api, version| {
+            serves(&edge.broker.view, client.listener, api, version)
+                && client.session.accepts(api, || edge.clock.now().mono)
         };
-        self.connection.expect(end.session.expects());
-        self.connection.next_request(serves)
+        self.connection.expect(client.session.expects());
+        self.connection.next_request(supports)
     }
 
     fn execute_one(&mut self, incoming: Incoming) {
@@ -352,25 +352,25 @@ impl ConnectionTask {
         let now = self.edge.clock.now();
         self.peer.traffic.last_request.set(now.mono);
         self.peer.traffic.requests.add(1);
-        let (counts, id) = (&self.edge.broker.view.counts, self.peer.end.connection.0);
-        let times = self.times.begin(&counts.requests, &incoming, id, now.mono);
-        let caller = self.edge.broker.caller(&self.peer.end, &incoming, now);
-        let own = &mut self.connection;
+        let (counts, id) = (&self.edge.broker.view.counts, self.peer.client.connection.0);
+        let is_timed = self.times.begin(&counts.requests, &incoming, id, now.mono);
+        let caller = self.edge.broker.caller(&self.peer.client, &incoming, now);
+        let connection = &mut self.connection;
         if let Some(queue) = self.edge.broker.waiting.offload_queue(&caller, &incoming) {
-            own.settle(sequence, Reply::Held);
+            connection.set_reply(sequence, Reply::Held);
             return self
                 .edge
                 .offload(queue, Work::Request(Box::new((caller, incoming))));
         }
         let reply = self.edge.handle(&caller, incoming, &mut self.outbox);
-        own.settle(sequence, reply);
+        connection.set_reply(sequence, reply);
         self.edge
-            .deliver_here(&mut self.outbox, self.peer.end.connection, own);
-        if times {
-            let kind = RequestKind::of(caller.to.api, self.outbox.is_follower_fetch);
-            let has_response = own.has_response(sequence);
+            .deliver_inline(&mut self.outbox, self.peer.client.connection, connection);
+        if is_timed {
+            let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
+            let has_response = connection.has_response(sequence);
             let now = self.edge.clock.now().mono;
-            self.times.decided(sequence, kind, has_response, now);
+            self.times.on_executed(sequence, kind, has_response, now);
         }
         self.count_login();
     }
@@ -382,40 +382,40 @@ impl ConnectionTask {
         traffic.responses.add(1);
         traffic.bytes_out.add(frame.wire_length() as u64);
         if let Some((api, error_counts)) = &frame.response_errors {
-            let id = self.peer.end.connection.0;
+            let id = self.peer.client.connection.0;
             counts.requests.record_response(*api, error_counts, id);
         }
-        let before = self.connection.first_unsent();
-        self.times.taken(before, frame.mutes, &self.edge.clock);
+        let first_unsent = self.connection.first_unsent();
+        self.times.on_send_start(first_unsent, frame.throttle_time, &self.edge.clock);
         Some(frame)
     }
 
     /// Completes the timings of all responses that have been sent.
-    fn end_times(&mut self) {
-        let before = self.connection.first_unsent();
-        let ended = self.times.sent(before, &self.edge.clock);
+    fn record_timings(&mut self) {
+        let first_unsent = self.connection.first_unsent();
+        let completed = self.times.on_sent(first_unsent, &self.edge.clock);
         let counts = &self.edge.broker.view.counts.requests;
-        for (timing, timings) in ended {
+        for (timing, timings) in completed {
             counts.record_timings(timing.kind, &timings);
-            if !self.is_of_quorum() {
-                counts.was_busy(timings.local, timing.weight);
+            if !self.is_controller_listener() {
+                counts.record_busy(timings.local, timing.weight);
             }
         }
     }
 
     /// Sends as much as possible without blocking.
-    fn send(&mut self, writing: &WriteHalf<'_>) -> io::Result<Wait> {
+    fn send(&mut self, writer: &WriteHalf<'_>) -> io::Result<Wait> {
         loop {
             if self.transmit.is_empty() {
-                self.end_times();
+                self.record_timings();
                 let Some(frame) = self.next_response() else {
                     // TLS may still have buffered the end of the last response, or its own messages.
                     let tls = self.tls.as_mut();
-                    let is_out = tls.map_or(Ok(true), |tls| tls.flush(writing.as_ref()))?;
-                    return Ok(if is_out { Wait::Nothing } else { Wait::Socket });
+                    let is_flushed = tls.map_or(Ok(true), |tls| tls.flush(writer.as_ref()))?;
+                    return Ok(if is_flushed { Wait::Nothing } else { Wait::Socket });
                 };
                 self.transmit.load(frame);
-                while self.transmit.may_take_more() {
+                while self.transmit.has_capacity() {
                     let Some(frame) = self.next_response() else {
                         break;
                     };
@@ -423,8 +423,8 @@ impl ConnectionTask {
                 }
             }
             let sent = match &mut self.tls {
-                None => self.transmit.write(writing)?,
-                Some(tls) => self.transmit.write_encrypted(tls, writing.as_ref())?,
+                None => self.transmit.write(writer)?,
+                Some(tls) => self.transmit.write_encrypted(tls, writer.as_ref())?,
             };
             match sent {
                 WriteOutcome::All => {}
@@ -439,23 +439,23 @@ impl ConnectionTask {
 }
 
 /// Sleeps while a client is throttled. As a separate async function, it creates no timer unless it is polled.
-async fn pause(time: Option<Duration>) {
+async fn throttle(time: Option<Duration>) {
     sleep(time.unwrap_or_default()).await;
 }
 
 /// Reads once. An idle connection has no buffer: one is allocated when the socket is readable, and freed if nothing
 /// arrived.
 async fn read_some(
-    reading: &mut ReadHalf<'_>,
+    reader: &mut ReadHalf<'_>,
     tls: &mut Option<Box<Tls>>,
     connection: &mut Connection,
 ) -> io::Result<usize> {
     poll_fn(|context| {
-        let poll = match (&mut *tls, reading.as_ref().poll_read_ready(context)) {
+        let poll = match (&mut *tls, reader.as_ref().poll_read_ready(context)) {
             // TLS may have received bytes together with the handshake.
-            (Some(tls), _) => tls.poll_read(reading, context, connection.read_buffer()),
+            (Some(tls), _) => tls.poll_read(reader, context, connection.read_buffer()),
             (None, Poll::Ready(Ok(()))) => {
-                let read = pin!(reading.read_buf(connection.read_buffer()));
+                let read = pin!(reader.read_buf(connection.read_buffer()));
                 read.poll(context)
             }
             (None, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),

@@ -19,7 +19,7 @@ pub async fn watch(edge: Arc<Edge>) {
         let allowed = max_connections.max(0) as usize;
         // Admission still counts the connections closed last time, until their tasks exit.
         let open = edge.connections.count().saturating_sub(allowed);
-        let excess = edge.admission.beyond(allowed).min(open);
+        let excess = edge.admission.excess(allowed).min(open);
         let closed = match excess {
             0 => 0,
             _ => edge.connections.close_idlest(excess, |listener| {

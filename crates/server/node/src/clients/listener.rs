@@ -50,7 +50,7 @@ pub async fn accept(sockets: Sockets, index: usize, edge: Arc<Edge>) {
     edge.host_names
         .look_up(named_hosts(edge.broker.view.layers().current()));
     if edge.broker.view.listener_kind(index) == ListenerKind::Broker {
-        edge.until_served().await;
+        edge.until_unfenced().await;
     }
     loop {
         match listener.accept().await {
@@ -74,7 +74,7 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
     };
     let ticket = match ticket {
         Ok(ticket) => ticket,
-        Err(AdmissionError::Rate(pause)) => return refuse_after(pause, stream, address, edge),
+        Err(AdmissionError::Rate(delay)) => return reject_after(delay, stream, address, edge),
         Err(AdmissionError::Files) => {
             return log_accept_error(
                 edge,
@@ -102,7 +102,7 @@ async fn accept_tls(
     listener: usize,
     edge: &Edge,
 ) -> Option<Accepted> {
-    let Some(tls) = edge.certificates.of_listener(listener) else {
+    let Some(tls) = edge.certificates.for_listener(listener) else {
         return Some(Accepted {
             stream,
             tls: None,
@@ -113,15 +113,15 @@ async fn accept_tls(
     let has_sasl = view
         .layers()
         .current()
-        .takes_logins(view.listener_name(listener));
+        .uses_sasl(view.listener_name(listener));
     // Boxed, since it is large and not needed any more when requests are served.
     let reason = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
         Ok(accepted) => return Some(accepted),
         Err(HandshakeError::Closed) => return None,
         Err(HandshakeError::Failed(reason)) => reason,
     };
-    edge.connections.refused(listener);
-    if let Some(count) = edge.client_error_is_due(address.ip()) {
+    edge.connections.record_failed_handshake(listener);
+    if let Some(count) = edge.client_errors_to_log(address.ip()) {
         let listener = edge.broker.view.listener_name(listener);
         let reason = reason.escape_debug();
         warn!(peer = %address, listener, count, "connection refused: {reason}");
@@ -149,18 +149,18 @@ async fn serve_accepted(
         traffic.logins.add(1); // by the handshake
     }
     // This fails only for a closed connection, for which the address does not matter.
-    let own = accepted.stream.local_addr().unwrap_or(address);
-    let end = ClientConnection {
+    let local_address = accepted.stream.local_addr().unwrap_or(address);
+    let client = ClientConnection {
         connection: id,
         host: address.ip(),
         port: address.port(),
-        arrived_at: own.ip().to_canonical(),
+        local_address: local_address.ip().to_canonical(),
         listener,
         session,
     };
     let peer = Peer {
         address,
-        end,
+        client,
         login_deadline,
         traffic,
     };
@@ -169,11 +169,11 @@ async fn serve_accepted(
 
 /// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
 /// reconnect immediately.
-fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
-    debug!(%peer, ?pause, "connection refused: the client's address exceeds its connection creation rate");
-    if let Some(ticket) = edge.admission.refuse() {
+fn reject_after(delay: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
+    debug!(%peer, pause = ?delay, "connection refused: the client's address exceeds its connection creation rate");
+    if let Some(ticket) = edge.admission.reject() {
         tokio::spawn(async move {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
             drop((stream, ticket));
         });
     }
@@ -191,19 +191,19 @@ async fn admit_to_quorum(
     listener: usize,
     edge: &Edge,
 ) -> Result<Ticket, AdmissionError> {
-    let own = |key: &str| {
+    let listener_limit = |key: &str| {
         let name = edge.broker.view.listener_name(listener).to_lowercase();
         let layers = edge.broker.view.layers();
-        let set = layers.current().originals();
-        let text = set.get(&format!("listener.name.{name}.{key}"))?;
+        let originals = layers.current().originals();
+        let text = originals.get(&format!("listener.name.{name}.{key}"))?;
         text.trim().parse::<u32>().ok()
     };
     let rates = Rates {
-        of_listener: own("max.connection.creation.rate").map(f64::from),
+        per_listener: listener_limit("max.connection.creation.rate").map(f64::from),
         ..Rates::default()
     };
     wait_for_rate_limit(address, listener, &rates, edge).await?;
-    let max = || own("max.connections").map_or(usize::MAX, |max| max as usize);
+    let max = || listener_limit("max.connections").map_or(usize::MAX, |max| max as usize);
     wait_for_capacity(|| edge.admission.admit_to_quorum(listener, max())).await
 }
 
@@ -217,15 +217,15 @@ async fn admit(
     let is_protected = is_protected(edge, listener);
     let rates = {
         let (view, layers) = (&edge.broker.view, edge.broker.view.layers());
-        let of_address = view.quotas.connection_rate(address.ip());
-        Rates::of(layers.current(), name, is_protected, of_address)
+        let address_quota = view.quotas.connection_rate(address.ip());
+        Rates::from_config(layers.current(), name, is_protected, address_quota)
     };
     wait_for_rate_limit(address, listener, &rates, edge).await?;
     let admit = || {
         let layers = edge.broker.view.layers();
         let config = layers.current();
         edge.host_names.look_up(named_hosts(config));
-        let limits = Limits::of(config, &edge.host_names, address.ip(), name, is_protected);
+        let limits = Limits::from_config(config, &edge.host_names, address.ip(), name, is_protected);
         edge.admission.admit(address.ip(), listener, &limits)
     };
     wait_for_capacity(admit).await
@@ -237,11 +237,11 @@ async fn wait_for_rate_limit(
     rates: &Rates,
     edge: &Edge,
 ) -> Result<(), AdmissionError> {
-    let (counted, now) = (&edge.connection_rates, edge.clock.now().mono);
-    let throttle = counted.count(address.ip(), listener, rates, now);
+    let (meters, now) = (&edge.connection_rates, edge.clock.now().mono);
+    let throttle = meters.record(address.ip(), listener, rates, now);
     match throttle.map_err(AdmissionError::Rate)? {
         Duration::ZERO => {}
-        pause => tokio::time::sleep(pause).await,
+        delay => tokio::time::sleep(delay).await,
     }
     Ok(())
 }
@@ -266,7 +266,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     fn options(extra: &[(&str, &str)]) -> SocketOptions {
-        SocketOptions::of(&config(extra))
+        SocketOptions::from_config(&config(extra))
     }
 
     fn config(extra: &[(&str, &str)]) -> NodeConfig {
@@ -306,17 +306,17 @@ mod tests {
 
     #[test]
     fn buffer_sizes_are_the_system_defaults_unless_set() {
-        let set = options(&[
+        let configured = options(&[
             ("socket.send.buffer.bytes", "40000"),
             ("socket.receive.buffer.bytes", "30000"),
         ]);
         assert_eq!(
-            (set.send_bytes, set.receive_bytes),
+            (configured.send_bytes, configured.receive_bytes),
             (Some(40_000), Some(30_000))
         );
         let unset = options(&[("socket.send.buffer.bytes", "-1")]);
         assert_eq!((unset.send_bytes, unset.receive_bytes), (None, None));
-        let sockets = bind("localhost", 0, set).expect("a listener");
+        let sockets = bind("localhost", 0, configured).expect("a listener");
         let listener = sockets.iter().last().expect("a socket");
         let address = listener.local_addr().expect("bound");
         let _client = std::net::TcpStream::connect(address).expect("connected");
@@ -333,28 +333,28 @@ mod tests {
     #[test]
     fn fetchers_have_a_separate_receive_buffer_size() {
         let config = config(&[("replica.socket.receive.buffer.bytes", "20000")]);
-        let received = |lane| {
+        let receive_buffer_size = |lane| {
             run(async {
                 let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
                 let port = listener.local_addr().expect("bound").port();
-                let options = SocketOptions::to_peer(&config, lane);
+                let options = SocketOptions::for_peer(&config, lane);
                 let stream = options.connect("127.0.0.1", port).await.expect("connected");
                 sockopt::socket_recv_buffer_size(&stream).expect("told")
             })
         };
         // Linux doubles the requested size.
-        assert_eq!(received(PeerChannel::Fetch(1)), 40_000);
-        assert!(received(PeerChannel::Quorum) > 40_000);
+        assert_eq!(receive_buffer_size(PeerChannel::Fetch(1)), 40_000);
+        assert!(receive_buffer_size(PeerChannel::Quorum) > 40_000);
     }
 
     #[test]
     fn a_short_backlog_limits_pending_connections() {
-        let set = options(&[("socket.listen.backlog.size", "1")]);
-        let listener = bind("127.0.0.1", 0, set).expect("a listener");
+        let configured = options(&[("socket.listen.backlog.size", "1")]);
+        let listener = bind("127.0.0.1", 0, configured).expect("a listener");
         let address = listener.local_addr().expect("bound");
-        let within = Duration::from_millis(300);
-        let tries = (0..8).map(|_| std::net::TcpStream::connect_timeout(&address, within));
-        let connected = tries.filter_map(Result::ok).collect::<Vec<_>>();
+        let timeout = Duration::from_millis(300);
+        let attempts = (0..8).map(|_| std::net::TcpStream::connect_timeout(&address, timeout));
+        let connected = attempts.filter_map(Result::ok).collect::<Vec<_>>();
         assert!((1..8).contains(&connected.len()), "{}", connected.len());
     }
 }

@@ -15,13 +15,13 @@ use crate::os::clock::Clock;
 pub struct RequestTimes {
     timed: VecDeque<(u64, RequestTimer)>,
     /// When the first request of the last read started. Later ones count as queued since then.
-    arrived: Option<Instant>,
+    arrived_at: Option<Instant>,
 }
 
 impl RequestTimes {
     /// Records that bytes were read.
-    pub fn has_read(&mut self) {
-        self.arrived = None;
+    pub fn on_read(&mut self) {
+        self.arrived_at = None;
     }
 
     /// Records the start of a request, and returns whether it is timed.
@@ -32,21 +32,21 @@ impl RequestTimes {
         connection: u64,
         now: Instant,
     ) -> bool {
-        let arrived = *self.arrived.get_or_insert(now);
+        let arrived_at = *self.arrived_at.get_or_insert(now);
         let weight = counts.weight_of_next(incoming.api, incoming.version, connection);
         let Some(weight) = weight else {
             return false;
         };
         let timing = RequestTimer {
-            kind: RequestKind::of(incoming.api, false),
+            kind: RequestKind::new(incoming.api, false),
             weight,
             body_bytes: incoming.body.len(),
-            arrived,
-            begun: now,
-            decided: None,
+            arrived_at,
+            started_at: now,
+            handled_at: None,
             responded_at: None,
             throttled: Duration::ZERO,
-            taken: None,
+            dequeued_at: None,
         };
         self.timed.push_back((incoming.sequence, timing));
         true
@@ -55,15 +55,15 @@ impl RequestTimes {
     fn find(&mut self, sequence: u64) -> Option<&mut RequestTimer> {
         let mut timed = self.timed.iter_mut();
         timed
-            .find(|(own, _)| *own == sequence)
+            .find(|(timed_sequence, _)| *timed_sequence == sequence)
             .map(|(_, timing)| timing)
     }
 
     /// Records that a request was executed. If it has no response yet, it is parked.
-    pub fn decided(&mut self, sequence: u64, kind: RequestKind, has_response: bool, now: Instant) {
+    pub fn on_executed(&mut self, sequence: u64, kind: RequestKind, has_response: bool, now: Instant) {
         if let Some(timing) = self.find(sequence) {
             timing.kind = kind;
-            timing.decided = Some(now);
+            timing.handled_at = Some(now);
             timing.responded_at = has_response.then_some(now);
         }
     }
@@ -77,11 +77,11 @@ impl RequestTimes {
 
     /// Records that the responses before sequence `before` are being sent. `throttled` is the throttle time of the last
     /// one.
-    pub fn taken(&mut self, before: u64, throttled: Duration, clock: &Clock) {
+    pub fn on_send_start(&mut self, before: u64, throttled: Duration, clock: &Clock) {
         let mut now = None;
         for (sequence, timing) in &mut self.timed {
-            if *sequence < before && timing.taken.is_none() {
-                timing.taken = Some(*now.get_or_insert_with(|| clock.now().mono));
+            if *sequence < before && timing.dequeued_at.is_none() {
+                timing.dequeued_at = Some(*now.get_or_insert_with(|| clock.now().mono));
                 if *sequence + 1 == before {
                     timing.throttled = throttled;
                 }
@@ -90,16 +90,16 @@ impl RequestTimes {
     }
 
     /// Records that the responses before sequence `before` have been sent.
-    pub fn sent(&mut self, before: u64, clock: &Clock) -> Vec<(RequestTimer, RequestTimings)> {
-        let is_out = |(sequence, _): &(u64, RequestTimer)| *sequence < before;
-        if !self.timed.front().is_some_and(is_out) {
+    pub fn on_sent(&mut self, before: u64, clock: &Clock) -> Vec<(RequestTimer, RequestTimings)> {
+        let is_sent = |(sequence, _): &(u64, RequestTimer)| *sequence < before;
+        if !self.timed.front().is_some_and(is_sent) {
             return Vec::new();
         }
         let now = clock.now().mono;
-        let mut ended = Vec::new();
-        while let Some((_, timing)) = self.timed.pop_front_if(|timed| is_out(timed)) {
-            ended.push((timing, timing.end(now)));
+        let mut completed = Vec::new();
+        while let Some((_, timing)) = self.timed.pop_front_if(|timed| is_sent(timed)) {
+            completed.push((timing, timing.finish(now)));
         }
-        ended
+        completed
     }
 }

@@ -56,7 +56,7 @@ impl Transmit {
     }
 
     /// Whether a further small frame may share the next write.
-    pub fn may_take_more(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.bytes < GATHER_BYTES_MAX && self.parts.len() < GATHER_PARTS_MAX
     }
 
@@ -140,12 +140,12 @@ impl Transmit {
     /// the page cache.
     fn gather(&self, piece: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
-        for (place, part) in self.parts.iter().enumerate() {
+        for (index, part) in self.parts.iter().enumerate() {
             let mut length = part.len().min(piece.len() - filled);
             match part {
                 Part::Bytes(bytes) => piece[filled..][..length].copy_from_slice(&bytes[..length]),
                 Part::Slice(slice) => {
-                    if place == 0 {
+                    if index == 0 {
                         length = length.min(self.cached);
                     } else if slice.length >= SENDFILE_BYTES_MIN
                         && !slice.head(length as u32).is_cached()
@@ -156,7 +156,7 @@ impl Transmit {
                         (slice.file).read_exact_at(&mut piece[filled..][..length], slice.position);
                     match read.and_then(|()| check_valid(slice)) {
                         Ok(()) => {}
-                        Err(error) if place == 0 => return Err(error),
+                        Err(error) if index == 0 => return Err(error),
                         // Send the bytes before the slice first, because they may complete an earlier response.
                         Err(_) => break,
                     }
@@ -173,7 +173,7 @@ impl Transmit {
     /// Reads the small file slices of the next write.
     fn read_small(&mut self) -> io::Result<()> {
         let mut gathered = 0;
-        for (place, part) in self.parts.iter_mut().take(GATHER_PARTS_MAX).enumerate() {
+        for (index, part) in self.parts.iter_mut().take(GATHER_PARTS_MAX).enumerate() {
             if let Part::Slice(slice) = part {
                 if slice.length >= SENDFILE_BYTES_MIN {
                     break;
@@ -183,7 +183,7 @@ impl Transmit {
                     .and_then(|read| check_valid(slice).map(|()| read))
                 {
                     Ok(bytes) => *part = Part::Bytes(bytes.into()),
-                    Err(error) if place == 0 => return Err(error),
+                    Err(error) if index == 0 => return Err(error),
                     // Send the bytes before the slice first, because they may complete an earlier response.
                     Err(_) => break,
                 }
@@ -200,15 +200,15 @@ impl Transmit {
         if let (Some(Part::Bytes(only)), 1) = (self.parts.front(), self.parts.len()) {
             return socket.try_write(only);
         }
-        let run: Vec<&Bytes> = self.leading_bytes().collect();
-        let more = run.len() < self.parts.len();
-        if more && run.len() == 1 {
+        let leading: Vec<&Bytes> = self.leading_bytes().collect();
+        let has_more = leading.len() < self.parts.len();
+        if has_more && leading.len() == 1 {
             // A slice follows: let its bytes share the packet.
             return socket.as_ref().try_io(Interest::WRITABLE, || {
-                platform::send_more(socket.as_ref().as_fd(), run[0])
+                platform::send_more(socket.as_ref().as_fd(), leading[0])
             });
         }
-        let slices: Vec<IoSlice<'_>> = run.iter().map(|bytes| IoSlice::new(bytes)).collect();
+        let slices: Vec<IoSlice<'_>> = leading.iter().map(|bytes| IoSlice::new(bytes)).collect();
         socket.try_write_vectored(&slices)
     }
 
@@ -226,9 +226,9 @@ impl Transmit {
                 .parts
                 .front_mut()
                 .expect("no more was sent than there was");
-            let whole = part.len();
-            if count >= whole {
-                count -= whole;
+            let part_length = part.len();
+            if count >= part_length {
+                count -= part_length;
                 self.cached = 0;
                 self.parts.pop_front();
                 continue;

@@ -17,14 +17,14 @@ pub struct Limits {
     /// lock out brokers.
     pub total: Option<usize>,
     /// `listener.name.NAME.max.connections`, which defaults to the broker-wide limit.
-    pub of_listener: usize,
+    pub per_listener: usize,
     /// `max.connections.per.ip`, or the address's entry in `max.connections.per.ip.overrides`.
-    pub of_address: usize,
+    pub per_address: usize,
 }
 
 impl Limits {
     /// The limits for a connection from `address` to a listener.
-    pub fn of(
+    pub fn from_config(
         config: &NodeConfig,
         names: &HostNames,
         address: IpAddr,
@@ -32,20 +32,20 @@ impl Limits {
         is_protected: bool,
     ) -> Limits {
         let total = config.int("max.connections").max(0) as usize;
-        let at_listener = config.at_listener(listener, "max.connections");
-        let of_listener = at_listener.and_then(|text| text.trim().parse().ok());
-        let own = overrides(config).find_map(|(host, count)| {
-            let is_its_own = match host.parse::<IpAddr>() {
+        let listener_value = config.at_listener(listener, "max.connections");
+        let per_listener = listener_value.and_then(|text| text.trim().parse().ok());
+        let address_override = overrides(config).find_map(|(host, count)| {
+            let is_match = match host.parse::<IpAddr>() {
                 Ok(ip) => ip == address,
-                Err(_) => names.has(host, address),
+                Err(_) => names.resolves_to(host, address),
             };
-            is_its_own.then(|| count.parse().ok())?
+            is_match.then(|| count.parse().ok())?
         });
-        let of_address = own.unwrap_or(config.int("max.connections.per.ip").max(0) as usize);
+        let per_address = address_override.unwrap_or(config.int("max.connections.per.ip").max(0) as usize);
         Limits {
             total: (!is_protected).then_some(total),
-            of_listener: of_listener.unwrap_or(total),
-            of_address,
+            per_listener: per_listener.unwrap_or(total),
+            per_address,
         }
     }
 }
@@ -87,12 +87,12 @@ pub enum AdmissionError {
 struct Counts {
     /// Connections on broker listeners.
     total: usize,
-    of_listener: HashMap<usize, usize>,
-    of_address: HashMap<IpAddr, usize>,
+    per_listener: HashMap<usize, usize>,
+    per_address: HashMap<IpAddr, usize>,
     /// Connections on controller listeners.
-    of_quorum: usize,
+    quorum: usize,
     /// Refused connections that are not closed yet.
-    refused: usize,
+    rejected: usize,
 }
 
 /// Counts connections.
@@ -115,48 +115,48 @@ impl Admission {
     }
 
     /// The number of connections in excess of `max`.
-    pub fn beyond(&self, max: usize) -> usize {
+    pub fn excess(&self, max: usize) -> usize {
         self.counts().total.saturating_sub(max)
     }
 
     /// Whether no file descriptor is left for another connection. Some are reserved for connections between nodes.
-    fn lacks_files(&self, counts: &Counts, is_between_nodes: bool) -> bool {
-        let more = if is_between_nodes {
+    fn is_out_of_files(&self, counts: &Counts, is_between_nodes: bool) -> bool {
+        let reserve = if is_between_nodes {
             self.files.nodes
         } else {
             0
         };
-        counts.total + counts.of_quorum + counts.refused
-            >= self.files.connections.saturating_add(more)
+        counts.total + counts.quorum + counts.rejected
+            >= self.files.connections.saturating_add(reserve)
     }
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
     /// cannot lock out other nodes.
     pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<Ticket, AdmissionError> {
         let mut counts = self.counts();
-        if self.lacks_files(&counts, true) {
+        if self.is_out_of_files(&counts, true) {
             return Err(AdmissionError::Files);
         }
-        let of_listener = counts.of_listener.entry(listener).or_default();
-        if *of_listener >= max {
+        let per_listener = counts.per_listener.entry(listener).or_default();
+        if *per_listener >= max {
             return Err(AdmissionError::Total);
         }
-        *of_listener += 1;
-        counts.of_quorum += 1;
+        *per_listener += 1;
+        counts.quorum += 1;
         Ok(self.ticket(TicketKind::Quorum(listener)))
     }
 
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
-    pub fn refuse(&self) -> Option<Ticket> {
+    pub fn reject(&self) -> Option<Ticket> {
         let mut counts = self.counts();
-        let has_capacity = counts.refused < REJECTED_MAX && !self.lacks_files(&counts, false);
-        counts.refused += usize::from(has_capacity);
+        let has_capacity = counts.rejected < REJECTED_MAX && !self.is_out_of_files(&counts, false);
+        counts.rejected += usize::from(has_capacity);
         has_capacity.then(|| self.ticket(TicketKind::Refused))
     }
 
-    fn ticket(&self, of: TicketKind) -> Ticket {
+    fn ticket(&self, kind: TicketKind) -> Ticket {
         let admission = self.clone();
-        Ticket { admission, of }
+        Ticket { admission, kind }
     }
 
     /// Counts a connection until its ticket is dropped.
@@ -167,21 +167,21 @@ impl Admission {
         limits: &Limits,
     ) -> Result<Ticket, AdmissionError> {
         let mut counts = self.counts();
-        let of_address = counts.of_address.get(&address).copied().unwrap_or(0);
-        if of_address >= limits.of_address {
+        let per_address = counts.per_address.get(&address).copied().unwrap_or(0);
+        if per_address >= limits.per_address {
             return Err(AdmissionError::Address);
         }
-        if self.lacks_files(&counts, limits.total.is_none()) {
+        if self.is_out_of_files(&counts, limits.total.is_none()) {
             return Err(AdmissionError::Files);
         }
-        let of_listener = counts.of_listener.get(&listener).copied().unwrap_or(0);
+        let per_listener = counts.per_listener.get(&listener).copied().unwrap_or(0);
         let is_full = limits.total.is_some_and(|total| counts.total >= total);
-        if is_full || of_listener >= limits.of_listener {
+        if is_full || per_listener >= limits.per_listener {
             return Err(AdmissionError::Total);
         }
         counts.total += 1;
-        counts.of_listener.insert(listener, of_listener + 1);
-        counts.of_address.insert(address, of_address + 1);
+        counts.per_listener.insert(listener, per_listener + 1);
+        counts.per_address.insert(address, per_address + 1);
         Ok(self.ticket(TicketKind::Client(address, listener)))
     }
 }
@@ -189,7 +189,7 @@ impl Admission {
 /// Counts as a connection until it is dropped.
 pub struct Ticket {
     admission: Admission,
-    of: TicketKind,
+    kind: TicketKind,
 }
 
 enum TicketKind {
@@ -203,22 +203,22 @@ enum TicketKind {
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut counts = self.admission.counts();
-        let (address, listener) = match self.of {
+        let (address, listener) = match self.kind {
             TicketKind::Client(address, listener) => (address, listener),
             TicketKind::Quorum(listener) => {
-                *counts.of_listener.entry(listener).or_default() -= 1;
-                return counts.of_quorum -= 1;
+                *counts.per_listener.entry(listener).or_default() -= 1;
+                return counts.quorum -= 1;
             }
-            TicketKind::Refused => return counts.refused -= 1,
+            TicketKind::Refused => return counts.rejected -= 1,
         };
         counts.total -= 1;
-        if let Some(count) = counts.of_listener.get_mut(&listener) {
+        if let Some(count) = counts.per_listener.get_mut(&listener) {
             *count -= 1;
         }
-        if let Some(count) = counts.of_address.get_mut(&address) {
+        if let Some(count) = counts.per_address.get_mut(&address) {
             *count -= 1;
             if *count == 0 {
-                counts.of_address.remove(&address);
+                counts.per_address.remove(&address);
             }
         }
     }
@@ -230,38 +230,38 @@ mod tests {
 
     #[test]
     fn slots_are_counted_and_released() {
-        let admission = Admission::new(OpenFiles::of(None));
-        let [one, other] = [[127, 0, 0, 1], [127, 0, 0, 2]].map(IpAddr::from);
+        let admission = Admission::new(OpenFiles::from_limit(None));
+        let [client, other] = [[127, 0, 0, 1], [127, 0, 0, 2]].map(IpAddr::from);
         let limits = |total| Limits {
             total,
-            of_listener: 4,
-            of_address: 2,
+            per_listener: 4,
+            per_address: 2,
         };
-        let first = admission.admit(one, 0, &limits(Some(3)));
-        let second = admission.admit(one, 0, &limits(Some(3)));
-        let refused = |address, total| admission.admit(address, 0, &limits(total)).err();
-        assert_eq!(refused(one, Some(3)), Some(AdmissionError::Address));
+        let first = admission.admit(client, 0, &limits(Some(3)));
+        let second = admission.admit(client, 0, &limits(Some(3)));
+        let rejection = |address, total| admission.admit(address, 0, &limits(total)).err();
+        assert_eq!(rejection(client, Some(3)), Some(AdmissionError::Address));
         let third = admission.admit(other, 0, &limits(Some(3)));
-        assert_eq!(refused(other, Some(3)), Some(AdmissionError::Total));
-        assert_eq!(refused(other, None), None, "a protected listener");
+        assert_eq!(rejection(other, Some(3)), Some(AdmissionError::Total));
+        assert_eq!(rejection(other, None), None, "a protected listener");
         let fourth = admission.admit(other, 0, &limits(None));
         let last = IpAddr::from([127, 0, 0, 3]);
-        assert_eq!(refused(last, None), Some(AdmissionError::Total), "a listener");
+        assert_eq!(rejection(last, None), Some(AdmissionError::Total), "a listener");
         assert!(admission.admit(last, 1, &limits(None)).is_ok(), "another");
         drop((first, fourth));
-        assert_eq!(refused(one, Some(3)), None);
+        assert_eq!(rejection(client, Some(3)), None);
         drop((second, third));
         assert_eq!(admission.counts().total, 0);
-        assert!(admission.counts().of_address.is_empty());
+        assert!(admission.counts().per_address.is_empty());
     }
 
     #[test]
     fn a_controller_listener_has_a_separate_limit() {
-        let admission = Admission::new(OpenFiles::of(None));
+        let admission = Admission::new(OpenFiles::from_limit(None));
         let first = admission.admit_to_quorum(1, 1);
         assert!(first.is_ok());
-        let refused = admission.admit_to_quorum(1, 1).err();
-        assert_eq!(refused, Some(AdmissionError::Total));
+        let rejection = admission.admit_to_quorum(1, 1).err();
+        assert_eq!(rejection, Some(AdmissionError::Total));
         drop(first);
         assert!(admission.admit_to_quorum(1, 1).is_ok());
     }
@@ -274,24 +274,24 @@ mod tests {
             nodes: 1,
         };
         let admission = Admission::new(files);
-        let here = IpAddr::from([127, 0, 0, 1]);
+        let localhost = IpAddr::from([127, 0, 0, 1]);
         let admit = |total| {
             let limits = Limits {
                 total,
-                of_listener: usize::MAX,
-                of_address: usize::MAX,
+                per_listener: usize::MAX,
+                per_address: usize::MAX,
             };
-            admission.admit(here, 0, &limits)
+            admission.admit(localhost, 0, &limits)
         };
         let _first = admit(Some(usize::MAX));
         let controller = admission.admit_to_quorum(1, usize::MAX);
         assert!(controller.is_ok());
-        let refused = admit(Some(usize::MAX)).err();
-        assert_eq!(refused, Some(AdmissionError::Files));
+        let rejection = admit(Some(usize::MAX)).err();
+        assert_eq!(rejection, Some(AdmissionError::Files));
         let node = admit(None);
         assert!(node.is_ok(), "between nodes there is one more");
-        let refused = admission.admit_to_quorum(1, usize::MAX).err();
-        assert_eq!(refused, Some(AdmissionError::Files));
+        let rejection = admission.admit_to_quorum(1, usize::MAX).err();
+        assert_eq!(rejection, Some(AdmissionError::Files));
         drop((controller, node));
         assert!(admit(Some(usize::MAX)).is_ok(), "there is room again");
     }

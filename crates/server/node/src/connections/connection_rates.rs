@@ -16,38 +16,38 @@ const ADDRESSES_MAX: usize = 50_000;
 #[derive(Debug, Default)]
 pub struct Rates {
     /// `max.connection.creation.rate`. It does not apply to the inter-broker listener if other listeners exist.
-    pub of_all: Option<f64>,
+    pub total: Option<f64>,
     /// `listener.name.NAME.max.connection.creation.rate`, which defaults to the broker-wide limit.
-    pub of_listener: Option<f64>,
+    pub per_listener: Option<f64>,
     /// The quota `connection_creation_rate`.
-    pub of_address: Option<f64>,
+    pub per_address: Option<f64>,
 }
 
 impl Rates {
-    pub fn of(
+    pub fn from_config(
         config: &NodeConfig,
         listener: &str,
         is_protected: bool,
-        of_address: Option<f64>,
+        per_address: Option<f64>,
     ) -> Rates {
         const KEY: &str = "max.connection.creation.rate";
         let limited = |rate: i32| (rate != i32::MAX).then_some(f64::from(rate));
-        let own = config.at_listener(listener, KEY);
+        let listener_value = config.at_listener(listener, KEY);
         Rates {
-            of_all: limited(config.int(KEY)).filter(|_| !is_protected),
-            of_listener: own
+            total: limited(config.int(KEY)).filter(|_| !is_protected),
+            per_listener: listener_value
                 .and_then(|text| text.trim().parse().ok())
                 .and_then(limited),
-            of_address,
+            per_address,
         }
     }
 }
 
 #[derive(Debug)]
 struct Counts {
-    of_all: Rate,
-    of_listener: HashMap<usize, Rate>,
-    of_address: ExpiringMap<IpAddr, Rate>,
+    total: Rate,
+    per_listener: HashMap<usize, Rate>,
+    per_address: ExpiringMap<IpAddr, Rate>,
 }
 
 /// Measures the rates of new connections.
@@ -62,9 +62,9 @@ impl ConnectionRates {
         ConnectionRates {
             windows,
             counts: Mutex::new(Counts {
-                of_all: Rate::default(),
-                of_listener: HashMap::new(),
-                of_address: ExpiringMap::new(windows.whole(), ADDRESSES_MAX),
+                total: Rate::default(),
+                per_listener: HashMap::new(),
+                per_address: ExpiringMap::new(windows.total(), ADDRESSES_MAX),
             }),
         }
     }
@@ -75,7 +75,7 @@ impl ConnectionRates {
 
     /// Records a connection and returns its delay, which is at most one window. If its address exceeds its rate, the
     /// delay is returned as `Err`: the connection is not recorded and must be closed after the delay.
-    pub fn count(
+    pub fn record(
         &self,
         address: IpAddr,
         listener: usize,
@@ -83,21 +83,21 @@ impl ConnectionRates {
         now: Instant,
     ) -> Result<Duration, Duration> {
         let windows = self.windows;
-        let bounded = |wait: Duration| wait.min(windows.each);
+        let bounded = |wait: Duration| wait.min(windows.size);
         let mut counts = self.counts();
-        if let Some(quota) = rates.of_address {
-            let rate = counts.of_address.get(&address, now);
+        if let Some(quota) = rates.per_address {
+            let rate = counts.per_address.get(&address, now);
             rate.take(1.0, quota, windows, now).map_err(bounded)?;
         }
         let mut wait = Duration::ZERO;
-        if let Some(quota) = rates.of_all {
-            counts.of_all.record(1.0, windows, now);
-            wait = counts.of_all.wait(quota, windows, now);
+        if let Some(quota) = rates.total {
+            counts.total.record(1.0, windows, now);
+            wait = counts.total.throttle_time(quota, windows, now);
         }
-        if let Some(quota) = rates.of_listener {
-            let rate = counts.of_listener.entry(listener).or_default();
+        if let Some(quota) = rates.per_listener {
+            let rate = counts.per_listener.entry(listener).or_default();
             rate.record(1.0, windows, now);
-            wait = wait.max(rate.wait(quota, windows, now));
+            wait = wait.max(rate.throttle_time(quota, windows, now));
         }
         Ok(bounded(wait))
     }
@@ -111,7 +111,7 @@ mod tests {
 
     const WINDOWS: Windows = Windows {
         count: 11,
-        each: Duration::from_secs(1),
+        size: Duration::from_secs(1),
     };
     const LOCALHOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
@@ -123,27 +123,27 @@ mod tests {
             max.connection.creation.rate=9\nlistener.name.ext.max.connection.creation.rate=5\n";
         let properties = Properties::parse(text.as_bytes()).expect("well formed");
         let (config, _) = NodeConfig::from_properties(&properties).expect("good");
-        let of = |listener, is_protected| {
-            let rates = Rates::of(&config, listener, is_protected, None);
-            (rates.of_all, rates.of_listener)
+        let rates_of = |listener, is_protected| {
+            let rates = Rates::from_config(&config, listener, is_protected, None);
+            (rates.total, rates.per_listener)
         };
-        assert_eq!(of("EXT", false), (Some(9.0), Some(5.0)));
-        assert_eq!(of("PLAINTEXT", true), (None, Some(9.0)));
+        assert_eq!(rates_of("EXT", false), (Some(9.0), Some(5.0)));
+        assert_eq!(rates_of("PLAINTEXT", true), (None, Some(9.0)));
     }
 
     #[test]
     fn an_address_over_its_rate_does_not_delay_others() {
         let arrivals = ConnectionRates::new(WINDOWS);
         let rates = Rates {
-            of_all: Some(2.0),
-            of_listener: None,
-            of_address: Some(1.0),
+            total: Some(2.0),
+            per_listener: None,
+            per_address: Some(1.0),
         };
-        let come = |address| arrivals.count(address, 0, &rates, Instant::ZERO);
-        let first = (0..10).map(|_| come(LOCALHOST));
+        let connect = |address| arrivals.record(address, 0, &rates, Instant::ZERO);
+        let first = (0..10).map(|_| connect(LOCALHOST));
         assert!({ first }.all(|wait| wait == Ok(Duration::ZERO)));
-        assert_eq!(come(LOCALHOST), Err(WINDOWS.each));
-        let others = (1..=11).map(|last| come([127, 0, 1, last].into()));
+        assert_eq!(connect(LOCALHOST), Err(WINDOWS.size));
+        let others = (1..=11).map(|last| connect([127, 0, 1, last].into()));
         let others = others.collect::<Vec<_>>();
         assert_eq!(others[9], Ok(Duration::ZERO), "20 in 10 seconds");
         assert_eq!(others[10], Ok(Duration::from_millis(500)));

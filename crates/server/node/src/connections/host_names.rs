@@ -17,71 +17,71 @@ type Resolve = fn(&str) -> Vec<IpAddr>;
 struct Cache {
     addresses: HashMap<String, Vec<IpAddr>>,
     /// When the names were last looked up.
-    looked_up: Option<Instant>,
-    is_looking: bool,
+    resolved_at: Option<Instant>,
+    is_resolving: bool,
 }
 
 /// The most recently resolved addresses of each host name.
 #[derive(Clone)]
 pub struct HostNames {
     resolve: Resolve,
-    known: Arc<Mutex<Cache>>,
+    cache: Arc<Mutex<Cache>>,
 }
 
 impl Default for HostNames {
     fn default() -> HostNames {
-        HostNames::by(|host| {
+        HostNames::with_resolver(|host| {
             let found = (host, 0).to_socket_addrs();
-            found.map_or(Vec::new(), |found| found.map(|one| one.ip()).collect())
+            found.map_or(Vec::new(), |found| found.map(|address| address.ip()).collect())
         })
     }
 }
 
 impl HostNames {
-    fn by(resolve: Resolve) -> HostNames {
+    fn with_resolver(resolve: Resolve) -> HostNames {
         HostNames {
             resolve,
-            known: Arc::default(),
+            cache: Arc::default(),
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Cache> {
-        self.known.lock().expect("no panic while held")
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().expect("no panic while held")
     }
 
     /// Whether a host has this address, by the last lookup.
-    pub fn has(&self, host: &str, address: IpAddr) -> bool {
-        let known = self.known();
-        let found = known.addresses.get(host);
+    pub fn resolves_to(&self, host: &str, address: IpAddr) -> bool {
+        let cache = self.cache();
+        let found = cache.addresses.get(host);
         found.is_some_and(|found| found.contains(&address))
     }
 
     /// Resolves names in the background, unless a lookup is recent or in progress.
     pub fn look_up(&self, hosts: Vec<String>) {
-        let mut known = self.known();
-        let is_new = |host: &String| !known.addresses.contains_key(host);
-        let is_old = known.looked_up.is_none_or(|at| at.elapsed() > CACHE_TTL);
-        if known.is_looking || hosts.is_empty() || !is_old && !hosts.iter().any(is_new) {
+        let mut cache = self.cache();
+        let is_new = |host: &String| !cache.addresses.contains_key(host);
+        let is_stale = cache.resolved_at.is_none_or(|at| at.elapsed() > CACHE_TTL);
+        if cache.is_resolving || hosts.is_empty() || !is_stale && !hosts.iter().any(is_new) {
             return;
         }
-        known.is_looking = true;
-        drop(known);
+        cache.is_resolving = true;
+        drop(cache);
         let names = self.clone();
-        let look = move || {
+        let resolve_all = move || {
             for host in hosts {
                 let found = (names.resolve)(&host);
-                let mut known = names.known();
-                let kept = known.addresses.entry(host).or_default();
+                let mut cache = names.cache();
+                let cached = cache.addresses.entry(host).or_default();
                 if !found.is_empty() {
-                    *kept = found;
+                    *cached = found;
                 }
             }
-            let mut known = names.known();
-            known.is_looking = false;
-            known.looked_up = Some(Instant::now());
+            let mut cache = names.cache();
+            cache.is_resolving = false;
+            cache.resolved_at = Some(Instant::now());
         };
         // If the thread cannot be started, the next connection retries.
-        self.known().is_looking = thread::try_spawn("names", look).is_ok();
+        self.cache().is_resolving = thread::try_spawn("names", resolve_all).is_ok();
     }
 }
 
@@ -95,22 +95,22 @@ mod tests {
     fn a_name_is_known_once_it_was_looked_up() {
         let names = HostNames::default();
         names.look_up(vec!["localhost".into()]);
-        while !names.has("localhost", LOCALHOST) {
+        while !names.resolves_to("localhost", LOCALHOST) {
             std::thread::yield_now();
         }
-        assert!(!names.has("localhost", [127, 0, 0, 2].into()));
-        assert!(!names.has("elsewhere", LOCALHOST));
+        assert!(!names.resolves_to("localhost", [127, 0, 0, 2].into()));
+        assert!(!names.resolves_to("elsewhere", LOCALHOST));
     }
 
     #[test]
     fn an_unresponsive_name_server_blocks_no_connection() {
-        let names = HostNames::by(|_| {
+        let names = HostNames::with_resolver(|_| {
             loop {
                 std::thread::park();
             }
         });
         names.look_up(vec!["silent".into()]);
         names.look_up(vec!["silent".into()]);
-        assert!(!names.has("silent", LOCALHOST));
+        assert!(!names.resolves_to("silent", LOCALHOST));
     }
 }

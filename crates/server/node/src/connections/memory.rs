@@ -12,22 +12,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub struct RequestMemory(Option<Arc<Semaphore>>, usize);
 
 impl RequestMemory {
-    pub fn of(config: &NodeConfig) -> RequestMemory {
+    pub fn from_config(config: &NodeConfig) -> RequestMemory {
         let bytes = usize::try_from(config.long("queued.max.request.bytes")).unwrap_or(0);
         let bytes = bytes.min(Semaphore::MAX_PERMITS);
         RequestMemory((bytes > 0).then(|| Arc::new(Semaphore::new(bytes))), bytes)
     }
 
     /// The total and free bytes, or `None` without a limit.
-    pub fn seen(&self) -> Option<(usize, usize)> {
+    pub fn usage(&self) -> Option<(usize, usize)> {
         let free = self.0.as_ref()?.available_permits();
         Some((self.1, free))
     }
 
-    pub fn claim(&self) -> Reservation {
+    pub fn reservation(&self) -> Reservation {
         Reservation {
             memory: self.clone(),
-            held: None,
+            permit: None,
         }
     }
 }
@@ -35,7 +35,7 @@ impl RequestMemory {
 /// The memory that is reserved for the request of one connection.
 pub struct Reservation {
     memory: RequestMemory,
-    held: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
@@ -46,14 +46,14 @@ impl Reservation {
         }
         let bytes = input.frame_bytes().unwrap_or(0) as u32;
         if self
-            .held
+            .permit
             .as_ref()
-            .is_some_and(|held| held.num_permits() != bytes as usize)
+            .is_some_and(|permit| permit.num_permits() != bytes as usize)
         {
-            self.held = None;
+            self.permit = None;
         }
         let is_small = bytes as usize <= READ_AHEAD_BYTES;
-        if self.held.is_some() || is_small || input.has_frame() {
+        if self.permit.is_some() || is_small || input.has_frame() {
             0
         } else {
             bytes
@@ -61,10 +61,10 @@ impl Reservation {
     }
 
     /// Waits until this much is free, and reserves it.
-    pub async fn take(&mut self, bytes: u32) {
+    pub async fn acquire(&mut self, bytes: u32) {
         if let Some(memory) = &self.memory.0 {
             // The semaphore is never closed.
-            self.held = memory.clone().acquire_many_owned(bytes).await.ok();
+            self.permit = memory.clone().acquire_many_owned(bytes).await.ok();
         }
     }
 }

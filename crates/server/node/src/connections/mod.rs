@@ -26,7 +26,7 @@ pub struct Traffic {
     pub requests: SingleWriterCounter,
     pub responses: SingleWriterCounter,
     pub logins: SingleWriterCounter,
-    pub refused_logins: SingleWriterCounter,
+    pub failed_logins: SingleWriterCounter,
     pub last_request: LastRequest,
 }
 
@@ -55,14 +55,14 @@ struct OpenConnection {
 struct Table {
     open: HashMap<ConnectionId, OpenConnection>,
     /// The traffic of closed connections, by listener.
-    ended: HashMap<usize, ListenerTraffic>,
+    closed: HashMap<usize, ListenerTraffic>,
 }
 
 impl Table {
-    fn end(&mut self, id: ConnectionId) {
-        if let Some(ended) = self.open.remove(&id) {
-            let before = self.ended.entry(ended.listener).or_default();
-            add(before, &ended.traffic);
+    fn close(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.open.remove(&id) {
+            let totals = self.closed.entry(connection.listener).or_default();
+            add(totals, &connection.traffic);
         }
     }
 }
@@ -72,7 +72,7 @@ impl Table {
 pub struct Connections {
     /// Striped by connection, because every deferred response needs a lookup.
     tables: Stripes<RwLock<Table>>,
-    last: AtomicU64,
+    last_id: AtomicU64,
 }
 
 /// The handles for a new connection's task.
@@ -85,7 +85,7 @@ pub struct ConnectionHandles {
 
 impl Connections {
     pub fn open(&self, listener: usize) -> ConnectionHandles {
-        let id = ConnectionId(1 + self.last.fetch_add(1, Ordering::Relaxed));
+        let id = ConnectionId(1 + self.last_id.fetch_add(1, Ordering::Relaxed));
         let (sender, replies) = unbounded_channel();
         let traffic = Arc::new(Traffic::default());
         let open = OpenConnection {
@@ -93,7 +93,7 @@ impl Connections {
             listener,
             traffic: traffic.clone(),
         };
-        write(self.tables.of(id.0)).open.insert(id, open);
+        write(self.tables.get(id.0)).open.insert(id, open);
         ConnectionHandles {
             id,
             replies,
@@ -102,9 +102,9 @@ impl Connections {
     }
 
     /// Records a failed TLS handshake.
-    pub fn refused(&self, listener: usize) {
-        let mut table = write(self.tables.of(0));
-        table.ended.entry(listener).or_default().refused_logins += 1;
+    pub fn record_failed_handshake(&self, listener: usize) {
+        let mut table = write(self.tables.get(0));
+        table.closed.entry(listener).or_default().failed_logins += 1;
     }
 
     /// The number of connections that have not been asked to close.
@@ -112,12 +112,12 @@ impl Connections {
         self.tables.iter().map(|table| read(table).open.len()).sum()
     }
 
-    pub fn has(&self, id: ConnectionId) -> bool {
-        read(self.tables.of(id.0)).open.contains_key(&id)
+    pub fn contains(&self, id: ConnectionId) -> bool {
+        read(self.tables.get(id.0)).open.contains_key(&id)
     }
 
     pub fn close(&self, id: ConnectionId) {
-        write(self.tables.of(id.0)).end(id);
+        write(self.tables.get(id.0)).close(id);
     }
 
     /// Closes up to `count` connections of these listeners, longest idle first.
@@ -143,7 +143,7 @@ impl Connections {
 
     pub fn send_replies(&self, replies: impl Iterator<Item = (ReplyTo, Reply)>) {
         for (to, reply) in replies {
-            let table = read(self.tables.of(to.connection.0));
+            let table = read(self.tables.get(to.connection.0));
             if let Some(open) = table.open.get(&to.connection) {
                 // The receiver is gone if the connection has closed meanwhile.
                 let _ = open.replies.send(Box::new((to.sequence, reply)));
@@ -155,13 +155,13 @@ impl Connections {
     pub fn traffic(&self, listeners: usize) -> Vec<ListenerTraffic> {
         let mut all = vec![ListenerTraffic::default(); listeners];
         for table in self.tables.iter().map(read) {
-            for (listener, ended) in &table.ended {
-                add_ended(&mut all[*listener], ended);
+            for (listener, closed) in &table.closed {
+                add_totals(&mut all[*listener], closed);
             }
             for open in table.open.values() {
-                let of_listener = &mut all[open.listener];
-                add(of_listener, &open.traffic);
-                of_listener.connections += 1;
+                let totals = &mut all[open.listener];
+                add(totals, &open.traffic);
+                totals.connections += 1;
             }
         }
         all
@@ -176,14 +176,14 @@ fn write(table: &RwLock<Table>) -> RwLockWriteGuard<'_, Table> {
     table.write().expect("no panic while held")
 }
 
-fn add_ended(to: &mut ListenerTraffic, ended: &ListenerTraffic) {
-    to.opened += ended.opened;
-    to.bytes_in += ended.bytes_in;
-    to.bytes_out += ended.bytes_out;
-    to.requests += ended.requests;
-    to.responses += ended.responses;
-    to.logins += ended.logins;
-    to.refused_logins += ended.refused_logins;
+fn add_totals(to: &mut ListenerTraffic, closed: &ListenerTraffic) {
+    to.opened += closed.opened;
+    to.bytes_in += closed.bytes_in;
+    to.bytes_out += closed.bytes_out;
+    to.requests += closed.requests;
+    to.responses += closed.responses;
+    to.logins += closed.logins;
+    to.failed_logins += closed.failed_logins;
 }
 
 fn add(to: &mut ListenerTraffic, traffic: &Traffic) {
@@ -193,7 +193,7 @@ fn add(to: &mut ListenerTraffic, traffic: &Traffic) {
     to.requests += traffic.requests.get();
     to.responses += traffic.responses.get();
     to.logins += traffic.logins.get();
-    to.refused_logins += traffic.refused_logins.get();
+    to.failed_logins += traffic.failed_logins.get();
 }
 
 #[cfg(test)]
@@ -207,14 +207,14 @@ mod tests {
         first.traffic.bytes_in.add(10);
         second.traffic.bytes_in.add(5);
         connections.close(first.id);
-        let seen = connections.traffic(2);
+        let actual = connections.traffic(2);
         let expected = ListenerTraffic {
             connections: 1,
             opened: 2,
             bytes_in: 15,
             ..ListenerTraffic::default()
         };
-        assert_eq!(seen, [ListenerTraffic::default(), expected]);
-        assert!(connections.has(second.id) && !connections.has(first.id));
+        assert_eq!(actual, [ListenerTraffic::default(), expected]);
+        assert!(connections.contains(second.id) && !connections.contains(first.id));
     }
 }

@@ -14,9 +14,9 @@ const WINDOW: Duration = Duration::from_secs(60);
 pub struct Sample {
     pub at: Instant,
     /// The CPU time of all network threads.
-    pub computed: Duration,
+    pub cpu_time: Duration,
     /// The time that they spent executing requests, including disk waits.
-    pub executed: Duration,
+    pub busy_time: Duration,
     pub listeners: Vec<ListenerTraffic>,
 }
 
@@ -26,25 +26,25 @@ pub struct LastMinute(Mutex<VecDeque<Sample>>);
 impl LastMinute {
     /// The baseline for the last minute: the newest sample that is at least a minute old, or else the oldest. Without
     /// any sample, it is the node's startup.
-    pub fn begin(&self, now: &Sample) -> Sample {
-        let mut marks = self.0.lock().expect("no panic while held");
-        while marks
+    pub fn baseline(&self, now: &Sample) -> Sample {
+        let mut samples = self.0.lock().expect("no panic while held");
+        while samples
             .get(1)
             .is_some_and(|next| now.at.since(next.at) >= WINDOW)
         {
-            marks.pop_front();
+            samples.pop_front();
         }
-        let before = marks.front().cloned().unwrap_or_default();
-        marks.push_back(now.clone());
+        let before = samples.front().cloned().unwrap_or_default();
+        samples.push_back(now.clone());
         before
     }
 }
 
 /// The idle fraction of `threads` threads, from 0 to 1, given their total busy time.
-pub fn idle(busy: Duration, time: Duration, threads: usize) -> f64 {
-    let whole = time.as_secs_f64() * threads as f64;
-    if whole > 0.0 {
-        (1.0 - busy.as_secs_f64() / whole).clamp(0.0, 1.0)
+pub fn idle_ratio(busy: Duration, time: Duration, threads: usize) -> f64 {
+    let available = time.as_secs_f64() * threads as f64;
+    if available > 0.0 {
+        (1.0 - busy.as_secs_f64() / available).clamp(0.0, 1.0)
     } else {
         1.0
     }
@@ -57,17 +57,17 @@ mod tests {
     #[test]
     fn marks_are_kept_for_a_minute() {
         let last = LastMinute::default();
-        let begins = |seconds: u64| {
-            let mark = Sample {
+        let baseline_at = |seconds: u64| {
+            let sample = Sample {
                 at: Instant::from_millis(seconds * 1000),
                 ..Sample::default()
             };
-            last.begin(&mark).at.as_millis() / 1000
+            last.baseline(&sample).at.as_millis() / 1000
         };
-        let seen = [100, 130, 159, 160, 191, 300, 301].map(begins);
-        assert_eq!(seen, [0, 100, 100, 100, 130, 191, 191]);
+        let baselines = [100, 130, 159, 160, 191, 300, 301].map(baseline_at);
+        assert_eq!(baselines, [0, 100, 100, 100, 130, 191, 191]);
         let second = Duration::from_secs(1);
-        assert_eq!(idle(second, 10 * second, 2), 0.95);
-        assert_eq!(idle(second, Duration::ZERO, 2), 1.0);
+        assert_eq!(idle_ratio(second, 10 * second, 2), 0.95);
+        assert_eq!(idle_ratio(second, Duration::ZERO, 2), 1.0);
     }
 }

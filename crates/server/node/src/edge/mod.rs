@@ -51,12 +51,12 @@ pub struct Senders {
     /// `true` signals a new deadline, and `false` stops the thread.
     pub waiters: Sender<bool>,
     /// Notifies `server` that the node is ready or must stop.
-    pub life: UnboundedSender<NodeEvent>,
+    pub node_events: UnboundedSender<NodeEvent>,
 }
 
 impl Senders {
     /// The channel for a lane's calls.
-    pub fn calls_in(&self, lane: PeerChannel) -> &Calls {
+    pub fn calls_for(&self, lane: PeerChannel) -> &Calls {
         match lane {
             PeerChannel::Fetch(fetcher) => self.mailboxes.followers.calls(fetcher),
             PeerChannel::CatchUp(fetcher) => self.mailboxes.catch_up.calls(fetcher),
@@ -92,7 +92,7 @@ pub struct Process {
 
 /// Shared by all threads and tasks of the node.
 pub struct Edge {
-    itself: Weak<Edge>,
+    weak_self: Weak<Edge>,
     pub broker: Broker,
     pub clock: Clock,
     pub limits: Limits,
@@ -112,7 +112,7 @@ pub struct Edge {
     pub last_minute: LastMinute,
     pub app_metrics: app_metrics::AppMetrics,
     /// Whether the controller has ever unfenced this broker.
-    served: watch::Sender<bool>,
+    unfenced: watch::Sender<bool>,
 }
 
 impl Edge {
@@ -122,9 +122,9 @@ impl Edge {
             files,
             certificates,
         } = process;
-        Arc::new_cyclic(|itself| Edge {
-            itself: itself.clone(),
-            request_memory: RequestMemory::of(broker.view.layers().current()),
+        Arc::new_cyclic(|weak_self| Edge {
+            weak_self: weak_self.clone(),
+            request_memory: RequestMemory::from_config(broker.view.layers().current()),
             connection_rates: ConnectionRates::new(broker.view.settings.client_windows),
             broker,
             clock,
@@ -139,44 +139,44 @@ impl Edge {
             offload: OffloadThreads::default(),
             connections: Connections::default(),
             last_minute: LastMinute::default(),
-            served: watch::Sender::new(false),
+            unfenced: watch::Sender::new(false),
         })
     }
 
     /// An owned reference for another thread, or `None` if the edge is being dropped.
-    pub fn itself(&self) -> Option<Arc<Edge>> {
-        self.itself.upgrade()
+    pub fn shared(&self) -> Option<Arc<Edge>> {
+        self.weak_self.upgrade()
     }
 
     /// Waits until the controller has unfenced this broker. After an unclean shutdown, a broker may still consider
     /// itself the leader of its old partitions until its new registration removes them. A follower that connected
     /// earlier could then replicate from a stale leader.
-    pub async fn until_served(&self) {
+    pub async fn until_unfenced(&self) {
         // This cannot fail, because `self` owns the sender.
-        let _ = self.served.subscribe().wait_for(|served| *served).await;
+        let _ = self.unfenced.subscribe().wait_for(|unfenced| *unfenced).await;
     }
 
-    pub fn serves(&self) -> bool {
-        *self.served.borrow()
+    pub fn is_unfenced(&self) -> bool {
+        *self.unfenced.borrow()
     }
 
     /// Applies the current TLS settings and files.
     pub fn refresh_certificates(&self) {
         let now_seconds = self.clock.now().wall.0 / 1000;
-        let (view, serves) = (&self.broker.view, self.serves());
+        let (view, is_unfenced) = (&self.broker.view, self.is_unfenced());
         self.certificates
-            .reload(view.layers().current(), now_seconds, serves);
-        view.counts.certificates.set(self.certificates.shown());
+            .reload(view.layers().current(), now_seconds, is_unfenced);
+        view.counts.certificates.set(self.certificates.presented());
     }
 
-    pub fn close(&self, end: &ClientConnection) {
-        let id = end.connection;
+    pub fn close(&self, client: &ClientConnection) {
+        let id = client.connection;
         self.connections.close(id);
-        self.broker.hung_up(id);
-        if let Some(leave) = self.broker.shares.hung_up(id) {
+        self.broker.on_disconnect(id);
+        if let Some(leave) = self.broker.shares.on_disconnect(id) {
             self.post(leave);
         }
-        if self.broker.view.listener_kind(end.listener) == ListenerKind::Controller {
+        if self.broker.view.listener_kind(client.listener) == ListenerKind::Controller {
             self.post(QuorumEvent::Disconnected(id).into());
         }
     }
@@ -199,14 +199,14 @@ impl Edge {
     }
 
     /// Like [`Edge::deliver`], for a connection's own task, which may block on an append. Quick coordinator events and
-    /// their effects are executed inline. Responses to `caller`, this task's connection, go directly into `own`,
+    /// their effects are executed inline. Responses to `caller`, this task's connection, go directly into `connection`,
     /// because a channel would wake another thread.
-    pub fn deliver_here(&self, out: &mut Outbox, caller: ConnectionId, own: &mut Connection) {
+    pub fn deliver_inline(&self, out: &mut Outbox, caller: ConnectionId, connection: &mut Connection) {
         let mailboxes = &self.senders.mailboxes;
         let mut respond = |out: &mut Outbox| {
-            let is_own = |(to, _): &mut (ReplyTo, Reply)| to.connection == caller;
-            for (to, reply) in out.replies.extract_if(.., is_own) {
-                own.settle(to.sequence, reply);
+            let is_for_caller = |(to, _): &mut (ReplyTo, Reply)| to.connection == caller;
+            for (to, reply) in out.replies.extract_if(.., is_for_caller) {
+                connection.set_reply(to.sequence, reply);
             }
             self.send_replies(out);
         };
@@ -217,10 +217,10 @@ impl Edge {
                 match action {
                     Action::Deferred(work)
                         if appends < APPENDS_MAX
-                            && !self.broker.partitions.keeps_waiting(&*work) =>
+                            && !self.broker.partitions.would_block(&*work) =>
                     {
                         appends += 1;
-                        work.carry_out(self.clock.now(), out);
+                        work.execute(self.clock.now(), out);
                     }
                     action @ milena_broker::each_mailbox!(any_mailbox) => {
                         mailboxes.step_or_send(action, &self.clock, out, &mut respond);
@@ -234,13 +234,13 @@ impl Edge {
     /// Executes one request, and times it if its client has a request quota.
     pub fn handle(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
         let quotas = &self.broker.view.quotas;
-        let Some(share) = quotas.timed(caller, &incoming) else {
+        let Some(quota) = quotas.time_quota(caller, &incoming) else {
             return self.execute(caller, incoming, out);
         };
-        let begun = self.clock.now().mono;
+        let started_at = self.clock.now().mono;
         let reply = self.execute(caller, incoming, out);
-        let ended = self.clock.now().mono;
-        quotas.record_time(&share, ended.since(begun), ended);
+        let ended_at = self.clock.now().mono;
+        quotas.record_time(&quota, ended_at.since(started_at), ended_at);
         reply
     }
 
@@ -250,9 +250,9 @@ impl Edge {
         let handle = || milena_broker::handle(&self.broker, caller, incoming, out);
         let reply = catch_unwind(AssertUnwindSafe(handle))
             .unwrap_or_else(|_| Reply::Close(format!("{api:?} v{version} broke an invariant")));
-        let kind = RequestKind::of(api, out.is_follower_fetch);
+        let kind = RequestKind::new(api, out.is_follower_fetch);
         let counts = &self.broker.view.counts.requests;
-        counts.came(kind, version, caller.to.connection.0);
+        counts.record_request(kind, version, caller.to.connection.0);
         reply
     }
 
@@ -265,7 +265,7 @@ impl Edge {
 
     /// If a rejected client should be logged now, returns the number of rejections since the last line about its
     /// address.
-    pub fn client_error_is_due(&self, address: IpAddr) -> Option<u64> {
+    pub fn client_errors_to_log(&self, address: IpAddr) -> Option<u64> {
         self.client_errors.count(address, self.clock.now().mono)
     }
 
@@ -285,20 +285,20 @@ impl Edge {
                 self.offload(queue_id, Work::Deferred(work));
             }
             Action::LargeReply(response) => self.offload(OffloadQueue::Large, Work::Large(response)),
-            Action::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
+            Action::Call(call) => send(senders.calls_for(call.channel).send(Some(*call))),
             Action::Remote(task) => self.run_remote(task),
             Action::WaiterDeadline => send(senders.waiters.send(true)),
             Action::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
             Action::Unfenced => {
                 // The first client must see the stores from the dynamic configs, not those from the properties file.
                 self.refresh_certificates();
-                self.served.send_replace(true);
-                send(senders.life.send(NodeEvent::Ready));
+                self.unfenced.send_replace(true);
+                send(senders.node_events.send(NodeEvent::Ready));
             }
-            Action::ShutdownApproved => send(senders.life.send(NodeEvent::ShutdownApproved)),
+            Action::ShutdownApproved => send(senders.node_events.send(NodeEvent::ShutdownApproved)),
             Action::Halt(reason) => {
                 tracing::error!("the node stops: {reason}");
-                send(senders.life.send(NodeEvent::Halt));
+                send(senders.node_events.send(NodeEvent::Halt));
             }
         }
     }
@@ -310,7 +310,7 @@ impl Edge {
         let Some(storage) = &self.broker.remote.storage else {
             return; // without remote storage, the broker creates no tasks
         };
-        let edge = self.itself.clone();
+        let edge = self.weak_self.clone();
         storage.runtime().spawn(Box::pin(async move {
             let action = task.await;
             if let Some(edge) = edge.upgrade() {
@@ -332,25 +332,25 @@ impl Edge {
     }
 
     /// Replaces the thread of a directory that went offline, because the old one may be blocked forever.
-    pub fn replace_lost_threads(&self) {
+    pub fn replace_stuck_threads(&self) {
         for (queue_id, queue) in self.offload.queues().iter_mut() {
-            let is_lost = match queue_id {
+            let is_offline = match queue_id {
                 OffloadQueue::Directory(dir) => self.broker.partitions.dirs.get(*dir).is_offline(),
                 OffloadQueue::Large | OffloadQueue::Logins => false,
             };
-            if !queue.work.is_empty() && (is_lost || !queue.has_thread) {
+            if !queue.work.is_empty() && (is_offline || !queue.has_thread) {
                 queue.has_thread |= self.start_thread(*queue_id);
             }
         }
     }
 
     fn start_thread(&self, queue_id: OffloadQueue) -> bool {
-        let Some(edge) = self.itself() else {
+        let Some(edge) = self.shared() else {
             return false; // the node is stopping
         };
         let work = move || {
             if queue_id == OffloadQueue::Large {
-                thread::yield_cores();
+                thread::lower_priority();
             }
             let mut out = Outbox::default();
             while let Some(work) = edge.offload.next(queue_id) {
@@ -366,12 +366,12 @@ impl Edge {
                 let (caller, incoming) = *request;
                 let reply = self.handle(&caller, incoming, out);
                 self.send_reply(caller.to, reply);
-                if !self.connections.has(caller.to.connection) {
+                if !self.connections.contains(caller.to.connection) {
                     // The connection closed before the request was parked.
-                    self.broker.hung_up(caller.to.connection);
+                    self.broker.on_disconnect(caller.to.connection);
                 }
             }
-            Work::Deferred(work) => work.carry_out(self.clock.now(), out),
+            Work::Deferred(work) => work.execute(self.clock.now(), out),
             Work::Large(response) => response.send(out),
         }
         self.deliver(out);
@@ -392,11 +392,11 @@ impl PeerContext for Edge {
     }
 
     fn socket_options(&self, lane: PeerChannel) -> SocketOptions {
-        SocketOptions::to_peer(self.broker.view.layers().current(), lane)
+        SocketOptions::for_peer(self.broker.view.layers().current(), lane)
     }
 
     fn tls(&self, lane: PeerChannel) -> Option<Arc<ClientTls>> {
-        self.certificates.to_peer(lane)
+        self.certificates.for_peer(lane)
     }
 
     fn login(&self, host: &str, lane: PeerChannel) -> Option<Box<dyn Login>> {
@@ -407,22 +407,22 @@ impl PeerContext for Edge {
         self.clock
     }
 
-    fn count(&self, lane: PeerChannel, event: LinkEvent) {
+    fn record(&self, lane: PeerChannel, event: LinkEvent) {
         if lane != PeerChannel::Quorum {
             return;
         }
         let counts = self.broker.view.counts.quorum_channel();
         match event {
             LinkEvent::Opened => {
-                counts.connected.one();
+                counts.connected.increment();
                 counts.connections.add(1);
             }
             LinkEvent::Closed => {
-                counts.closed.one();
+                counts.closed.increment();
                 counts.connections.add(-1);
             }
-            LinkEvent::Request => counts.requests.one(),
-            LinkEvent::Response => counts.responses.one(),
+            LinkEvent::Request => counts.requests.increment(),
+            LinkEvent::Response => counts.responses.increment(),
             LinkEvent::Received(bytes) => counts.bytes_in.add(bytes as u64),
             LinkEvent::Sent(bytes) => counts.bytes_out.add(bytes as u64),
         }

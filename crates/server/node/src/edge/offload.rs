@@ -37,7 +37,7 @@ impl OffloadThreads {
     }
 
     /// The number of queued requests.
-    pub fn waiting(&self) -> usize {
+    pub fn queued(&self) -> usize {
         self.queues().values().map(|queue| queue.work.len()).sum()
     }
 

@@ -18,7 +18,7 @@ const STEPS_MAX: usize = 100;
 /// A mailbox and its event queue. A thread rechecks the queue after releasing the mailbox, because another may have
 /// added an event meanwhile.
 pub struct SharedMailbox<M: Mailbox> {
-    owned: Mutex<Locked<M>>,
+    locked: Mutex<Locked<M>>,
     /// Events in arrival order. A transaction's marker must not overtake the offsets committed in it.
     events: Mutex<VecDeque<M::Event>>,
     /// Wakes the dedicated thread, which then checks the queue and the deadline.
@@ -33,12 +33,12 @@ struct Locked<M> {
 
 impl<M: Mailbox> SharedMailbox<M> {
     pub fn new(mailbox: M, thread: Sender<()>) -> SharedMailbox<M> {
-        let owned = Locked {
+        let locked = Locked {
             mailbox,
             sleeps_until: Instant::NEVER,
         };
         SharedMailbox {
-            owned: Mutex::new(owned),
+            locked: Mutex::new(locked),
             events: Mutex::default(),
             thread,
         }
@@ -61,14 +61,14 @@ impl<M: Mailbox> SharedMailbox<M> {
     ) {
         self.events().push_back(event);
         for _ in 0..STEPS_MAX {
-            let Ok(mut owned) = self.owned.try_lock() else {
+            let Ok(mut locked) = self.locked.try_lock() else {
                 return;
             };
             let Some(event) = self.events().pop_front_if(|event| M::is_quick(event)) else {
                 break;
             };
-            self.step_here(&mut owned, event, clock, out);
-            drop(owned);
+            self.step_inline(&mut locked, event, clock, out);
+            drop(locked);
             respond(out);
             if self.is_idle() {
                 return;
@@ -79,19 +79,19 @@ impl<M: Mailbox> SharedMailbox<M> {
         }
     }
 
-    fn step_here(&self, owned: &mut Locked<M>, event: M::Event, clock: &Clock, out: &mut Outbox) {
-        if owned.mailbox.is_finished() {
+    fn step_inline(&self, locked: &mut Locked<M>, event: M::Event, clock: &Clock, out: &mut Outbox) {
+        if locked.mailbox.is_finished() {
             return;
         }
-        let step = AssertUnwindSafe(|| owned.mailbox.step(event, clock.now(), out));
+        let step = AssertUnwindSafe(|| locked.mailbox.step(event, clock.now(), out));
         if let Err(panic) = catch_unwind(step) {
             // The dedicated thread will find the lock poisoned and halt the node.
             self.wake_thread();
             resume_unwind(panic);
         }
-        let deadline = owned.mailbox.deadline();
-        if deadline < owned.sleeps_until {
-            owned.sleeps_until = deadline;
+        let deadline = locked.mailbox.deadline();
+        if deadline < locked.sleeps_until {
+            locked.sleeps_until = deadline;
             self.wake_thread();
         }
     }
@@ -108,25 +108,25 @@ impl<M: Mailbox> SharedMailbox<M> {
 
     /// The time until which the dedicated thread may sleep, if the queue is empty after this call.
     pub fn deadline(&self) -> Instant {
-        let mut owned = self.lock();
-        owned.sleeps_until = owned.mailbox.deadline();
-        owned.sleeps_until
+        let mut locked = self.lock();
+        locked.sleeps_until = locked.mailbox.deadline();
+        locked.sleeps_until
     }
 
     /// Steps the next event on the dedicated thread, or ticks the mailbox if there is none. Returns true if the mailbox
     /// is finished.
     pub fn step(&self, clock: &Clock, out: &mut Outbox) -> bool {
-        let mut owned = self.lock();
+        let mut locked = self.lock();
         let event = self.events().pop_front();
         match event {
-            Some(event) => owned.mailbox.step(event, clock.now(), out),
-            None => owned.mailbox.tick(clock.now(), out),
+            Some(event) => locked.mailbox.step(event, clock.now(), out),
+            None => locked.mailbox.tick(clock.now(), out),
         }
-        owned.mailbox.is_finished()
+        locked.mailbox.is_finished()
     }
 
     fn lock(&self) -> MutexGuard<'_, Locked<M>> {
-        self.owned.lock().expect("a step broke an invariant")
+        self.locked.lock().expect("a step broke an invariant")
     }
 
     fn events(&self) -> MutexGuard<'_, VecDeque<M::Event>> {
@@ -168,21 +168,21 @@ mod tests {
     }
 
     fn shared() -> (SharedMailbox<Recorder>, Receiver<()>, Clock, Outbox) {
-        let (thread, woken) = channel();
+        let (thread, wakeups) = channel();
         let shared = SharedMailbox::new(Recorder::default(), thread);
-        (shared, woken, Clock::start(), Outbox::default())
+        (shared, wakeups, Clock::start(), Outbox::default())
     }
 
     #[test]
     fn a_quick_event_does_not_overtake_a_slow_one() {
-        let (shared, woken, clock, mut out) = shared();
+        let (shared, wakeups, clock, mut out) = shared();
         shared.step_or_send(7, &clock, &mut out, |_| ());
         assert_eq!(shared.lock().mailbox.0, [7]);
-        assert_eq!(woken.try_recv(), Ok(()), "the deadline is nearer now");
+        assert_eq!(wakeups.try_recv(), Ok(()), "the deadline is nearer now");
         shared.step_or_send(8, &clock, &mut out, |_| ());
         shared.step_or_send(9, &clock, &mut out, |_| ());
         assert_eq!(shared.lock().mailbox.0, [7]);
-        assert_eq!(woken.try_recv(), Ok(()));
+        assert_eq!(wakeups.try_recv(), Ok(()));
         shared.step(&clock, &mut out);
         shared.step_or_send(11, &clock, &mut out, |_| ());
         assert_eq!(shared.lock().mailbox.0, [7, 8, 9, 11]);
@@ -192,28 +192,28 @@ mod tests {
     #[test]
     fn events_of_two_threads_are_each_stepped_once_and_in_order() {
         const EVENTS_PER_THREAD: u64 = 20_000;
-        let (shared, woken, clock, _) = shared();
-        let bring = |first: u64| {
+        let (shared, wakeups, clock, _) = shared();
+        let send_all = |first: u64| {
             let mut out = Outbox::default();
             for n in 0..EVENTS_PER_THREAD {
                 shared.step_or_send(first + 4 * n, &clock, &mut out, |_| ());
             }
         };
-        let (bring, shared) = (&bring, &shared);
+        let (send_all, shared) = (&send_all, &shared);
         std::thread::scope(|scope| {
             for first in [101, 103] {
-                scope.spawn(move || bring(first));
+                scope.spawn(move || send_all(first));
             }
         });
         // A thread that stopped early has woken the dedicated thread.
-        assert!(shared.is_idle() || woken.try_recv().is_ok());
+        assert!(shared.is_idle() || wakeups.try_recv().is_ok());
         while !shared.is_idle() {
             shared.step(&clock, &mut Outbox::default());
         }
         let mut stepped = std::mem::take(&mut shared.lock().mailbox.0);
         for first in [101, 103] {
-            let of_one = stepped.iter().filter(|n| *n % 4 == first % 4);
-            assert!(of_one.is_sorted(), "each one's events stay in order");
+            let from_thread = stepped.iter().filter(|n| *n % 4 == first % 4);
+            assert!(from_thread.is_sorted(), "each one's events stay in order");
         }
         stepped.sort_unstable();
         assert!((0..2 * EVENTS_PER_THREAD).map(|n| 2 * n + 101).eq(stepped));
@@ -221,10 +221,10 @@ mod tests {
 
     #[test]
     fn a_panic_on_a_network_thread_reaches_the_dedicated_thread() {
-        let (shared, woken, clock, mut out) = shared();
+        let (shared, wakeups, clock, mut out) = shared();
         let step = AssertUnwindSafe(|| shared.step_or_send(13, &clock, &mut out, |_| ()));
         assert!(catch_unwind(step).is_err());
-        assert_eq!(woken.try_recv(), Ok(()));
+        assert_eq!(wakeups.try_recv(), Ok(()));
         let step = AssertUnwindSafe(|| shared.step(&clock, &mut out));
         assert!(catch_unwind(step).is_err());
     }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::edge::Edge;
-use crate::edge::last_minute::{Sample, idle};
+use crate::edge::last_minute::{Sample, idle_ratio};
 use crate::os::{platform, thread};
 use crate::threads::NETWORK_THREADS;
 
@@ -52,10 +52,10 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
     options.hosts = hosts(&address, edge);
     if address.tls {
         let certificates = edge.clone();
-        let current = move || certificates.certificates.of_metrics();
-        current().ok_or("there is no certificate that can be used")?;
+        let current_tls = move || certificates.certificates.for_metrics();
+        current_tls().ok_or("there is no certificate that can be used")?;
         options.tls = Some(Arc::new(move || {
-            current().expect("one that was there once stays")
+            current_tls().expect("one that was there once stays")
         }));
     }
     let socket = address.bind().map_err(|error| error.to_string())?;
@@ -78,13 +78,13 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
             "metrics that name topics, groups or users are omitted until metrics.password is set"
         );
     }
-    let site = Arc::new(MetricsHandler {
+    let handler = Arc::new(MetricsHandler {
         hides_names,
         edge: edge.clone(),
         login: password.map(|password| Login::new(None, password)),
         render_permit: Arc::new(Semaphore::new(1)),
     });
-    let handle = move |request| -> ResponseFuture { Box::pin(site.clone().handle(request)) };
+    let handle = move |request| -> ResponseFuture { Box::pin(handler.clone().handle(request)) };
     Server::start(socket, options, Arc::new(handle)).map_err(|error| error.to_string())
 }
 
@@ -127,8 +127,8 @@ impl MetricsHandler {
 
     async fn metrics(&self, request: &Request) -> Response {
         let login = self.login.as_ref();
-        if let Some(Err(refused)) = login.map(|login| login.check(request, "metrics")) {
-            return refused;
+        if let Some(Err(rejection)) = login.map(|login| login.check(request, "metrics")) {
+            return rejection;
         }
         let queries = request.query();
         let beans: Option<Vec<BeanQuery>> = queries.all("mbean[]").map(BeanQuery::parse).collect();
@@ -148,23 +148,23 @@ impl MetricsHandler {
             "application/x-ndjson"
         };
         let (edge, hides_names) = (self.edge.clone(), self.hides_names);
-        let body = Body::written(move |out| {
+        let body = Body::from_writer(move |out| {
             let _permit = permit;
-            thread::yield_cores();
-            let show = |sink: &mut dyn Sink| {
+            thread::lower_priority();
+            let export = |sink: &mut dyn Sink| {
                 if hides_names {
-                    show_metrics(&edge, only, &mut AnonymousSink(sink));
+                    export_metrics(&edge, only, &mut AnonymousSink(sink));
                 } else {
-                    show_metrics(&edge, only, sink);
+                    export_metrics(&edge, only, sink);
                 }
             };
             if !beans.is_empty() {
                 let mut beans = Beans::new(beans, out);
-                show(&mut beans);
+                export(&mut beans);
                 return beans.end();
             }
             let mut text = Text::new(out);
-            show(&mut text);
+            export(&mut text);
             text.end()
         });
         Response::new(200, content_type, body)
@@ -172,57 +172,57 @@ impl MetricsHandler {
 }
 
 /// Exports all metrics except those in `metrics.exclude`. If `only` is not empty, it exports just those.
-pub fn show_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
-    edge.broker.view.counts.machine.set(machine(edge));
+pub fn export_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
+    edge.broker.view.counts.machine.set(machine_stats(edge));
     let layers = edge.broker.view.layers();
-    let choice = FamilyFilter {
+    let filter = FamilyFilter {
         only,
         except: layers.current().list("metrics.exclude").to_vec(),
     };
-    if metrics::wants_survey(|name| choice.takes(name)) {
-        survey_groups(edge);
+    if metrics::needs_survey(|name| filter.includes(name)) {
+        sample_group_lag(edge);
     }
-    let mut chosen = FilteredSink {
-        choice: &choice,
-        to: sink,
+    let mut filtered = FilteredSink {
+        filter: &filter,
+        sink,
     };
-    metrics::collect(&edge.broker, edge.clock.now(), &mut chosen);
-    edge.app_metrics.export(&mut chosen);
+    metrics::collect(&edge.broker, edge.clock.now(), &mut filtered);
+    edge.app_metrics.export(&mut filtered);
 }
 
 /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
-fn survey_groups(edge: &Edge) {
-    let end = edge.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
+fn sample_group_lag(edge: &Edge) {
+    let deadline = edge.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
     edge.post(SurveyEvent::MetricsRequested.into());
-    while edge.broker.surveyed.newest().is_none() && edge.clock.now().mono < end {
+    while edge.broker.samples.newest().is_none() && edge.clock.now().mono < deadline {
         std::thread::sleep(LAG_SAMPLE_POLL_INTERVAL);
     }
 }
 
-fn machine(edge: &Edge) -> SystemStats {
+fn machine_stats(edge: &Edge) -> SystemStats {
     let (view, now) = (&edge.broker.view, edge.clock.now());
-    let computed = platform::threads_cpu_time(NETWORK_THREADS);
-    let until = Sample {
+    let cpu_time = platform::threads_cpu_time(NETWORK_THREADS);
+    let current = Sample {
         at: now.mono,
-        computed: computed.unwrap_or_default(),
-        executed: view.counts.requests.busy(),
+        cpu_time: cpu_time.unwrap_or_default(),
+        busy_time: view.counts.requests.busy(),
         listeners: edge.connections.traffic(view.settings.listeners.len()),
     };
-    let from = edge.last_minute.begin(&until);
-    let time = until.at.since(from.at);
+    let baseline = edge.last_minute.baseline(&current);
+    let time = current.at.since(baseline.at);
     let idle = |busy: fn(&Sample) -> Duration| {
-        let busy = busy(&until).saturating_sub(busy(&from));
-        idle(busy, time, view.requests_at_once())
+        let busy = busy(&current).saturating_sub(busy(&baseline));
+        idle_ratio(busy, time, view.request_threads())
     };
     let mut started = now.wall;
     started.0 -= now.mono.as_millis() as i64;
     SystemStats {
-        network_idle: computed.map(|_| idle(|mark| mark.computed)),
-        handlers_idle: idle(|mark| mark.executed),
-        listeners_before: (time, from.listeners),
-        listeners: until.listeners,
-        requests_queued: edge.offload.waiting(),
-        request_memory: edge.request_memory.seen(),
+        network_idle: cpu_time.map(|_| idle(|sample| sample.cpu_time)),
+        handlers_idle: idle(|sample| sample.busy_time),
+        listeners_baseline: (time, baseline.listeners),
+        listeners: current.listeners,
+        requests_queued: edge.offload.queued(),
+        request_memory: edge.request_memory.usage(),
         process: platform::process(started),
     }
 }

@@ -36,7 +36,7 @@ impl OpenFiles {
     const RESERVE_MIN: usize = 64;
     const RESERVE_MAX: usize = 1024;
 
-    pub fn of(limit: Option<u64>) -> OpenFiles {
+    pub fn from_limit(limit: Option<u64>) -> OpenFiles {
         let all = limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
         let reserve = (all / 8).clamp(OpenFiles::RESERVE_MIN, OpenFiles::RESERVE_MAX);
         let rest = all.saturating_sub(reserve);
@@ -72,11 +72,11 @@ mod tests {
     #[test]
     fn file_budgets_stay_within_the_limit() {
         for limit in [64, 100, 300, 1024, 20_000, 1 << 20, u64::MAX] {
-            let files = OpenFiles::of(Some(limit));
-            let dealt = files.logs.checked_add(files.connections + 2 * files.nodes);
-            assert!(dealt.is_some_and(|all| all as u64 <= limit), "{files:?}");
+            let files = OpenFiles::from_limit(Some(limit));
+            let allocated = files.logs.checked_add(files.connections + 2 * files.nodes);
+            assert!(allocated.is_some_and(|all| all as u64 <= limit), "{files:?}");
         }
-        let small = OpenFiles::of(Some(300));
+        let small = OpenFiles::from_limit(Some(300));
         assert_eq!((small.logs, small.connections, small.nodes), (59, 177, 32));
     }
 }

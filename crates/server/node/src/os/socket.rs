@@ -27,7 +27,7 @@ pub struct SocketOptions {
 }
 
 impl SocketOptions {
-    pub fn of(config: &NodeConfig) -> SocketOptions {
+    pub fn from_config(config: &NodeConfig) -> SocketOptions {
         let changed = |key| (!config.has_default(key)).then(|| config.int(key));
         let bytes = |key| changed(key).and_then(|value| usize::try_from(value).ok());
         SocketOptions {
@@ -38,7 +38,7 @@ impl SocketOptions {
     }
 
     /// The options of an outgoing connection. Fetchers use `replica.socket.receive.buffer.bytes`.
-    pub fn to_peer(config: &NodeConfig, lane: PeerChannel) -> SocketOptions {
+    pub fn for_peer(config: &NodeConfig, lane: PeerChannel) -> SocketOptions {
         let key = "replica.socket.receive.buffer.bytes";
         let is_set = matches!(lane, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_)) && !config.has_default(key);
         let bytes = is_set.then(|| usize::try_from(config.int(key)).ok());

@@ -19,9 +19,9 @@ pub fn try_spawn(
 }
 
 /// Runs tasks on a dedicated thread until `main` completes.
-pub fn tasks<F>(
+pub fn spawn_runtime<F>(
     name: &str,
-    beside: Vec<F>,
+    background: Vec<F>,
     main: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>>
 where
@@ -32,7 +32,7 @@ where
         .build()?;
     Ok(spawn(name, move || {
         runtime.block_on(async {
-            for task in beside {
+            for task in background {
                 tokio::spawn(task);
             }
             // Spawn it as a task: waking a task is free, while waking the future in `block_on` costs a system call.
@@ -43,6 +43,6 @@ where
 }
 
 /// Lowers this thread's priority.
-pub fn yield_cores() {
+pub fn lower_priority() {
     super::platform::lower_thread_priority();
 }

@@ -30,7 +30,7 @@ pub trait PeerContext: Send + Sync + 'static {
     fn clock(&self) -> Clock;
 
     /// Records a connection event in this lane's metrics.
-    fn count(&self, _lane: PeerChannel, _event: LinkEvent) {}
+    fn record(&self, _lane: PeerChannel, _event: LinkEvent) {}
 }
 
 /// The connection events that metrics count.

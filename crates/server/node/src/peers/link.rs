@@ -71,13 +71,13 @@ impl LinkTask {
     }
 
     async fn serve(&mut self, calls: &mut UnboundedReceiver<PeerCall>) {
-        while self.carry_out() {
+        while self.run_actions() {
             self.count_bytes();
             let deadline = self.link.deadline();
             tokio::select! {
                 call = calls.recv() => match call {
                     Some(call) => {
-                        self.context.count(self.target.2, LinkEvent::Request);
+                        self.context.record(self.target.2, LinkEvent::Request);
                         self.link.call(call.into_call(), self.clock.now().mono);
                     }
                     None => return,
@@ -87,7 +87,7 @@ impl LinkTask {
                 },
                 step = login_result(&mut self.login) => {
                     self.login = None;
-                    self.link.go_on(step, self.clock.now().mono);
+                    self.link.resume_login(step, self.clock.now().mono);
                 }
                 () = sleep_until(self.clock, deadline) => {}
             }
@@ -95,25 +95,25 @@ impl LinkTask {
     }
 
     /// Executes the link's effects. Returns false if the connection has been idle for too long.
-    fn carry_out(&mut self) -> bool {
-        while let Some(next) = self.link.poll(self.clock.now().mono) {
-            match next {
+    fn run_actions(&mut self) -> bool {
+        while let Some(action) = self.link.poll(self.clock.now().mono) {
+            match action {
                 Action::Connect => self.connect(),
                 Action::Opened(_) => {
                     (self.is_logged, self.is_open) = (true, true);
-                    self.context.count(self.target.2, LinkEvent::Opened);
+                    self.context.record(self.target.2, LinkEvent::Opened);
                 }
                 Action::LogIn(work) => self.log_in(work),
-                Action::Response(by, result) => {
+                Action::Response(requester, result) => {
                     if result.is_ok() {
-                        self.context.count(self.target.2, LinkEvent::Response);
+                        self.context.record(self.target.2, LinkEvent::Response);
                     }
-                    self.context.on_response(by.into_response(result));
+                    self.context.on_response(requester.into_response(result));
                 }
                 Action::Close(Closed::Idle) => return false,
                 Action::Close(reason) => {
                     self.disconnect();
-                    self.log_end(&reason);
+                    self.log_disconnect(&reason);
                 }
             }
         }
@@ -125,55 +125,55 @@ impl LinkTask {
         let options = self.context.socket_options(lane);
         let tls = self.context.tls(lane);
         // Certificates and logins may have changed since the last connection.
-        self.link.log_in_by(self.context.login(&host, lane));
+        self.link.set_login(self.context.login(&host, lane));
         self.socket = Socket::Opening(Box::pin(async move {
             let stream = options.connect(&host, port).await?;
             let Some(tls) = tls else {
                 return Ok((stream, None));
             };
             let name = ClientTls::server_name(&host).map_err(io::Error::other)?;
-            let shaken = TlsConnector::from(tls.config()).connect(name, stream).await;
-            let shaken = shaken.map_err(|error| io::Error::new(error.kind(), reason(&error)))?;
-            let (stream, session) = shaken.into_inner();
+            let tls_stream = TlsConnector::from(tls.config()).connect(name, stream).await;
+            let tls_stream = tls_stream.map_err(|error| io::Error::new(error.kind(), reason(&error)))?;
+            let (stream, session) = tls_stream.into_inner();
             Ok((stream, Some(Box::new(Tls::new(session.into())))))
         }));
     }
 
     fn log_in(&mut self, work: LoginWork) {
-        let (done, receiver) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.login = Some(receiver);
         // If the thread cannot be started, the receiver gets an error.
-        let _ = try_spawn("login", move || drop(done.send(work.carry_out())));
+        let _ = try_spawn("login", move || drop(sender.send(work.run())));
     }
 
     fn disconnect(&mut self) {
         self.count_bytes();
         (self.socket, self.login) = (Socket::None, None);
         if std::mem::take(&mut self.is_open) {
-            self.context.count(self.target.2, LinkEvent::Closed);
+            self.context.record(self.target.2, LinkEvent::Closed);
         }
     }
 
     fn count_bytes(&mut self) {
         if let Socket::Open(open) = &mut self.socket {
-            let moved = std::mem::take(&mut open.moved);
-            for event in [LinkEvent::Received(moved.0), LinkEvent::Sent(moved.1)] {
-                self.context.count(self.target.2, event);
+            let transferred = std::mem::take(&mut open.transferred);
+            for event in [LinkEvent::Received(transferred.0), LinkEvent::Sent(transferred.1)] {
+                self.context.record(self.target.2, event);
             }
         }
     }
 
     fn on_error(&mut self, error: &io::Error) {
         self.disconnect();
-        self.log_end(error);
+        self.log_disconnect(error);
         let reason = match error.kind() {
             io::ErrorKind::ConnectionRefused => CallError::Refused,
             _ => CallError::Unreachable,
         };
-        self.link.ended(reason, self.clock.now().mono);
+        self.link.disconnected(reason, self.clock.now().mono);
     }
 
-    fn log_end(&mut self, reason: &dyn std::fmt::Display) {
+    fn log_disconnect(&mut self, reason: &dyn std::fmt::Display) {
         let (host, port, lane) = &self.target;
         let peer = format_args!("{host}:{port} ({lane:?})");
         if std::mem::replace(&mut self.is_logged, true) {
@@ -211,7 +211,7 @@ struct Open {
     tls: Option<Box<Tls>>,
     unsent: Bytes,
     /// Bytes that were received and sent, and are not counted yet.
-    moved: (usize, usize),
+    transferred: (usize, usize),
 }
 
 impl Socket {
@@ -226,7 +226,7 @@ impl Socket {
                     stream,
                     tls,
                     unsent,
-                    moved: (0, 0),
+                    transferred: (0, 0),
                 });
                 link.connected(clock.now().mono);
                 Ok(())
@@ -238,16 +238,16 @@ impl Socket {
 
 impl Open {
     async fn transfer(&mut self, link: &mut Link<ReturnAddress>, clock: Clock) -> io::Result<()> {
-        let (mut reading, writing) = self.stream.split();
+        let (mut reader, writer) = self.stream.split();
         let (tls, unsent) = (&mut self.tls, &mut self.unsent);
-        let (received, sent) = (&mut self.moved.0, &mut self.moved.1);
+        let (received, sent) = (&mut self.transferred.0, &mut self.transferred.1);
         loop {
             let is_full = match tls {
-                None => write_some(writing.as_ref(), unsent, link, sent)?,
-                Some(tls) => encrypt_some(tls, writing.as_ref(), unsent, link, sent)?,
+                None => write_some(writer.as_ref(), unsent, link, sent)?,
+                Some(tls) => encrypt_some(tls, writer.as_ref(), unsent, link, sent)?,
             };
             tokio::select! {
-                read = read_some(&mut reading, tls, link) => {
+                read = read_some(&mut reader, tls, link) => {
                     let read = read?;
                     *received += read;
                     if read == 0 {
@@ -257,20 +257,20 @@ impl Open {
                     link.received(clock.now().mono);
                     return Ok(());
                 }
-                ready = writing.writable(), if is_full => ready?,
+                ready = writer.writable(), if is_full => ready?,
             }
         }
     }
 }
 
 async fn read_some(
-    reading: &mut ReadHalf<'_>,
+    reader: &mut ReadHalf<'_>,
     tls: &mut Option<Box<Tls>>,
     link: &mut Link<ReturnAddress>,
 ) -> io::Result<usize> {
     match tls {
-        None => reading.read_buf(link.buffer()).await,
-        Some(tls) => poll_fn(|context| tls.poll_read(reading, context, link.buffer())).await,
+        None => reader.read_buf(link.buffer()).await,
+        Some(tls) => poll_fn(|context| tls.poll_read(reader, context, link.buffer())).await,
     }
 }
 

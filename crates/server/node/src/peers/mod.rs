@@ -24,15 +24,15 @@ pub async fn dispatch(
     let mut links: HashMap<Target, UnboundedSender<PeerCall>> = HashMap::new();
     while let Some(Some(call)) = calls.recv().await {
         let Some((host, port)) = context.resolve(&call.to) else {
-            context.on_response(call.end(Err(CallError::Unknown)));
+            context.on_response(call.complete(Err(CallError::Unknown)));
             continue;
         };
-        let target = (host, port, call.lane);
+        let target = (host, port, call.channel);
         match links.entry(target) {
             Entry::Occupied(mut entry) => {
-                if let Err(refused) = entry.get().send(call) {
+                if let Err(unsent) = entry.get().send(call) {
                     let target = entry.key().clone();
-                    entry.insert(open(&context, &returned, target, refused.0));
+                    entry.insert(open(&context, &returned, target, unsent.0));
                 }
             }
             Entry::Vacant(entry) => {
@@ -134,14 +134,14 @@ mod tests {
         fn start() -> Channel {
             let clock = Clock::start();
             let (sender, responses) = channel();
-            let (calls, made) = unbounded_channel();
+            let (calls, receiver) = unbounded_channel();
             let context = Arc::new(TestContext {
                 clock,
                 responses: sender,
             });
             let none: Vec<std::future::Ready<()>> = Vec::new();
             let thread =
-                crate::os::thread::tasks("peers", none, dispatch(context, made, calls.clone()));
+                crate::os::thread::spawn_runtime("peers", none, dispatch(context, receiver, calls.clone()));
             Channel {
                 clock,
                 calls,
@@ -150,8 +150,8 @@ mod tests {
             }
         }
 
-        fn vote(&self, to: PeerAddress, tag: u64, within: Duration) {
-            let deadline = self.clock.now().mono + within;
+        fn vote(&self, to: PeerAddress, tag: u64, timeout: Duration) {
+            let deadline = self.clock.now().mono + timeout;
             let (lane, request) = (PeerChannel::Quorum, VoteRequest::default());
             let call = PeerCall::new(to, lane, request, deadline, Requester::QUORUM, tag);
             self.calls.send(Some(call)).unwrap();
@@ -183,9 +183,9 @@ mod tests {
         stream.read_exact(&mut length).ok()?;
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut frame).unwrap();
-        let two = |at: usize| i16::from_be_bytes([frame[at], frame[at + 1]]);
+        let i16_at = |at: usize| i16::from_be_bytes([frame[at], frame[at + 1]]);
         let correlation = i32::from_be_bytes(frame[4..8].try_into().unwrap());
-        Some((ApiKey::from_code(two(0)).unwrap(), two(2), correlation))
+        Some((ApiKey::from_code(i16_at(0)).unwrap(), i16_at(2), correlation))
     }
 
     fn send<M: milena_protocol::Message>(stream: &mut TcpStream, to: (ApiKey, i16, i32), body: &M) {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     /// Accepts a connection and advertises only Vote, up to version 1.
-    fn shake_hands(listener: &TcpListener) -> TcpStream {
+    fn accept_and_negotiate(listener: &TcpListener) -> TcpStream {
         let (mut stream, _) = listener.accept().unwrap();
         let header = request(&mut stream).unwrap();
         assert_eq!(header.0, ApiKey::ApiVersions);
@@ -223,20 +223,20 @@ mod tests {
         for tag in [11, 12] {
             channel.vote(to.clone(), tag, TIMEOUT);
         }
-        let mut stream = shake_hands(&listener);
+        let mut stream = accept_and_negotiate(&listener);
         // Both are in flight before the first response.
         let header = [(); 2].map(|()| request(&mut stream).unwrap());
         assert_eq!(header.map(|r| r.1), [1, 1], "the highest common version");
-        for (at, header) in header.into_iter().enumerate() {
+        for (index, header) in header.into_iter().enumerate() {
             let body = VoteResponse {
-                error_code: at as i16,
+                error_code: index as i16,
                 ..VoteResponse::default()
             };
             send(&mut stream, header, &body);
         }
         for (tag, code) in [(11, 0), (12, 1)] {
-            let (got, response) = channel.next_response();
-            assert_eq!((got, response.unwrap().error_code), (tag, code));
+            let (actual_tag, response) = channel.next_response();
+            assert_eq!((actual_tag, response.unwrap().error_code), (tag, code));
         }
     }
 
@@ -250,7 +250,7 @@ mod tests {
         let request = DescribeQuorumRequest::default();
         let call = PeerCall::new(to, PeerChannel::Quorum, request, deadline, Requester::QUORUM, 2);
         channel.calls.send(Some(call)).unwrap();
-        drop(shake_hands(&listener));
+        drop(accept_and_negotiate(&listener));
         let response = channel.responses.recv_timeout(TIMEOUT).unwrap();
         let response: Result<DescribeQuorumResponse, _> = response.decode::<DescribeQuorumRequest>();
         assert_eq!(response, Err(CallError::UnsupportedVersion));
@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(channel.next_response(), (1, Err(CallError::Refused)));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
         channel.vote(to.clone(), 2, TIMEOUT);
-        let mut stream = shake_hands(&listener);
+        let mut stream = accept_and_negotiate(&listener);
         let header = self::request(&mut stream).unwrap();
         send(&mut stream, header, &VoteResponse::default());
         assert!(channel.next_response().1.is_ok());
@@ -278,7 +278,7 @@ mod tests {
         drop(stream);
         assert_eq!(channel.next_response(), (3, Err(CallError::Unreachable)));
         channel.vote(to, 4, TIMEOUT);
-        let mut stream = shake_hands(&listener);
+        let mut stream = accept_and_negotiate(&listener);
         assert!(self::request(&mut stream).is_some());
     }
 
@@ -287,7 +287,7 @@ mod tests {
         let channel = Channel::start();
         let (listener, to) = listen();
         channel.vote(to.clone(), 1, Duration::from_millis(300));
-        let mut stream = shake_hands(&listener);
+        let mut stream = accept_and_negotiate(&listener);
         channel.vote(to, 2, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::TimedOut)));
         assert_eq!(channel.next_response(), (2, Err(CallError::Unreachable)));

@@ -9,17 +9,17 @@ use crate::edge::Edge;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Makes the broker reject a configuration change if the resulting stores cannot be used.
-pub fn check_changes_of(edge: &Arc<Edge>) {
-    let itself = Arc::downgrade(edge);
-    edge.broker.view.certify_by(Box::new(move |config| {
-        let edge = itself.upgrade();
+pub fn install_validator(edge: &Arc<Edge>) {
+    let weak_edge = Arc::downgrade(edge);
+    edge.broker.view.set_certificate_check(Box::new(move |config| {
+        let edge = weak_edge.upgrade();
         edge.map_or(Ok(()), |edge| edge.certificates.check(config))
     }));
 }
 
 /// Polls settings and files until the node stops.
 pub async fn watch(edge: Arc<Edge>) {
-    if edge.certificates.are_none() {
+    if edge.certificates.is_empty() {
         return;
     }
     loop {

@@ -45,6 +45,6 @@ impl LocalView {
         let image = self.0.image();
         let live = image.cluster.brokers.values().filter(|b| !b.fenced);
         let endpoints = live.filter_map(|broker| broker.listeners.get(listener));
-        endpoints.map(|at| (at.host.to_string(), at.port)).collect()
+        endpoints.map(|endpoint| (endpoint.host.to_string(), endpoint.port)).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Runs a node from binding its listeners to writing its final checkpoints.
 
 mod certificate_watch;
-mod errands;
+mod auth_refresh;
 mod local_broker;
 mod local_view;
 mod remote_storage;
@@ -65,7 +65,7 @@ pub struct Ready {
     /// The name and bound host and port of each listener, in the same order.
     pub bound: Vec<(String, String, u16)>,
     /// The startup duration.
-    pub after: Duration,
+    pub startup_time: Duration,
     /// For the console.
     pub broker: Arc<dyn LocalBroker>,
     /// For the automatic balancer.
@@ -96,21 +96,21 @@ pub fn run_with(
     loggers: Loggers,
 ) -> Result<(), ServerError> {
     let clock = Clock::start();
-    let files = OpenFiles::of(limits::raise_open_files());
+    let files = OpenFiles::from_limit(limits::raise_open_files());
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved).map_err(ServerError)?;
     let remote = remote_storage::open(&config, clock)?;
     let listeners = bind(&config, membership.as_ref())?;
-    let no_randomness = |error| ServerError(format!("cannot generate random bytes: {error}"));
+    let random_error = |error| ServerError(format!("cannot generate random bytes: {error}"));
     let bound = HostInfo {
         ports: listeners.iter().map(port).collect(),
         host: crate::os::host::advertised(&config),
         cores: limits::cores(),
-        random: limits::random().map_err(no_randomness)?,
+        random: limits::random().map_err(random_error)?,
         kerberos: milena_kerberos::system(),
         remote_storage: remote.as_ref().map(|remote| remote.storage.clone()),
     };
-    let seed = limits::seed().map_err(no_randomness)?;
+    let seed = limits::seed().map_err(random_error)?;
     let mut out = Outbox::default();
     let disk = Arc::new(OsDisk);
     let parts = start(config.clone(), &bound, disk, seed, clock.now(), &mut out)
@@ -123,28 +123,28 @@ pub fn run_with(
         let controllers = membership.controllers.clone();
         parts.broker.view.set_controllers(controllers);
     }
-    parts.broker.view.log_by(loggers);
+    parts.broker.view.set_loggers(loggers);
     parts
         .broker
         .partitions
-        .work_by(Arc::new(threads::LogThreads));
+        .set_workers(Arc::new(threads::LogThreads));
     let process = Process {
         clock,
         files,
         certificates,
     };
     let node = Node::new(&config, process, parts, &mut out)?;
-    certificate_watch::check_changes_of(&node.edge);
-    let keep = |membership| zookeeper::keep(node.edge.clone(), membership);
-    let keeper = membership.map(keep).transpose().map_err(no_thread)?;
+    certificate_watch::install_validator(&node.edge);
+    let register = |membership| zookeeper::start_registration(node.edge.clone(), membership);
+    let registration = membership.map(register).transpose().map_err(thread_error)?;
     if let Some(remote) = &remote {
         remote_storage::watch(remote, &node.edge);
     }
     let metrics = metrics::start(&node.edge);
     node.serve(listeners, ready, stop)?;
     drop(metrics);
-    if let Some(keeper) = keeper {
-        keeper.stop();
+    if let Some(registration) = registration {
+        registration.stop();
     }
     Ok(())
 }
@@ -157,13 +157,13 @@ fn bind(
     config: &NodeConfig,
     membership: Option<&zookeeper::Membership>,
 ) -> Result<Vec<Sockets>, ServerError> {
-    let options = SocketOptions::of(config);
+    let options = SocketOptions::from_config(config);
     let bind = |l: &milena_config::Listener| {
         let endpoint = &l.endpoint;
         listener::bind(&endpoint.host, endpoint.port, options).map_err(|error| {
             let (host, port) = (&endpoint.host, endpoint.port);
-            let is_taken = error.kind() == std::io::ErrorKind::AddrInUse;
-            let remedy = membership.filter(|_| is_taken).map(|it| it.remedy(port));
+            let is_in_use = error.kind() == std::io::ErrorKind::AddrInUse;
+            let remedy = membership.filter(|_| is_in_use).map(|it| it.remedy(port));
             ServerError(format!(
                 "listener {} cannot bind to {host}:{port}: {error}{}",
                 endpoint.listener,
@@ -176,7 +176,7 @@ fn bind(
 
 struct Node {
     edge: Arc<Edge>,
-    life: UnboundedReceiver<NodeEvent>,
+    node_events: UnboundedReceiver<NodeEvent>,
     mailboxes: RunningMailboxes,
     waiters: JoinHandle<()>,
     last_mailboxes: RunningMailboxes,
@@ -188,7 +188,7 @@ struct Node {
     controlled_shutdown: bool,
 }
 
-fn no_thread(error: std::io::Error) -> ServerError {
+fn thread_error(error: std::io::Error) -> ServerError {
     ServerError(format!("cannot start threads: {error}"))
 }
 
@@ -207,26 +207,26 @@ impl Node {
         parts: Parts,
         out: &mut Outbox,
     ) -> Result<Node, ServerError> {
-        let (waiters, waiters_woken) = channel();
-        let (life, life_events) = unbounded_channel();
-        let (calls, made_calls) = unbounded_channel();
+        let (waiters, waiter_wakeups) = channel();
+        let (node_events, event_receiver) = unbounded_channel();
+        let (calls, call_receiver) = unbounded_channel();
         let (broker, mailboxes, stages) = mailbox_threads::prepare(parts);
         let senders = Senders {
             mailboxes,
             calls,
             waiters,
-            life,
+            node_events,
         };
         let edge = Edge::new(broker, process, limits(config), senders);
         edge.deliver(out);
-        let mailboxes = stages.first.start(&edge).map_err(no_thread)?;
+        let mailboxes = stages.first.start(&edge).map_err(thread_error)?;
         Ok(Node {
             returned_calls: edge.senders.calls.clone(),
-            life: life_events,
+            node_events: event_receiver,
             mailboxes,
-            waiters: threads::waiters(edge.clone(), waiters_woken),
-            last_mailboxes: stages.last.start(&edge).map_err(no_thread)?,
-            calls: Some(made_calls),
+            waiters: threads::waiters(edge.clone(), waiter_wakeups),
+            last_mailboxes: stages.last.start(&edge).map_err(thread_error)?,
+            calls: Some(call_receiver),
             controlled_shutdown: config.boolean("controlled.shutdown.enable"),
             edge,
         })
@@ -238,8 +238,8 @@ impl Node {
         ready: impl FnOnce(&Ready) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
-        let at_once = self.edge.broker.view.settings.threads.network;
-        let network = Network::start(NETWORK_THREADS, at_once).map_err(no_thread)?;
+        let thread_count = self.edge.broker.view.settings.threads.network;
+        let network = Network::start(NETWORK_THREADS, thread_count).map_err(thread_error)?;
         threads::watch(
             self.edge.clone(),
             network.threads.clone(),
@@ -247,10 +247,10 @@ impl Node {
         );
         network.spawn(certificate_watch::watch(self.edge.clone()));
         network.spawn(otlp::watch(self.edge.clone()));
-        network.spawn(errands::watch(self.edge.clone()));
+        network.spawn(auth_refresh::watch(self.edge.clone()));
         network.spawn(excess::watch(self.edge.clone()));
         let peers = self.start_peers(&network, listeners)?;
-        let halted = network.runtime.block_on(self.until_left(ready, stop))?;
+        let halted = network.runtime.block_on(self.serve_until_stopped(ready, stop))?;
         let stopping = Stopping::begin("connections to close");
         self.edge.broker.partitions.begin_stop();
         self.edge.connections.close_all();
@@ -283,11 +283,11 @@ impl Node {
         }
         let calls = self.calls.take().expect("a node serves once");
         let dispatch = peers::dispatch(self.edge.clone(), calls, self.returned_calls.clone());
-        thread::tasks("peers", controllers, dispatch).map_err(no_thread)
+        thread::spawn_runtime("peers", controllers, dispatch).map_err(thread_error)
     }
 
     /// Serves until the node is stopped and has left the cluster. Returns true if it had to halt.
-    async fn until_left(
+    async fn serve_until_stopped(
         &mut self,
         ready: impl FnOnce(&Ready) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
@@ -298,9 +298,9 @@ impl Node {
             tokio::select! {
                 reason = &mut stop_requested => {
                     info!("stopping: {reason}");
-                    return Ok(self.leave().await);
+                    return Ok(self.shut_down_controlled().await);
                 }
-                life = self.life.recv() => match life {
+                event = self.node_events.recv() => match event {
                     Some(NodeEvent::Ready) => {
                         if let Some(ready) = ready.take() {
                             ready(&self.ready());
@@ -330,7 +330,7 @@ impl Node {
                 .iter()
                 .map(|l| (l.name.clone(), l.bind_host.clone(), l.bind_port))
                 .collect(),
-            after: Duration::from_nanos(self.edge.clock.now().mono.0),
+            startup_time: Duration::from_nanos(self.edge.clock.now().mono.0),
             broker: Arc::new(ThisBroker(self.edge.clone())),
             view: LocalView(self.edge.broker.view.clone()),
             metrics: self.edge.app_metrics.clone(),
@@ -338,7 +338,7 @@ impl Node {
     }
 
     /// Requests a controlled shutdown. Returns true if the node had to halt meanwhile.
-    async fn leave(&mut self) -> bool {
+    async fn shut_down_controlled(&mut self) -> bool {
         if !self.controlled_shutdown {
             return false;
         }
@@ -346,16 +346,16 @@ impl Node {
             "the controller to move this broker's partition leaderships to other brokers",
         );
         self.edge.post(LifecycleEvent::Stop.into());
-        let left = tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, async {
+        let outcome = tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, async {
             loop {
-                match self.life.recv().await {
+                match self.node_events.recv().await {
                     Some(NodeEvent::ShutdownApproved) => return false,
                     Some(NodeEvent::Halt) | None => return true,
                     Some(NodeEvent::Ready) => {}
                 }
             }
         });
-        left.await.unwrap_or_else(|_| {
+        outcome.await.unwrap_or_else(|_| {
             warn!("the controller did not respond in time: the node stops while it may still lead partitions");
             false
         })

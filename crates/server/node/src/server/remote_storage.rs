@@ -33,7 +33,7 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
         return Ok(None);
     }
     let opened = Settings::of(config, &environment())
-        .and_then(|settings| Opened::new(settings, move || clock.now(), thread::yield_cores))
+        .and_then(|settings| Opened::new(settings, move || clock.now(), thread::lower_priority))
         .map_err(|OpenError(reason)| ServerError(reason))?;
     for warning in &opened.warnings {
         warn!("{warning}");
@@ -44,8 +44,8 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
 pub fn watch(remote: &Opened, edge: &Arc<Edge>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
     let runtime = storage.runtime();
-    let poster = edge.clone();
-    start_backups(&edge.broker, move |action| poster.post(action));
+    let backup_edge = edge.clone();
+    start_backups(&edge.broker, move |action| backup_edge.post(action));
     runtime.spawn(Box::pin(maintain(storage.clone(), edge.clone())));
     runtime.spawn(Box::pin(probe(storage.clone(), edge.clone(), location)));
 }
@@ -60,12 +60,12 @@ async fn maintain(storage: Arc<RemoteStorage>, edge: Arc<Edge>) {
 
 async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
     // Only then is it known whether the cluster is read-only.
-    edge.until_served().await;
+    edge.until_unfenced().await;
     storage
         .gate()
         .configure(edge.broker.view.layers().current());
     let name = edge.broker.view.node().0.to_string();
-    let mut reported: Option<Instant> = None;
+    let mut reported_at: Option<Instant> = None;
     let mut is_first = true;
     loop {
         let is_read_only = edge
@@ -75,27 +75,27 @@ async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
             .current()
             .boolean("remote.storage.read.only");
         match storage.probe(&name, !is_read_only).await {
-            Ok(()) if is_first || reported.is_some() => {
+            Ok(()) if is_first || reported_at.is_some() => {
                 info!("remote storage at {location} is available");
                 if !is_read_only && let Err(reason) = storage.protect_backups().await {
                     warn!(
                         "other users can still read some backups, which contain secrets: {reason}"
                     );
                 }
-                reported = None;
+                reported_at = None;
             }
-            Err(reason) if reported.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) => {
+            Err(reason) if reported_at.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) => {
                 error!(
                     "cannot use remote storage: {reason}. Tiered topics keep their segments on the local disks until \
                      this is fixed; other topics are not affected"
                 );
-                reported = Some(Instant::now());
+                reported_at = Some(Instant::now());
             }
             _ => {}
         }
         is_first = false;
         sleep(PROBE_INTERVAL).await;
-        while reported.is_none() && storage.health().failure().is_none() {
+        while reported_at.is_none() && storage.health().failure().is_none() {
             sleep(TICK).await;
         }
     }

@@ -54,32 +54,32 @@ impl MailboxThreads {
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
-        let (thread, woken) = channel();
+        let (thread, wakeups) = channel();
         let name = name.to_owned();
-        let start = move |edge| Ok(threads::shared_mailbox(name, edge, woken, find));
+        let start = move |edge| Ok(threads::shared_mailbox(name, edge, wakeups, find));
         self.starts.push(Box::new(start));
         SharedMailbox::new(mailbox, thread)
     }
 
     /// Adds a replication mailbox, which shares a thread with the connections of its lane.
-    fn fetcher<M>(&mut self, name: &str, mailbox: M, yields: bool) -> Fetcher<M>
+    fn fetcher<M>(&mut self, name: &str, mailbox: M, is_low_priority: bool) -> Fetcher<M>
     where
         M: Mailbox + Send + 'static,
         M::Event: Send,
     {
         let (sender, events) = unbounded_channel();
-        let (calls, made_calls) = unbounded_channel();
-        let (again, name) = (calls.clone(), name.to_owned());
+        let (calls, call_receiver) = unbounded_channel();
+        let (returned, name) = (calls.clone(), name.to_owned());
         self.starts.push(Box::new(move |edge| {
-            let dispatch = peers::dispatch(edge.clone(), made_calls, again);
+            let dispatch = peers::dispatch(edge.clone(), call_receiver, returned);
             let task = threads::mailbox_task(name.clone(), edge, events, mailbox);
             let main = async move {
-                if yields {
-                    thread::yield_cores();
+                if is_low_priority {
+                    thread::lower_priority();
                 }
                 task.await;
             };
-            thread::tasks(&name, vec![dispatch], main)
+            thread::spawn_runtime(&name, vec![dispatch], main)
         }));
         Fetcher {
             events: sender,

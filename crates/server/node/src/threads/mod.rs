@@ -44,8 +44,8 @@ where
 {
     spawn(&name.clone(), move || {
         let mut out = Outbox::default();
-        while let Some(event) = next(&edge, &events, mailbox.deadline()) {
-            if !goes_on(&name, &edge, &mut mailbox, event, &mut out) {
+        while let Some(event) = next_event(&edge, &events, mailbox.deadline()) {
+            if !step_mailbox(&name, &edge, &mut mailbox, event, &mut out) {
                 return;
             }
         }
@@ -56,7 +56,7 @@ where
 pub fn shared_mailbox<M>(
     name: String,
     edge: Arc<Edge>,
-    woken: Receiver<()>,
+    wakeups: Receiver<()>,
     mailbox: impl Fn(&Senders) -> &SharedMailbox<M> + Send + 'static,
 ) -> JoinHandle<()>
 where
@@ -66,10 +66,10 @@ where
     spawn(&name.clone(), move || {
         let mut out = Outbox::default();
         let shared = mailbox(&edge.senders);
-        let run = catch_unwind(AssertUnwindSafe(|| {
+        let result = catch_unwind(AssertUnwindSafe(|| {
             loop {
                 let deadline = shared.deadline();
-                if shared.is_idle() && next(&edge, &woken, deadline).is_none() {
+                if shared.is_idle() && next_event(&edge, &wakeups, deadline).is_none() {
                     return;
                 }
                 let finished = shared.step(&edge.clock, &mut out);
@@ -79,7 +79,7 @@ where
                 }
             }
         }));
-        if run.is_err() {
+        if result.is_err() {
             edge.post(Action::Halt(format!("the {name} thread broke an invariant")));
         }
     })
@@ -103,21 +103,21 @@ pub async fn mailbox_task<M: Mailbox>(
             },
             () = sleep_until(edge.clock, deadline) => None,
         };
-        if !goes_on(&name, &edge, &mut mailbox, event, &mut out) {
+        if !step_mailbox(&name, &edge, &mut mailbox, event, &mut out) {
             return;
         }
     }
 }
 
 /// Steps a mailbox with an event, or ticks it on `None`. Returns false if the mailbox is finished or has panicked.
-fn goes_on<M: Mailbox>(
+fn step_mailbox<M: Mailbox>(
     name: &str,
     edge: &Edge,
     mailbox: &mut M,
     event: Option<M::Event>,
     out: &mut Outbox,
 ) -> bool {
-    let run = catch_unwind(AssertUnwindSafe(|| {
+    let result = catch_unwind(AssertUnwindSafe(|| {
         let now = edge.clock.now();
         match event {
             Some(event) => mailbox.step(event, now, out),
@@ -126,18 +126,18 @@ fn goes_on<M: Mailbox>(
         edge.deliver(out);
         if let Some(counts) = edge.broker.view.counts.mailbox(name) {
             let end = edge.clock.now().mono;
-            counts.worked(end.since(now.mono), end);
+            counts.record_event(end.since(now.mono), end);
         }
         !mailbox.is_finished()
     }));
-    run.unwrap_or_else(|_| {
+    result.unwrap_or_else(|_| {
         edge.post(Action::Halt(format!("the {name} thread broke an invariant")));
         false
     })
 }
 
 /// Returns the next event, `Some(None)` if the deadline passed, or `None` if the channel is closed.
-fn next<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Option<E>> {
+fn next_event<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Option<E>> {
     if deadline == Instant::NEVER {
         return events.recv().ok().map(Some);
     }
@@ -152,16 +152,16 @@ fn next<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Optio
 pub struct LogThreads;
 
 impl Workers for LogThreads {
-    fn each(&self, at_once: usize, count: usize, piece: &(dyn Fn(usize) + Sync)) {
+    fn run(&self, parallelism: usize, count: usize, job: &(dyn Fn(usize) + Sync)) {
         let next = AtomicUsize::new(0);
         let work = || {
             let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count);
             while let Some(index) = take() {
-                piece(index);
+                job(index);
             }
         };
         std::thread::scope(|scope| {
-            for _ in 1..at_once.min(count) {
+            for _ in 1..parallelism.min(count) {
                 // If a thread cannot be started, the others do its share.
                 let _ = Builder::new()
                     .name("logs".into())
@@ -176,36 +176,36 @@ impl Workers for LogThreads {
 /// Monitors the network threads and the log directories, checking frequently while requests are executing.
 pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
     spawn("watch", move || {
-        let mut paces = IoWatchdog::new(edge.broker.partitions.clone());
+        let mut dir_latency = IoWatchdog::new(edge.broker.partitions.clone());
         let mut out = Outbox::default();
-        let mut idle_looks = 0;
+        let mut idle_checks = 0;
         loop {
-            let rests = idle_looks >= IDLE_CHECKS_MAX;
-            if !network.pause(if rests { IDLE_SLEEP_MAX } else { CHECK_INTERVAL }, rests) {
+            let is_idle = idle_checks >= IDLE_CHECKS_MAX;
+            if !network.pause(if is_idle { IDLE_SLEEP_MAX } else { CHECK_INTERVAL }, is_idle) {
                 return;
             }
             // Mark slow directories first, so that the requests that are unblocked next avoid them.
-            let is_awaited = paces.look(edge.clock.now(), &mut out);
-            network.set_limit(edge.broker.view.requests_at_once());
-            let is_busy = network.look(&runtime).is_busy;
-            idle_looks = if is_busy || is_awaited {
+            let has_pending_io = dir_latency.check(edge.clock.now(), &mut out);
+            network.set_limit(edge.broker.view.request_threads());
+            let is_busy = network.check(&runtime).is_busy;
+            idle_checks = if is_busy || has_pending_io {
                 0
             } else {
-                idle_looks + 1
+                idle_checks + 1
             };
             edge.deliver(&mut out);
-            edge.replace_lost_threads();
+            edge.replace_stuck_threads();
         }
     })
 }
 
 /// Completes expired parked requests. The thread is woken only for a deadline earlier than its next one.
-pub fn waiters(edge: Arc<Edge>, woken: Receiver<bool>) -> JoinHandle<()> {
+pub fn waiters(edge: Arc<Edge>, wakeups: Receiver<bool>) -> JoinHandle<()> {
     spawn("waiters", move || {
         let mut out = Outbox::default();
         loop {
             let deadline = edge.broker.waiting.deadline().unwrap_or(Instant::NEVER);
-            if matches!(next(&edge, &woken, deadline), None | Some(Some(false))) {
+            if matches!(next_event(&edge, &wakeups, deadline), None | Some(Some(false))) {
                 return;
             }
             edge.broker.waiting.expire(edge.clock.now(), &mut out);

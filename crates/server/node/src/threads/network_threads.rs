@@ -45,41 +45,41 @@ struct WatchGuard(Arc<NetworkThreads>);
 impl Drop for WatchGuard {
     fn drop(&mut self) {
         self.0.state().has_stopped = true;
-        self.0.wakes_watch.notify_all();
+        self.0.watch_wakeup.notify_all();
     }
 }
 
 impl Network {
-    /// Starts a runtime that executes the requests of `at_once` connections at a time.
-    pub fn start(name: &str, at_once: usize) -> io::Result<Network> {
-        let spare = at_once.max(SPARE_THREADS_MIN);
+    /// Starts a runtime that executes the requests of `concurrency` connections at a time.
+    pub fn start(name: &str, concurrency: usize) -> io::Result<Network> {
+        let spare = concurrency.max(SPARE_THREADS_MIN);
         let threads = Arc::new(NetworkThreads {
-            at_once,
+            concurrency,
             spare,
-            permits: Semaphore::new(at_once),
+            permits: Semaphore::new(concurrency),
             revoked: AtomicUsize::new(0),
             on_workers: AtomicUsize::new(0),
             cold_reads: Arc::new(Semaphore::new(spare)),
             tasks: Tasks::default(),
             state: Mutex::new(State {
                 threads: Vec::new(),
-                limit: at_once,
-                permits: at_once,
+                limit: concurrency,
+                permits: concurrency,
                 has_stopped: false,
             }),
-            watch_sleeps: AtomicBool::new(false),
-            wakes_watch: Condvar::new(),
+            is_watch_asleep: AtomicBool::new(false),
+            watch_wakeup: Condvar::new(),
         });
         let watched = threads.clone();
         let runtime = Builder::new_multi_thread()
-            .worker_threads(at_once + 1)
+            .worker_threads(concurrency + 1)
             // For blocked requests, cold reads of responses, handlers that wait for a device, and a raised limit.
-            .max_blocking_threads(3 * spare + at_once)
+            .max_blocking_threads(3 * spare + concurrency)
             .thread_name(name)
             .thread_stack_size(STACK_BYTES)
             .on_thread_start(move || {
                 watched.add_this_thread();
-                milena_disk::wait_by(wait_for_device);
+                milena_disk::set_blocking_hook(wait_for_device);
             })
             .enable_all()
             .build()?;
@@ -101,7 +101,7 @@ impl Network {
 }
 
 fn current() -> Option<Arc<NetworkThreads>> {
-    THIS_THREAD.with(|own| own.get().map(|own| own.threads.clone()))
+    THIS_THREAD.with(|cell| cell.get().map(|cell| cell.threads.clone()))
 }
 
 /// Spawns a task on the current runtime. On a network thread, it is one that can be spawned again.
@@ -114,16 +114,16 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 
 /// Runs `requests`, which may block the thread. On a network thread, this waits for a permit first.
 pub async fn execute(requests: impl FnOnce()) {
-    let exhausted = THIS_THREAD.with(|own| {
-        let threads = &own.get()?.threads;
-        let taken = threads.permits.try_acquire().map(|permit| permit.forget());
-        taken.is_err().then(|| threads.clone())
+    let exhausted = THIS_THREAD.with(|cell| {
+        let threads = &cell.get()?.threads;
+        let acquired = threads.permits.try_acquire().map(|permit| permit.forget());
+        acquired.is_err().then(|| threads.clone())
     });
     if let Some(threads) = exhausted {
         let permit = threads.permits.acquire().await;
         permit.expect("the semaphore is never closed").forget();
     }
-    THIS_THREAD.with(|own| match own.get() {
+    THIS_THREAD.with(|cell| match cell.get() {
         Some(activity) => activity.run(requests),
         None => requests(),
     });
@@ -144,8 +144,8 @@ pub async fn read_cold(read: impl FnOnce() + Send + 'static) -> io::Result<()> {
 
 /// Blocks on a device, after handing the permit and the worker to other connections.
 fn wait_for_device(wait: &mut dyn FnMut()) {
-    THIS_THREAD.with(|own| {
-        let Some(activity) = own.get().filter(|activity| activity.is_busy()) else {
+    THIS_THREAD.with(|cell| {
+        let Some(activity) = cell.get().filter(|activity| activity.is_busy()) else {
             return block_in_place(wait);
         };
         activity.return_permit();
@@ -187,9 +187,9 @@ impl Activity {
         let threads = &self.threads;
         HAS_PERMIT.set(true);
         self.step();
-        let one_more = |count| (count < threads.at_once).then_some(count + 1);
+        let increment = |count| (count < threads.concurrency).then_some(count + 1);
         let counted =
-            (threads.on_workers).fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more);
+            (threads.on_workers).fetch_update(Ordering::AcqRel, Ordering::Acquire, increment);
         let execution = Execution {
             activity: self,
             is_on_worker: counted.is_ok(),
@@ -202,10 +202,10 @@ impl Activity {
     }
 
     fn return_permit(&self) {
-        let one_less = |count: usize| count.checked_sub(1);
+        let decrement = |count: usize| count.checked_sub(1);
         let revoked = &self.threads.revoked;
         if HAS_PERMIT.replace(false)
-            && (revoked.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_less)).is_err()
+            && (revoked.fetch_update(Ordering::AcqRel, Ordering::Acquire, decrement)).is_err()
         {
             self.threads.permits.add_permits(1);
         }
@@ -215,7 +215,7 @@ impl Activity {
     fn step(&self) {
         let next = self.count.load(Ordering::Relaxed) + 1;
         self.count.store(next, Ordering::Relaxed);
-        if self.threads.watch_sleeps.load(Ordering::Relaxed) {
+        if self.threads.is_watch_asleep.load(Ordering::Relaxed) {
             self.threads.wake_watch();
         }
     }
@@ -229,7 +229,7 @@ struct WatchedThread {
     activity: Weak<Activity>,
     last_count: u64,
     /// The number of consecutive checks that found the thread in the same execution.
-    blocked_looks: u32,
+    blocked_checks: u32,
 }
 
 struct State {
@@ -243,20 +243,20 @@ struct State {
 
 /// The state that the network threads share with the thread `watch`.
 pub struct NetworkThreads {
-    at_once: usize,
+    concurrency: usize,
     /// At most this many permits are added.
     spare: usize,
     permits: Semaphore,
     /// Added permits that are no longer needed, but still in use. They are not returned to the semaphore.
     revoked: AtomicUsize,
-    /// Number of workers that execute requests outside of `block_in_place`; at most `at_once`.
+    /// Number of workers that execute requests outside of `block_in_place`; at most `concurrency`.
     on_workers: AtomicUsize,
     cold_reads: Arc<Semaphore>,
     tasks: Tasks,
     state: Mutex<State>,
     /// The thread `watch` sleeps until a request begins.
-    watch_sleeps: AtomicBool,
-    wakes_watch: Condvar,
+    is_watch_asleep: AtomicBool,
+    watch_wakeup: Condvar,
 }
 
 /// The state of the network threads.
@@ -281,39 +281,39 @@ impl NetworkThreads {
         self.state().threads.push(WatchedThread {
             activity: Arc::downgrade(&activity),
             last_count: 0,
-            blocked_looks: 0,
+            blocked_checks: 0,
         });
-        THIS_THREAD.with(|own| _ = own.set(activity));
+        THIS_THREAD.with(|cell| _ = cell.set(activity));
     }
 
-    /// Sets the number of permits, which the next [`NetworkThreads::look`] applies. Requests beyond the number of
+    /// Sets the number of permits, which the next [`NetworkThreads::check`] applies. Requests beyond the number of
     /// workers run in [`block_in_place`].
     pub fn set_limit(&self, limit: usize) {
         self.state().limit = limit;
     }
 
     /// Finds the blocked threads, and lets other threads do their work. Call this from outside of the runtime.
-    pub fn look(&self, runtime: &Handle) -> ThreadStatus {
-        let (mut look, mut respawns) = (ThreadStatus::default(), false);
+    pub fn check(&self, runtime: &Handle) -> ThreadStatus {
+        let (mut status, mut needs_respawn) = (ThreadStatus::default(), false);
         let mut state = self.state();
         state.threads.retain_mut(|watched| {
             let Some(activity) = watched.activity.upgrade() else {
                 return false;
             };
             let count = activity.count.load(Ordering::Relaxed);
-            let (is_busy, has_moved) = (count % 2 == 1, count != watched.last_count);
+            let (is_busy, has_progressed) = (count % 2 == 1, count != watched.last_count);
             watched.last_count = count;
-            look.is_busy |= is_busy || has_moved;
-            if is_busy && !has_moved {
-                look.blocked += 1;
-                watched.blocked_looks = watched.blocked_looks.saturating_add(1);
-                respawns |= watched.blocked_looks == RESPAWN_AFTER_CHECKS;
+            status.is_busy |= is_busy || has_progressed;
+            if is_busy && !has_progressed {
+                status.blocked += 1;
+                watched.blocked_checks = watched.blocked_checks.saturating_add(1);
+                needs_respawn |= watched.blocked_checks == RESPAWN_AFTER_CHECKS;
             } else {
-                watched.blocked_looks = 0;
+                watched.blocked_checks = 0;
             }
             true
         });
-        let needed = state.limit + look.blocked.min(self.spare);
+        let needed = state.limit + status.blocked.min(self.spare);
         let before = std::mem::replace(&mut state.permits, needed);
         drop(state);
         if needed > before {
@@ -322,34 +322,34 @@ impl NetworkThreads {
             let in_use = before - needed - self.permits.forget_permits(before - needed);
             self.revoked.fetch_add(in_use, Ordering::AcqRel);
         }
-        if look.blocked > 0 {
+        if status.blocked > 0 {
             // The blocked worker may have been the one that polled the sockets. A new task wakes an idle one.
             runtime.spawn(async {});
         }
-        if respawns {
+        if needs_respawn {
             self.tasks.respawn_all(runtime);
         }
-        look
+        status
     }
 
     /// Sleeps between two checks. With `until_request`, it also wakes when a thread starts a request. Returns `false`
     /// if the node is stopping.
-    pub fn pause(&self, pause: Duration, until_request: bool) -> bool {
+    pub fn pause(&self, duration: Duration, until_request: bool) -> bool {
         let state = self.state();
-        self.watch_sleeps.store(until_request, Ordering::Relaxed);
-        let goes_on = |state: &mut State| {
-            !state.has_stopped && (!until_request || self.watch_sleeps.load(Ordering::Relaxed))
+        self.is_watch_asleep.store(until_request, Ordering::Relaxed);
+        let keeps_sleeping = |state: &mut State| {
+            !state.has_stopped && (!until_request || self.is_watch_asleep.load(Ordering::Relaxed))
         };
-        let woken = self.wakes_watch.wait_timeout_while(state, pause, goes_on);
+        let woken = self.watch_wakeup.wait_timeout_while(state, duration, keeps_sleeping);
         let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
-        self.watch_sleeps.store(false, Ordering::Relaxed);
+        self.is_watch_asleep.store(false, Ordering::Relaxed);
         !state.has_stopped
     }
 
     fn wake_watch(&self) {
         let _state = self.state();
-        self.watch_sleeps.store(false, Ordering::Relaxed);
-        self.wakes_watch.notify_all();
+        self.is_watch_asleep.store(false, Ordering::Relaxed);
+        self.watch_wakeup.notify_all();
     }
 }
 
@@ -369,28 +369,28 @@ mod tests {
         Network::start("test", CONCURRENCY).expect("a runtime")
     }
 
-    /// Acts as the thread `watch` until `holds` is true.
-    fn watch_until(network: &Network, what: &str, mut holds: impl FnMut(ThreadStatus) -> bool) {
+    /// Acts as the thread `watch` until `condition` is true.
+    fn watch_until(network: &Network, description: &str, mut condition: impl FnMut(ThreadStatus) -> bool) {
         let deadline = Instant::now() + WATCHDOG;
-        while !holds(network.threads.look(network.runtime.handle())) {
-            assert!(Instant::now() < deadline, "timed out: {what}");
+        while !condition(network.threads.check(network.runtime.handle())) {
+            assert!(Instant::now() < deadline, "timed out: {description}");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 
-    fn is_received(network: &Network, what: &str, receiver: &Receiver<()>) {
-        watch_until(network, what, |_| receiver.try_recv().is_ok());
+    fn wait_for_signal(network: &Network, description: &str, receiver: &Receiver<()>) {
+        watch_until(network, description, |_| receiver.try_recv().is_ok());
     }
 
     /// Executes a request that blocks its thread until the returned sender is dropped.
     fn block_a_thread(network: &Network) -> Sender<()> {
-        let ((begun, has_begun), (holds, released)) = (channel(), channel());
+        let ((started, has_started), (blocker, released)) = (channel(), channel());
         network.spawn(execute(move || {
-            begun.send(()).expect("the test waits");
+            started.send(()).expect("the test waits");
             let _ = released.recv();
         }));
-        is_received(network, "a request begins", &has_begun);
-        holds
+        wait_for_signal(network, "a request begins", &has_started);
+        blocker
     }
 
     fn permits(network: &Network) -> usize {
@@ -403,7 +403,7 @@ mod tests {
     fn requests_run_while_more_threads_are_blocked_than_there_are_workers() {
         let network = network();
         for _ in 0..20 {
-            let holds: Vec<_> = (0..SPARE_THREADS_MIN)
+            let blockers: Vec<_> = (0..SPARE_THREADS_MIN)
                 .map(|_| block_a_thread(&network))
                 .collect();
             let (done, is_done) = channel();
@@ -411,10 +411,10 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 execute(move || _ = done.send(())).await;
             });
-            is_received(&network, "a timer fires and a request runs", &is_done);
-            drop(holds);
-            watch_until(&network, "the added permits are gone", |look| {
-                !look.is_busy && permits(&network) == CONCURRENCY
+            wait_for_signal(&network, "a timer fires and a request runs", &is_done);
+            drop(blockers);
+            watch_until(&network, "the added permits are gone", |status| {
+                !status.is_busy && permits(&network) == CONCURRENCY
             });
         }
     }
@@ -424,7 +424,7 @@ mod tests {
         let network = network();
         for limit in [2 * CONCURRENCY, 1, CONCURRENCY] {
             network.threads.set_limit(limit);
-            network.threads.look(network.runtime.handle());
+            network.threads.check(network.runtime.handle());
             assert_eq!(permits(&network), limit);
         }
     }
@@ -439,39 +439,39 @@ mod tests {
             let _ = woken.await;
             let _ = done.send(());
         });
-        is_received(&network, "the task begins", &is_waiting);
+        wait_for_signal(&network, "the task begins", &is_waiting);
         network.spawn(execute(move || {
             let _ = wake.send(());
             let _ = released.recv();
         }));
-        is_received(&network, "the woken task runs", &is_done);
+        wait_for_signal(&network, "the woken task runs", &is_done);
     }
 
     #[test]
     fn a_thread_that_waits_for_a_device_returns_its_permit_at_once() {
         let network = network();
-        let (begun, has_begun) = channel();
-        let mut holds = Vec::new();
+        let (started, has_started) = channel();
+        let mut blockers = Vec::new();
         for _ in 0..2 * CONCURRENCY + 1 {
-            let (begun, (hold, released)) = (begun.clone(), channel::<()>());
-            holds.push(hold);
+            let (started, (blocker, released)) = (started.clone(), channel::<()>());
+            blockers.push(blocker);
             network.spawn(execute(move || {
-                milena_disk::wait(|| {
-                    begun.send(()).expect("the test waits");
+                milena_disk::run_blocking(|| {
+                    started.send(()).expect("the test waits");
                     let _ = released.recv();
                 });
             }));
-            has_begun.recv_timeout(WATCHDOG).expect("a permit is free");
+            has_started.recv_timeout(WATCHDOG).expect("a permit is free");
         }
-        network.threads.look(network.runtime.handle());
+        network.threads.check(network.runtime.handle());
         assert_eq!(
-            network.threads.look(network.runtime.handle()),
+            network.threads.check(network.runtime.handle()),
             ThreadStatus::default()
         );
-        drop(holds);
-        watch_until(&network, "all workers are free", |look| {
+        drop(blockers);
+        watch_until(&network, "all workers are free", |status| {
             let on_workers = network.threads.on_workers.load(Ordering::Acquire);
-            !look.is_busy && on_workers == 0 && permits(&network) == CONCURRENCY
+            !status.is_busy && on_workers == 0 && permits(&network) == CONCURRENCY
         });
     }
 
@@ -484,8 +484,8 @@ mod tests {
                 let _alive = alive;
                 panic!("a handler has failed");
             }));
-            let ended = is_alive.recv_timeout(WATCHDOG);
-            assert_eq!(ended, Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
+            let result = is_alive.recv_timeout(WATCHDOG);
+            assert_eq!(result, Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
         }
     }
 }

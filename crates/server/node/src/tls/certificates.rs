@@ -28,11 +28,11 @@ fn warn_of_public_trust(config: &NodeConfig, references: &References, name: &str
         references,
         name,
     };
-    let requests = listener
+    let requests_certificates = listener
         .key("ssl.client.auth")
         .is_some_and(|auth| auth != "none");
     let trust = ["ssl.truststore.location", "ssl.truststore.certificates"];
-    if requests && trust.iter().all(|key| listener.key(key).is_none()) {
+    if requests_certificates && trust.iter().all(|key| listener.key(key).is_none()) {
         warn!(
             listener = name,
             "ssl.truststore.location is not set: every client with a certificate from a public CA is accepted"
@@ -85,7 +85,7 @@ struct ReloadableTls<T> {
     /// In upper case.
     listener: String,
     references: Arc<References>,
-    now: ArcSwap<T>,
+    active: ArcSwap<T>,
     state: Mutex<State>,
 }
 
@@ -120,7 +120,7 @@ impl State {
         &self,
         listener: &Listener<'_>,
         snapshot: &Snapshot,
-        serves: bool,
+        is_serving: bool,
     ) -> Result<Update<T>, Failure<T>> {
         let (applied, current) = (&self.applied, &self.stores);
         let has_new_key = snapshot.key_store != applied.key_store;
@@ -141,7 +141,7 @@ impl State {
             |stores: Result<Stores, String>, snapshot: Snapshot| -> Result<Update<T>, String> {
                 let stores = stores?;
                 let tls = T::build(&|key| listener.key(key), &stores)?;
-                if serves {
+                if is_serving {
                     self.check_replacement(listener, &stores, T::KEEPS_NAMES)?;
                 }
                 Ok(Update {
@@ -150,18 +150,18 @@ impl State {
                     snapshot,
                 })
             };
-        let both = key
+        let merged = key
             .clone()
             .and_then(|key| Ok(key.with_trust_store_of(trust.as_ref()?)));
-        update(both, snapshot.clone()).map_err(|reason| {
+        update(merged, snapshot.clone()).map_err(|reason| {
             // One bad store must not hold back the other: removing a compromised CA cannot wait for a key store.
             let (mut old_key, mut old_trust) = (snapshot.clone(), snapshot.clone());
             old_key.key_store = applied.key_store.clone();
             old_trust.trust_store = applied.trust_store.clone();
-            let halves =
+            let fallbacks =
                 (has_new_key && has_new_trust).then_some([(trust, old_key), (key, old_trust)]);
-            let mut halves = halves.into_iter().flatten();
-            let partial = halves.find_map(|(stores, snapshot)| update(stores, snapshot).ok());
+            let mut fallbacks = fallbacks.into_iter().flatten();
+            let partial = fallbacks.find_map(|(stores, snapshot)| update(stores, snapshot).ok());
             Failure {
                 reason,
                 partial: partial.map(Box::new),
@@ -215,7 +215,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
         Ok(ReloadableTls {
             listener: name.to_owned(),
             references: references.clone(),
-            now: ArcSwap::from_pointee(tls),
+            active: ArcSwap::from_pointee(tls),
             state: Mutex::new(State {
                 applied,
                 stores,
@@ -269,7 +269,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
     }
 
     /// Applies changed settings and files. A store that cannot be used is retried until it works or changes again.
-    fn reload(&self, config: &NodeConfig, logs: bool, serves: bool) {
+    fn reload(&self, config: &NodeConfig, should_log: bool, is_serving: bool) {
         let listener = self.settings(config);
         let snapshot = listener.snapshot();
         let mut state = self.state();
@@ -282,13 +282,13 @@ impl<T: TlsConfig> ReloadableTls<T> {
         }
         let polls = failed.map_or(0, |(_, polls)| polls) + 1;
         if polls <= QUIET_POLLS || polls.is_multiple_of(RETRY_POLLS) {
-            match state.prepare(&listener, &snapshot, serves) {
-                Ok(update) => return self.apply(update, &mut state, logs),
+            match state.prepare(&listener, &snapshot, is_serving) {
+                Ok(update) => return self.apply(update, &mut state, should_log),
                 Err(Failure { reason, partial }) => {
                     if let Some(update) = partial {
-                        self.apply(*update, &mut state, logs);
+                        self.apply(*update, &mut state, should_log);
                     }
-                    if polls == QUIET_POLLS && logs {
+                    if polls == QUIET_POLLS && should_log {
                         warn!(
                             listener = self.listener,
                             "the previous store stays in use, because the new one cannot be used: {}",
@@ -301,18 +301,18 @@ impl<T: TlsConfig> ReloadableTls<T> {
         state.failed = Some((snapshot, polls));
     }
 
-    fn apply(&self, update: Update<T>, state: &mut State, logs: bool) {
+    fn apply(&self, update: Update<T>, state: &mut State, should_log: bool) {
         let listener = &self.listener;
         let has_new_key = update.snapshot.key_store != state.applied.key_store;
         let has_new_trust = update.stores.authorities() != state.stores.authorities();
         let leaf = update.tls.certificates().first().cloned();
-        self.now.store(Arc::new(update.tls));
+        self.active.store(Arc::new(update.tls));
         (state.applied, state.stores) = (update.snapshot, update.stores);
-        if let Some(leaf) = leaf.filter(|_| logs && has_new_key) {
-            let (subject, end) = (leaf.subject.escape_debug(), &leaf.end_date);
-            info!(listener, "new certificate of {subject}, valid until {end}");
+        if let Some(leaf) = leaf.filter(|_| should_log && has_new_key) {
+            let (subject, expiry_date) = (leaf.subject.escape_debug(), &leaf.end_date);
+            info!(listener, "new certificate of {subject}, valid until {expiry_date}");
         }
-        if logs && has_new_trust {
+        if should_log && has_new_trust {
             let count = state.stores.authorities().len();
             info!(listener, "new trust store with {count} certificates");
         }
@@ -320,7 +320,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
 
     /// Warns about certificates that expire soon. Expired CAs are ignored, because trust stores often keep them.
     fn warn(&self, now_seconds: i64) {
-        let tls = self.now.load();
+        let tls = self.active.load();
         let mut state = self.state();
         let State { stores, warned, .. } = &mut *state;
         let authorities = stores.authorities().iter().filter(|c| c.expires_at > now_seconds);
@@ -328,7 +328,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
             let Certificate {
                 subject,
                 expires_at,
-                end_date: end,
+                end_date: expiry_date,
                 ..
             } = certificate;
             let due = warning(expires_at - now_seconds);
@@ -338,11 +338,11 @@ impl<T: TlsConfig> ReloadableTls<T> {
                 None => {}
                 Some(0) => warn!(
                     listener,
-                    "the certificate of {subject} expired on {end}: clients will reject it"
+                    "the certificate of {subject} expired on {expiry_date}: clients will reject it"
                 ),
                 Some(days) => warn!(
                     listener,
-                    "the certificate of {subject} expires on {end}, within {days} days"
+                    "the certificate of {subject} expires on {expiry_date}, within {days} days"
                 ),
             }
         }
@@ -371,12 +371,12 @@ pub struct Certificates {
 /// The keys of `metrics.listener` are those of a listener with this name.
 const METRICS: &str = "METRICS";
 
-fn of_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<ReloadableTls<ServerTls>> {
+fn for_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<ReloadableTls<ServerTls>> {
     let listener = config.text("metrics.listener")?.trim();
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
-    let made = has_tls.then(|| ReloadableTls::new(config, references, METRICS))?;
+    let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS))?;
     // A failure here does not prevent startup.
-    made.inspect_err(|reason| warn!("{}", reason.escape_debug())).ok()
+    loaded.inspect_err(|reason| warn!("{}", reason.escape_debug())).ok()
 }
 
 impl Certificates {
@@ -390,7 +390,7 @@ impl Certificates {
                 Some(SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
             )
         };
-        let own = config.listeners().iter().map(|listener| {
+        let listeners = config.listeners().iter().map(|listener| {
             let name = listener.endpoint.listener.as_str();
             if has_tls(name) {
                 warn_of_public_trust(config, references, name);
@@ -399,22 +399,22 @@ impl Certificates {
                 .then(|| ReloadableTls::new(config, references, name))
                 .transpose()
         });
-        let to = |name: &str| {
+        let client_tls = |name: &str| {
             has_tls(name)
                 .then(|| ReloadableTls::new(config, references, name))
                 .transpose()
         };
         let controllers = config.controller_listener_names().first();
         // A controller sends no requests to brokers: its configuration may lack the keys of their listener.
-        let to_brokers = match to(config.inter_broker_listener()) {
+        let to_brokers = match client_tls(config.inter_broker_listener()) {
             Err(_) if !config.is_broker() => None,
-            made => made?,
+            loaded => loaded?,
         };
         Ok(Certificates {
-            listeners: own.collect::<Result<_, String>>()?,
+            listeners: listeners.collect::<Result<_, String>>()?,
             to_brokers,
-            to_controllers: controllers.map_or(Ok(None), |name| to(name))?,
-            metrics: of_metrics(config, references),
+            to_controllers: controllers.map_or(Ok(None), |name| client_tls(name))?,
+            metrics: for_metrics(config, references),
             references: references.clone(),
         })
     }
@@ -438,13 +438,13 @@ impl Certificates {
     }
 
     /// The current configuration of a listener.
-    pub fn of_listener(&self, index: usize) -> Option<Arc<ServerTls>> {
-        Some(self.listeners[index].as_ref()?.now.load_full())
+    pub fn for_listener(&self, index: usize) -> Option<Arc<ServerTls>> {
+        Some(self.listeners[index].as_ref()?.active.load_full())
     }
 
     /// For `metrics.listener`.
-    pub fn of_metrics(&self) -> Option<Arc<ServerTls>> {
-        Some(self.metrics.as_ref()?.now.load_full())
+    pub fn for_metrics(&self) -> Option<Arc<ServerTls>> {
+        Some(self.metrics.as_ref()?.active.load_full())
     }
 
     fn servers(&self) -> impl Iterator<Item = &ReloadableTls<ServerTls>> {
@@ -452,16 +452,16 @@ impl Certificates {
     }
 
     /// For a connection to another node; `None` without TLS.
-    pub fn to_peer(&self, lane: PeerChannel) -> Option<Arc<ClientTls>> {
-        let kept = if lane.leads_to_controllers() {
+    pub fn for_peer(&self, lane: PeerChannel) -> Option<Arc<ClientTls>> {
+        let tls = if lane.is_to_controller() {
             &self.to_controllers
         } else {
             &self.to_brokers
         };
-        Some(kept.as_ref()?.now.load_full())
+        Some(tls.as_ref()?.active.load_full())
     }
 
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.servers().next().is_none()
             && self.to_brokers.is_none()
             && self.to_controllers.is_none()
@@ -471,49 +471,49 @@ impl Certificates {
     /// again affects none: it requests a reload, so all files are checked.
     pub fn check(&self, config: &NodeConfig) -> Result<(), String> {
         let clients = || self.to_brokers.iter().chain(&self.to_controllers);
-        let is_reload = !self.servers().any(|kept| kept.is_affected_by(config))
-            && !clients().any(|kept| kept.is_affected_by(config));
+        let is_reload = !self.servers().any(|tls| tls.is_affected_by(config))
+            && !clients().any(|tls| tls.is_affected_by(config));
         let mut servers = self
             .servers()
-            .filter(|kept| is_reload || kept.is_affected_by(config));
-        servers.try_for_each(|kept| kept.check(config))?;
-        let mut clients = clients().filter(|kept| is_reload || kept.is_affected_by(config));
-        clients.try_for_each(|kept| kept.check(config))
+            .filter(|tls| is_reload || tls.is_affected_by(config));
+        servers.try_for_each(|tls| tls.check(config))?;
+        let mut clients = clients().filter(|tls| is_reload || tls.is_affected_by(config));
+        clients.try_for_each(|tls| tls.check(config))
     }
 
-    pub fn reload(&self, config: &NodeConfig, now_seconds: i64, serves: bool) {
-        for kept in self.servers() {
-            kept.reload(config, true, serves);
-            kept.warn(now_seconds);
+    pub fn reload(&self, config: &NodeConfig, now_seconds: i64, is_serving: bool) {
+        for tls in self.servers() {
+            tls.reload(config, true, is_serving);
+            tls.warn(now_seconds);
         }
-        for kept in self.to_brokers.iter().chain(&self.to_controllers) {
+        for tls in self.to_brokers.iter().chain(&self.to_controllers) {
             // If this node has a listener with this name, that listener has already logged the change.
-            let logs = !self.has_listener(&kept.listener);
-            kept.reload(config, logs, serves);
-            if logs {
-                kept.warn(now_seconds);
+            let should_log = !self.has_listener(&tls.listener);
+            tls.reload(config, should_log, is_serving);
+            if should_log {
+                tls.warn(now_seconds);
             }
         }
     }
 
     /// The certificates that listeners present, for the expiry metrics.
-    pub fn shown(&self) -> Vec<ListenerCertificate> {
-        let shown = |kept: &ReloadableTls<ServerTls>| {
-            let of_listener = |certificate: &Certificate| ListenerCertificate {
-                listener: kept.listener.clone(),
+    pub fn presented(&self) -> Vec<ListenerCertificate> {
+        let presented = |tls: &ReloadableTls<ServerTls>| {
+            let describe = |certificate: &Certificate| ListenerCertificate {
+                listener: tls.listener.clone(),
                 subject: certificate.subject.clone(),
                 expires_at: certificate.expires_at,
             };
-            let certificates = kept.now.load_full();
-            let shown = certificates.certificates().iter().map(of_listener);
-            shown.collect::<Vec<_>>()
+            let certificates = tls.active.load_full();
+            let presented = certificates.certificates().iter().map(describe);
+            presented.collect::<Vec<_>>()
         };
-        self.listeners.iter().flatten().flat_map(shown).collect()
+        self.listeners.iter().flatten().flat_map(presented).collect()
     }
 
     fn has_listener(&self, name: &str) -> bool {
         let mut listeners = self.listeners.iter().flatten();
-        listeners.any(|kept| kept.listener == name)
+        listeners.any(|tls| tls.listener == name)
     }
 }
 

@@ -42,10 +42,10 @@ pub async fn accept(
     tls: &ServerTls,
     has_sasl: bool,
 ) -> Result<Accepted, HandshakeError> {
-    let within = timeout(LOGIN_TIMEOUT, shake_hands(stream, tls, has_sasl)).await;
-    let (stream, refused) = match within {
+    let result = timeout(LOGIN_TIMEOUT, handshake(stream, tls, has_sasl)).await;
+    let (stream, error) = match result {
         Ok(Ok(accepted)) => return Ok(accepted),
-        Ok(Err((stream, refused))) => (stream, refused),
+        Ok(Err((stream, error))) => (stream, error),
         Err(_) => {
             let reason = format!(
                 "the peer did not finish the TLS handshake within {} s",
@@ -57,12 +57,12 @@ pub async fn accept(
     if let Some(stream) = stream {
         close_gracefully(stream).await;
     }
-    Err(refused)
+    Err(error)
 }
 
 type Failed = (Option<TcpStream>, HandshakeError);
 
-async fn shake_hands(
+async fn handshake(
     stream: TcpStream,
     tls: &ServerTls,
     has_sasl: bool,
@@ -72,16 +72,16 @@ async fn shake_hands(
         Ok(1..) => {}
         _ => return Err((None, HandshakeError::Closed)),
     }
-    let refused = |error: &io::Error| HandshakeError::Failed(reason(error));
+    let failed = |error: &io::Error| HandshakeError::Failed(reason(error));
     let mut hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
-    let begun = match (&mut hello).await {
-        Ok(begun) => begun,
-        Err(error) => return Err((hello.take_io(), refused(&error))),
+    let started = match (&mut hello).await {
+        Ok(started) => started,
+        Err(error) => return Err((hello.take_io(), failed(&error))),
     };
-    let config = tls.config_for(begun.client_hello().named_groups());
-    let shaken = begun.into_stream(config).into_fallible().await;
-    let (stream, session) = shaken
-        .map_err(|(error, stream)| (Some(stream), refused(&error)))?
+    let config = tls.config_for(started.client_hello().named_groups());
+    let result = started.into_stream(config).into_fallible().await;
+    let (stream, session) = result
+        .map_err(|(error, stream)| (Some(stream), failed(&error)))?
         .into_inner();
     let name = certificate_name(&session, tls, has_sasl);
     let mut tls = Box::new(Tls::new(session.into()));
@@ -103,16 +103,16 @@ fn certificate_name(
     tls: &ServerTls,
     has_sasl: bool,
 ) -> Result<Option<String>, String> {
-    let shown = session.peer_certificates().unwrap_or_default();
+    let chain = session.peer_certificates().unwrap_or_default();
     // Each resumed session issues a new ticket, so without this check a certificate would never expire.
-    if session.handshake_kind() == Some(HandshakeKind::Resumed) && !shown.is_empty() {
-        let checked = tls.check_client(shown, UnixTime::now());
+    if session.handshake_kind() == Some(HandshakeKind::Resumed) && !chain.is_empty() {
+        let checked = tls.check_client(chain, UnixTime::now());
         checked.map_err(|error| reason(&io::Error::other(error)))?;
     }
     if has_sasl {
         Ok(None)
     } else {
-        Ok(tls.principal(shown)?)
+        Ok(tls.principal(chain)?)
     }
 }
 

@@ -39,22 +39,22 @@ impl Tls {
         }
     }
 
-    /// Reads and decrypts into the spare capacity of `into`, which must not be zero. Returns zero if the peer has
+    /// Reads and decrypts into the spare capacity of `buffer`, which must not be zero. Returns zero if the peer has
     /// closed the connection.
     ///
-    /// `into` never grows, because that would copy the whole frame that it holds. Bytes that do not fit are returned by
+    /// `buffer` never grows, because that would copy the whole frame that it holds. Bytes that do not fit are returned by
     /// the next call, so the caller must not wait for the socket before that call.
     pub fn poll_read(
         &mut self,
         socket: &mut ReadHalf<'_>,
         context: &mut Context<'_>,
-        into: &mut BytesMut,
+        buffer: &mut BytesMut,
     ) -> Poll<io::Result<usize>> {
-        let before = into.len();
-        assert!(before < into.capacity(), "there is no room to read into");
+        let before = buffer.len();
+        assert!(before < buffer.capacity(), "there is no room to read into");
         loop {
-            let is_open = self.take_plain(into)?;
-            let (count, spare) = (into.len() - before, into.capacity() - into.len());
+            let is_open = self.read_plaintext(buffer)?;
+            let (count, spare) = (buffer.len() - before, buffer.capacity() - buffer.len());
             if !is_open || spare == 0 || count >= DECRYPT_BYTES_MAX {
                 return Poll::Ready(Ok(count));
             }
@@ -96,14 +96,14 @@ impl Tls {
 
     /// Appends the decrypted bytes that fit. Returns false if the peer has closed the connection. A missing close_notify
     /// is tolerated, because Kafka frames are length-prefixed, so truncation is detected anyway.
-    fn take_plain(&mut self, into: &mut BytesMut) -> io::Result<bool> {
-        while into.len() < into.capacity() {
+    fn read_plaintext(&mut self, buffer: &mut BytesMut) -> io::Result<bool> {
+        while buffer.len() < buffer.capacity() {
             let mut reader = self.session.reader();
             let count = match reader.fill_buf() {
                 Ok([]) => return Ok(false),
                 Ok(plain) => {
-                    let count = plain.len().min(into.capacity() - into.len());
-                    into.extend_from_slice(&plain[..count]);
+                    let count = plain.len().min(buffer.capacity() - buffer.len());
+                    buffer.extend_from_slice(&plain[..count]);
                     count
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,

@@ -89,11 +89,11 @@ impl Listener<'_> {
     }
 
     pub fn snapshot(&self) -> Snapshot {
-        let (trust_keys, own_keys): (Vec<_>, Vec<_>) = TLS_STORES
+        let (trust_keys, key_store_keys): (Vec<_>, Vec<_>) = TLS_STORES
             .into_iter()
             .partition(|key| key.starts_with("ssl.truststore."));
         Snapshot {
-            key_store: self.store_snapshot(&own_keys, "ssl.keystore.location"),
+            key_store: self.store_snapshot(&key_store_keys, "ssl.keystore.location"),
             trust_store: self.store_snapshot(&trust_keys, "ssl.truststore.location"),
             other: self.values(&OTHER_KEYS),
         }

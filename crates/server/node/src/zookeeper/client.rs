@@ -10,7 +10,7 @@ use milena_base::Instant;
 use milena_zk_migration::ZooKeeperStart;
 use milena_zookeeper::{Action, Address, Response, Code, Request, Session, Tree};
 
-use super::guard::{Security, Socket};
+use super::security::{Security, Socket};
 use crate::os::clock::Clock;
 
 /// Sockets do not accept a timeout of zero.
@@ -27,49 +27,49 @@ pub struct Client {
     session: Session,
     socket: Option<Socket>,
     /// The TLS and SASL settings, or the reason why they are invalid.
-    guard: Result<Security, String>,
+    security: Result<Security, String>,
     clock: Clock,
     /// The request timeout.
-    pub time_limit: Duration,
+    pub request_timeout: Duration,
     /// The tags of the in-flight requests, and the responses so far.
     in_flight: Range<u64>,
     responses: BTreeMap<u64, Result<Response, Code>>,
     has_changed: bool,
     /// The last connection error, and the number of failures since the last success.
     last_error: String,
-    failed: usize,
+    failures: usize,
     /// Whether any connection has failed, so that ZooKeeper may have started only now.
     pub was_unreachable: bool,
     /// The local address of the last connection.
-    own_address: Option<IpAddr>,
+    local_address: Option<IpAddr>,
 }
 
 impl Client {
     pub fn new(address: Address, start: &ZooKeeperStart, clock: Clock, seed: u64) -> Client {
         let first = seed as usize % address.servers.len();
         let mut session = Session::new(address, start.session_timeout, first);
-        let guard = Security::read(start);
-        if let Ok(guard) = &guard {
-            if guard.logs_in() {
-                session.log_in();
+        let security = Security::read(start);
+        if let Ok(security) = &security {
+            if security.has_login() {
+                session.enable_sasl();
             }
-            if guard.sets_acls {
-                session.own_nodes();
+            if security.sets_acls {
+                session.enable_acls();
             }
         }
         Client {
             session,
             socket: None,
-            guard,
+            security,
             clock,
-            time_limit: start.session_timeout,
+            request_timeout: start.session_timeout,
             in_flight: 0..0,
             responses: BTreeMap::new(),
             has_changed: false,
             last_error: "the server did not respond in time".to_owned(),
-            failed: 0,
+            failures: 0,
             was_unreachable: false,
-            own_address: None,
+            local_address: None,
         }
     }
 
@@ -77,19 +77,19 @@ impl Client {
         self.clock.now().mono
     }
 
-    /// Waits for a connection until `within` has passed or each server has been tried `tries` times.
+    /// Waits for a connection until `timeout` has passed or each server has been tried `tries` times.
     ///
     /// # Errors
     ///
     /// Returns the reason why no connection was made.
-    pub fn connect(&mut self, within: Duration, tries: usize) -> Result<(), String> {
-        if let Err(reason) = &self.guard {
+    pub fn connect(&mut self, timeout: Duration, tries: usize) -> Result<(), String> {
+        if let Err(reason) = &self.security {
             return Err(reason.clone());
         }
-        let until = self.now() + within;
-        let failures = tries.saturating_mul(self.session.address().servers.len());
+        let until = self.now() + timeout;
+        let failures_max = tries.saturating_mul(self.session.address().servers.len());
         while !self.session.is_open() {
-            if self.now() >= until || self.failed >= failures {
+            if self.now() >= until || self.failures >= failures_max {
                 return Err(format!("{}: {}", self.session.address(), self.last_error));
             }
             self.step(until);
@@ -98,15 +98,15 @@ impl Client {
     }
 
     /// Creates the chroot path, as Kafka's brokers do.
-    pub fn make_chroot(&mut self) -> Result<(), Code> {
+    pub fn create_chroot(&mut self) -> Result<(), Code> {
         let chroot = self.session.set_chroot(String::new());
-        let made = if chroot.is_empty() {
+        let created = if chroot.is_empty() {
             Ok(())
         } else {
-            self.make(&chroot)
+            self.ensure_path(&chroot)
         };
         self.session.set_chroot(chroot);
-        made
+        created
     }
 
     pub fn address(&self) -> &Address {
@@ -114,12 +114,12 @@ impl Client {
     }
 
     /// The address by which ZooKeeper's network sees this node.
-    pub fn own_address(&self) -> Option<IpAddr> {
-        self.own_address
+    pub fn local_address(&self) -> Option<IpAddr> {
+        self.local_address
     }
 
     /// Keeps the session alive and processes received data.
-    pub fn look(&mut self) {
+    pub fn poll(&mut self) {
         let until = self.now() + POLL_TIMEOUT;
         self.step(until);
     }
@@ -127,14 +127,14 @@ impl Client {
     /// Ends the session.
     pub fn close(mut self) {
         self.session.close();
-        self.look();
+        self.poll();
     }
 
     /// Executes the session's effects, then waits for data once.
     fn step(&mut self, until: Instant) {
         let was_open = self.session.is_open();
-        while let Some(next) = self.session.poll(self.now()) {
-            self.carry_out(next);
+        while let Some(action) = self.session.poll(self.now()) {
+            self.run_action(action);
         }
         if self.session.is_open() && !was_open {
             return; // a login has completed, which the caller may be waiting for
@@ -153,14 +153,14 @@ impl Client {
             .set_read_timeout(Some(wait))
             .and_then(|()| socket.read(&mut bytes));
         match read {
-            Ok(0) => self.lose(&"the server has closed the connection"),
+            Ok(0) => self.on_connection_lost(&"the server has closed the connection"),
             Ok(count) => {
                 let now = self.now();
                 self.session.received(&bytes[..count], now);
             }
             Err(error) => match error.kind() {
                 ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => {}
-                _ => self.lose(&error),
+                _ => self.on_connection_lost(&error),
             },
         }
     }
@@ -181,13 +181,13 @@ impl Client {
             self.session.call(self.in_flight.end, request, now);
             self.in_flight.end += 1;
         }
-        let until = now + self.time_limit;
+        let until = now + self.request_timeout;
         while !self.has_all_responses() && self.now() < until {
             self.step(until);
         }
         for tag in self.in_flight.clone() {
             responses.push(self.responses.remove(&tag).unwrap_or_else(|| {
-                self.session.forget(tag);
+                self.session.cancel(tag);
                 Err(Code::TimedOut)
             }));
         }
@@ -195,25 +195,25 @@ impl Client {
         self.in_flight.start = self.in_flight.end;
     }
 
-    fn lose(&mut self, reason: &dyn std::fmt::Display) {
+    fn on_connection_lost(&mut self, reason: &dyn std::fmt::Display) {
         self.last_error = reason.to_string();
-        self.failed += 1;
+        self.failures += 1;
         self.was_unreachable = true;
         self.socket = None;
         let now = self.now();
-        self.session.ended(now);
+        self.session.disconnected(now);
     }
 
-    fn carry_out(&mut self, next: Action) {
-        match next {
+    fn run_action(&mut self, action: Action) {
+        match action {
             Action::Connect(host, port) => match self.open(&host, port) {
                 Ok(socket) => {
-                    self.own_address = socket.tcp().local_addr().ok().map(|own| own.ip());
+                    self.local_address = socket.tcp().local_addr().ok().map(|address| address.ip());
                     self.socket = Some(socket);
                     let now = self.now();
                     self.session.connected(now);
                 }
-                Err(error) => self.lose(&error),
+                Err(error) => self.on_connection_lost(&error),
             },
             Action::Write(bytes) => {
                 let written = self.socket.as_mut().map(|socket| {
@@ -221,59 +221,59 @@ impl Client {
                     socket.flush()
                 });
                 if let Some(Err(error)) = written {
-                    self.lose(&error);
+                    self.on_connection_lost(&error);
                 }
             }
             Action::Close(reason) => {
                 self.last_error = reason;
                 self.socket = None;
             }
-            Action::Authenticate(host, challenge) => self.prove(&host, challenge.as_deref()),
+            Action::Authenticate(host, challenge) => self.authenticate(&host, challenge.as_deref()),
             // A late response is discarded.
             Action::Response(tag, response) if self.in_flight.contains(&tag) => {
                 self.responses.insert(tag, response);
             }
             Action::Response(..) => {}
             Action::Changed(_) => self.has_changed = true,
-            Action::Started | Action::Resumed => (self.has_changed, self.failed) = (true, 0),
+            Action::Started | Action::Resumed => (self.has_changed, self.failures) = (true, 0),
         }
     }
 
-    fn prove(&mut self, host: &str, challenge: Option<&[u8]>) {
-        let Ok(guard) = &mut self.guard else {
+    fn authenticate(&mut self, host: &str, challenge: Option<&[u8]>) {
+        let Ok(security) = &mut self.security else {
             return;
         };
-        match guard.prove(host, challenge) {
+        match security.authenticate(host, challenge) {
             Ok(message) => {
                 let now = self.now();
-                self.session.prove(message.as_deref(), now);
+                self.session.authenticate(message.as_deref(), now);
             }
-            Err(reason) => self.lose(&format!("authentication failed: {reason}")),
+            Err(reason) => self.on_connection_lost(&format!("authentication failed: {reason}")),
         }
     }
 
     fn open(&self, host: &str, port: u16) -> std::io::Result<Socket> {
-        let guard = self
-            .guard
+        let security = self
+            .security
             .as_ref()
             .map_err(|reason| std::io::Error::other(reason.clone()))?;
-        let mut last = ErrorKind::NotFound.into();
+        let mut last_error = ErrorKind::NotFound.into();
         let mut addresses = (host, port).to_socket_addrs()?;
         while let Some(address) = addresses.next() {
-            let left = self.clock.until(self.session.deadline()).max(WAIT_MIN);
+            let remaining = self.clock.until(self.session.deadline()).max(WAIT_MIN);
             // Split the timeout, so that an unresponsive address leaves time for the others.
-            let share = left / (addresses.len() as u32 + 1);
-            match TcpStream::connect_timeout(&address, share.max(WAIT_MIN)) {
+            let timeout = remaining / (addresses.len() as u32 + 1);
+            match TcpStream::connect_timeout(&address, timeout.max(WAIT_MIN)) {
                 Ok(socket) => {
                     socket.set_nodelay(true)?;
-                    socket.set_write_timeout(Some(left))?;
-                    socket.set_read_timeout(Some(left))?;
-                    return guard.secure(host, socket);
+                    socket.set_write_timeout(Some(remaining))?;
+                    socket.set_read_timeout(Some(remaining))?;
+                    return security.secure(host, socket);
                 }
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 }
 

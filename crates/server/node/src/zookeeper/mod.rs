@@ -2,8 +2,8 @@
 //! What is asked and told is `milena_zk_migration`'s.
 
 mod client;
-mod entrance;
-mod guard;
+mod join;
+mod security;
 mod old_cluster;
 mod running_node;
 
@@ -20,7 +20,7 @@ use crate::os::thread;
 use client::Client;
 use running_node::ThisNode;
 
-pub use entrance::enter;
+pub use join::join_cluster;
 pub use old_cluster::find_old_cluster;
 
 /// The interval between updates.
@@ -42,17 +42,17 @@ pub struct Membership {
 impl Membership {
     /// Advice for a port that is already in use.
     pub(crate) fn remedy(&self, port: u16) -> String {
-        let own = &self.member.running;
+        let running = &self.member.running;
         let mut controllers = self.controllers.iter();
-        let other = controllers.find(|(id, (host, theirs))| {
-            **id != self.member.node && *host == own.host && *theirs == port
+        let other = controllers.find(|(id, (host, other_port))| {
+            **id != self.member.node && *host == running.host && *other_port == port
         });
         match other {
             Some((id, _)) => format!(
                 ". The controller of broker {id} uses this port: set another zookeeper.controller.port in that \
                  broker's properties file, and restart that broker"
             ),
-            None if port == own.port => {
+            None if port == running.port => {
                 ". This node's controller needs this port: set zookeeper.controller.port to use another one"
                     .into()
             }
@@ -64,44 +64,44 @@ impl Membership {
 /// The registration thread and the sender that stops it.
 pub(crate) struct RegistrationThread {
     stop: Sender<()>,
-    ended: std::sync::mpsc::Receiver<()>,
+    exited: std::sync::mpsc::Receiver<()>,
 }
 
 impl RegistrationThread {
     /// Stops the thread after the node has left its cluster, without waiting long for an unresponsive ZooKeeper.
     pub fn stop(self) {
         if self.stop.send(()).is_ok() {
-            let _ = self.ended.recv_timeout(TIMEOUT);
+            let _ = self.exited.recv_timeout(TIMEOUT);
         }
     }
 }
 
 /// Maintains the node's registration in ZooKeeper while it runs.
-pub(crate) fn keep(edge: Arc<Edge>, membership: Membership) -> std::io::Result<RegistrationThread> {
+pub(crate) fn start_registration(edge: Arc<Edge>, membership: Membership) -> std::io::Result<RegistrationThread> {
     let (stop, stopped) = channel();
-    let (end, ended) = channel();
+    let (exit_guard, exited) = channel();
     let Membership {
         mut client, member, ..
     } = membership;
-    client.time_limit = TIMEOUT;
+    client.request_timeout = TIMEOUT;
     let mut register = Registration::new(Box::new(ThisNode(edge.broker.clone())), member);
     let work = move || {
         let mut is_reachable = true;
         loop {
-            let visit = register.visit(&mut client, edge.clock.now());
-            if let Err(MembershipError::Rejected(reason)) = &visit {
+            let result = register.sync(&mut client, edge.clock.now());
+            if let Err(MembershipError::Rejected(reason)) = &result {
                 let address = client.address();
                 edge.post(Action::Halt(format!("ZooKeeper at {address}: {reason}")));
                 return;
             }
-            log_reachability(&client, &visit, &mut is_reachable);
-            let pause = match visit {
+            log_reachability(&client, &result, &mut is_reachable);
+            let delay = match result {
                 Ok(NextSync::Immediately) => Duration::ZERO,
                 Ok(NextSync::Soon) => FAST_SYNC_INTERVAL,
                 _ => SYNC_INTERVAL,
             };
-            match stopped.recv_timeout(pause) {
-                Err(RecvTimeoutError::Timeout) => client.look(),
+            match stopped.recv_timeout(delay) {
+                Err(RecvTimeoutError::Timeout) => client.poll(),
                 _ => break,
             }
         }
@@ -110,16 +110,16 @@ pub(crate) fn keep(edge: Arc<Edge>, membership: Membership) -> std::io::Result<R
             let _ = register.leave(&mut client);
         }
         client.close();
-        drop(end);
+        drop(exit_guard);
     };
     thread::try_spawn("zookeeper", work)?;
-    Ok(RegistrationThread { stop, ended })
+    Ok(RegistrationThread { stop, exited })
 }
 
 /// Logs once when ZooKeeper becomes unreachable, and once when it recovers.
-fn log_reachability(client: &Client, visit: &Result<NextSync, MembershipError>, is_reachable: &mut bool) {
+fn log_reachability(client: &Client, result: &Result<NextSync, MembershipError>, is_reachable: &mut bool) {
     let address = client.address();
-    match (visit, *is_reachable) {
+    match (result, *is_reachable) {
         (Err(reason), true) => {
             warn!(
                 "ZooKeeper at {address}: {reason}. The node keeps running, but new nodes cannot join"
@@ -128,5 +128,5 @@ fn log_reachability(client: &Client, visit: &Result<NextSync, MembershipError>, 
         (Ok(_), false) => info!("ZooKeeper at {address} is reachable again"),
         _ => {}
     }
-    *is_reachable = visit.is_ok();
+    *is_reachable = result.is_ok();
 }

@@ -9,12 +9,12 @@ use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 use milena_zk_migration::{
     MembershipError, MigratedMetadata, MigrationPreview, OldCluster, Options, ZooKeeperStart,
-    cluster_id, format_by_hand, look, note_returned, running, write_final_metadata,
+    cluster_id, format_manually, preview, record_rollback, running_brokers, write_final_metadata,
 };
 
 use super::SYNC_INTERVAL;
 use super::client::Client;
-use super::entrance::{address, controller_port, enter};
+use super::join::{address, controller_port, join_cluster};
 use crate::os::clock::Clock;
 use crate::os::limits;
 
@@ -48,7 +48,7 @@ pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, St
 }
 
 impl ZooKeeperCluster {
-    fn at_zookeeper(&self, reason: &dyn std::fmt::Display) -> String {
+    fn describe_error(&self, reason: &dyn std::fmt::Display) -> String {
         format!("ZooKeeper at {}: {reason}", self.client.address())
     }
 }
@@ -66,24 +66,24 @@ impl OldCluster for ZooKeeperCluster {
     }
 
     fn count_brokers(mut self: Box<Self>) -> Result<usize, String> {
-        let brokers = running(&mut self.client).map_err(|reason| self.at_zookeeper(&reason));
+        let brokers = running_brokers(&mut self.client).map_err(|reason| self.describe_error(&reason));
         self.client.close();
         Ok(brokers?.len())
     }
 
-    fn look(
+    fn preview(
         &mut self,
         request: &FormatRequest,
         options: &Options,
     ) -> Result<MigrationPreview, String> {
         let tree = &mut self.client;
-        let looked = cluster_id(tree, &*self.disk, request)
-            .and_then(|id| look(tree, &id, options))
+        let preview = cluster_id(tree, &*self.disk, request)
+            .and_then(|id| preview(tree, &id, options))
             .and_then(|found| {
-                let running = running(tree)?;
-                Ok(MigrationPreview { found, running })
+                let running = running_brokers(tree)?;
+                Ok(MigrationPreview { metadata: found, running })
             });
-        looked.map_err(|reason| self.at_zookeeper(&reason))
+        preview.map_err(|reason| self.describe_error(&reason))
     }
 
     fn format(
@@ -93,8 +93,8 @@ impl OldCluster for ZooKeeperCluster {
     ) -> Result<(Arc<MigratedMetadata>, Formatted), String> {
         let now = self.clock.now();
         let (tree, prng) = (&mut self.client, &mut self.prng);
-        let formatted = format_by_hand(tree, &self.disk, request, options, prng, now);
-        let formatted = formatted.map_err(|reason| self.at_zookeeper(&reason))?;
+        let formatted = format_manually(tree, &self.disk, request, options, prng, now);
+        let formatted = formatted.map_err(|reason| self.describe_error(&reason))?;
         self.client.close();
         Ok(formatted)
     }
@@ -106,35 +106,35 @@ impl OldCluster for ZooKeeperCluster {
         report: &dyn Fn(&str),
     ) -> Result<(), String> {
         let id = cluster_id(&mut self.client, &*self.disk, request);
-        let id = id.map_err(|reason| self.at_zookeeper(&reason))?;
-        let begun = self.clock.now().mono;
+        let id = id.map_err(|reason| self.describe_error(&reason))?;
+        let started_at = self.clock.now().mono;
         let mut is_reported = false;
         loop {
             let result = write_final_metadata(&mut self.client, &id, image);
-            let is_over = self.clock.now().mono.since(begun) > self.start.session_timeout * 2;
+            let is_expired = self.clock.now().mono.since(started_at) > self.start.session_timeout * 2;
             match result {
-                Err(MembershipError::Retriable(reason)) if !is_over => {
+                Err(MembershipError::Retriable(reason)) if !is_expired => {
                     if !std::mem::replace(&mut is_reported, true) {
                         report(&reason);
                     }
                     std::thread::sleep(SYNC_INTERVAL);
-                    self.client.look();
+                    self.client.poll();
                 }
-                result => return result.map_err(|reason| self.at_zookeeper(&reason)),
+                result => return result.map_err(|reason| self.describe_error(&reason)),
             }
         }
     }
 
-    fn note_returned(mut self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
-        let left = note_returned(&mut self.client, node, is_last);
-        let left = left.map_err(|reason| self.at_zookeeper(&reason))?;
+    fn record_rollback(mut self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
+        let remaining = record_rollback(&mut self.client, node, is_last);
+        let remaining = remaining.map_err(|reason| self.describe_error(&reason))?;
         self.client.close();
-        Ok(left)
+        Ok(remaining)
     }
 
-    fn enter(self: Box<Self>) -> Result<(), String> {
+    fn enter_cluster(self: Box<Self>) -> Result<(), String> {
         self.client.close();
-        let (_, membership) = enter(self.start)?;
+        let (_, membership) = join_cluster(self.start)?;
         membership.client.close();
         Ok(())
     }

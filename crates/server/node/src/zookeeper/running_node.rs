@@ -22,13 +22,13 @@ impl RunningNode for ThisNode {
     }
 
     fn listeners(&self) -> Vec<NodeListener> {
-        let own = |listener: &ListenerSettings| NodeListener {
+        let describe = |listener: &ListenerSettings| NodeListener {
             name: listener.name.clone(),
             is_broker: listener.kind == ListenerKind::Broker,
             advertised_host: listener.advertised_host.clone(),
             advertised_port: listener.advertised_port,
         };
-        self.0.view.settings.listeners.iter().map(own).collect()
+        self.0.view.settings.listeners.iter().map(describe).collect()
     }
 
     fn inter_broker_listener(&self) -> &str {

@@ -111,7 +111,7 @@ impl Http {
     pub async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let (head, body) = request.into_parts();
         let misconfigured =
-            |what: &str| Failure::Misconfigured(format!("the request has an invalid {what}"));
+            |part: &str| Failure::Misconfigured(format!("the request has an invalid {part}"));
         let url = Url::parse(&head.uri.to_string()).map_err(|_| misconfigured("URL"))?;
         let length = body.content_length();
         let limit = head.extensions.get::<BodyLimit>().map(|limit| limit.0);

@@ -32,7 +32,7 @@ impl StreamedBody {
     }
 
     /// Runs a call whose request has the placeholder as its body.
-    pub async fn during<T>(self, call: impl Future<Output = T>) -> T {
+    pub async fn scope<T>(self, call: impl Future<Output = T>) -> T {
         CURRENT.scope(self, call).await
     }
 

@@ -49,7 +49,7 @@ impl Bucket {
             Part::Streamed(streamed) => {
                 let client = self.streaming.as_deref().unwrap_or(&*self.client);
                 let call = self.call(key, || request(client, streamed.placeholder()));
-                streamed.clone().during(call).await
+                streamed.clone().scope(call).await
             }
         }
     }

@@ -14,7 +14,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub fn below(config: &NodeConfig, prefix: &str) -> Keys {
+    pub fn with_prefix(config: &NodeConfig, prefix: &str) -> Keys {
         let originals = config.originals().iter();
         let values = originals.filter_map(|(name, value)| {
             Some((

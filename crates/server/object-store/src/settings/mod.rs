@@ -87,7 +87,7 @@ impl Settings {
             )));
         }
         let prefix = config.text("remote.log.storage.manager.impl.prefix");
-        let mut keys = Keys::below(config, prefix.unwrap_or("rsm.config."));
+        let mut keys = Keys::with_prefix(config, prefix.unwrap_or("rsm.config."));
         let mut storage = plugin::storage_settings(&mut keys)?;
         storage.cache_bytes = config.long("remote.storage.cache.bytes") as usize;
         storage.custom_metadata_bytes_max =
@@ -112,7 +112,7 @@ impl Settings {
             None => plugin::backend(&mut keys, &new_cloud)?,
         };
         check_prefix(&storage.key_prefix)?;
-        let mut options = Keys::below(config, OPTION_PREFIX).with_underscores();
+        let mut options = Keys::with_prefix(config, OPTION_PREFIX).with_underscores();
         if let Backend::Cloud(cloud) = &mut backend {
             cloud.apply(&mut options)?;
         }

@@ -76,9 +76,9 @@ impl Drop for Mock {
 fn decoded(text: &str) -> String {
     let mut parts = text.split('%');
     let first = parts.next().unwrap().to_owned();
-    parts.fold(first, |done, part| {
+    parts.fold(first, |decoded_text, part| {
         format!(
-            "{done}{}{}",
+            "{decoded_text}{}{}",
             char::from(u8::from_str_radix(&part[..2], 16).unwrap()),
             &part[2..]
         )

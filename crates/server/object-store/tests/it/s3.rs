@@ -53,13 +53,13 @@ fn a_request_without_a_response_times_out() {
 #[test]
 fn the_probe_names_a_wrong_bucket_or_key_without_secrets() {
     let mock = Mock::start();
-    let wrong = open(&s3_lines(mock.port, "other"));
+    let misconfigured = open(&s3_lines(mock.port, "other"));
     let message = "s3://other: status 404 (NoSuchBucket): the bucket does not exist";
     assert_eq!(
-        wrong.block_on(wrong.storage.probe("1", true)),
+        misconfigured.block_on(misconfigured.storage.probe("1", true)),
         Err(StoreError::Refused(message.into()))
     );
-    assert!(wrong.block_on(wrong.store.delete("key")).is_err());
+    assert!(misconfigured.block_on(misconfigured.store.delete("key")).is_err());
     let opened = open(&s3_lines(mock.port, "bucket"));
     mock.state()
         .faults

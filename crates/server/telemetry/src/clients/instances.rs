@@ -17,27 +17,27 @@ const EXPIRY_MIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Instance {
-    interest: ClientSubscription,
+    subscription: ClientSubscription,
     /// The version of the subscriptions from which the interest was computed.
     version: u64,
     connection: u64,
     /// The times of the last accepted subscription request and push.
     requested_at: Option<Instant>,
-    pushed: Option<Instant>,
+    pushed_at: Option<Instant>,
     /// Whether its last push had the terminating flag.
-    has_ended: bool,
-    last_refusal: Option<ErrorCode>,
-    forgotten_at: Instant,
+    is_terminated: bool,
+    last_error: Option<ErrorCode>,
+    expires_at: Instant,
 }
 
 impl Instance {
     fn interval(&self) -> Duration {
-        Duration::from_millis(self.interest.interval_ms.max(0) as u64)
+        Duration::from_millis(self.subscription.interval_ms.max(0) as u64)
     }
 
     /// Whether an interval has gone by since the last request.
     fn is_due(&self, now: Instant) -> bool {
-        let last = self.requested_at.max(self.pushed);
+        let last = self.requested_at.max(self.pushed_at);
         last.is_none_or(|last| now.since(last) >= self.interval())
     }
 }
@@ -47,8 +47,8 @@ pub struct Instances {
     subscriptions: Vec<Subscription>,
     version: u64,
     all: BTreeMap<Uuid, Instance>,
-    /// Invariant: each instance appears exactly once, under its `forgotten_at`.
-    by_end: BTreeSet<(Instant, Uuid)>,
+    /// Invariant: each instance appears exactly once, under its `expires_at`.
+    by_expiry: BTreeSet<(Instant, Uuid)>,
     by_connection: BTreeMap<u64, Uuid>,
     prng: Prng,
 }
@@ -59,7 +59,7 @@ impl Instances {
             subscriptions: Vec::new(),
             version: 0,
             all: BTreeMap::new(),
-            by_end: BTreeSet::new(),
+            by_expiry: BTreeSet::new(),
             by_connection: BTreeMap::new(),
             prng,
         }
@@ -70,7 +70,7 @@ impl Instances {
         self.version += 1;
     }
 
-    pub fn interest(
+    pub fn subscription_for(
         &mut self,
         requested_id: Uuid,
         client: &Client<'_>,
@@ -84,7 +84,7 @@ impl Instances {
         let instance = self.instance(id, client, now);
         // A client whose subscription was rejected as outdated may request a new one immediately.
         let may_resubscribe = matches!(
-            instance.last_refusal,
+            instance.last_error,
             Some(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType)
         );
         match instance.is_due(now) {
@@ -92,8 +92,8 @@ impl Instances {
             false if may_resubscribe => {}
             false => return Err(ErrorCode::ThrottlingQuotaExceeded),
         }
-        instance.last_refusal = None;
-        Ok(instance.interest.clone())
+        instance.last_error = None;
+        Ok(instance.subscription.clone())
     }
 
     /// Checks that a push is allowed. Returns the client's push interval.
@@ -109,75 +109,75 @@ impl Instances {
         }
         let instance = self.instance(push.instance, client, now);
         let checked = check(instance, push, bytes_max, now);
-        instance.has_ended = push.is_last;
-        instance.last_refusal = checked.err();
+        instance.is_terminated = push.is_last;
+        instance.last_error = checked.err();
         checked.map(|()| instance.interval())
     }
 
     /// Records that the contents of a push were rejected.
-    pub fn refused(&mut self, instance: Uuid, code: ErrorCode) {
+    pub fn on_rejected(&mut self, instance: Uuid, code: ErrorCode) {
         if let Some(instance) = self.all.get_mut(&instance) {
-            instance.last_refusal = Some(code);
+            instance.last_error = Some(code);
         }
     }
 
-    pub fn hung_up(&mut self, connection: u64) {
+    pub fn on_disconnect(&mut self, connection: u64) {
         if let Some(id) = self.by_connection.get(&connection).copied() {
-            self.forget(id);
+            self.remove(id);
         }
     }
 
     pub fn count(&mut self, now: Instant) -> usize {
-        self.forget_silent(now);
+        self.expire(now);
         self.all.len()
     }
 
     /// Returns the client's instance, recreating it if it is unknown or the subscriptions have changed.
     fn instance(&mut self, id: Uuid, client: &Client<'_>, now: Instant) -> &mut Instance {
-        self.forget_silent(now);
-        let known = self.all.get(&id);
-        if known.is_none_or(|instance| instance.version < self.version) {
-            self.forget(id);
+        self.expire(now);
+        let existing = self.all.get(&id);
+        if existing.is_none_or(|instance| instance.version < self.version) {
+            self.remove(id);
             if self.all.len() >= INSTANCES_MAX
-                && let Some((_, next)) = self.by_end.first().copied()
+                && let Some((_, next)) = self.by_expiry.first().copied()
             {
-                self.forget(next);
+                self.remove(next);
             }
             let (metrics, interval_ms) = requested_metrics(&self.subscriptions, id, client);
-            let interest = interest(id, metrics, interval_ms);
+            let subscription = subscription_for(id, metrics, interval_ms);
             self.by_connection.insert(client.connection, id);
             let instance = Instance {
-                interest,
+                subscription,
                 version: self.version,
                 connection: client.connection,
                 requested_at: None,
-                pushed: None,
-                has_ended: false,
-                last_refusal: None,
-                forgotten_at: now,
+                pushed_at: None,
+                is_terminated: false,
+                last_error: None,
+                expires_at: now,
             };
             self.all.insert(id, instance);
         }
         let instance = self.all.get_mut(&id).expect("it was there or was made");
-        self.by_end.remove(&(instance.forgotten_at, id));
-        instance.forgotten_at = now + (instance.interval() * 3).max(EXPIRY_MIN);
-        self.by_end.insert((instance.forgotten_at, id));
+        self.by_expiry.remove(&(instance.expires_at, id));
+        instance.expires_at = now + (instance.interval() * 3).max(EXPIRY_MIN);
+        self.by_expiry.insert((instance.expires_at, id));
         instance
     }
 
-    fn forget_silent(&mut self, now: Instant) {
-        while let Some((end, id)) = self.by_end.first().copied()
+    fn expire(&mut self, now: Instant) {
+        while let Some((end, id)) = self.by_expiry.first().copied()
             && end <= now
         {
-            self.forget(id);
+            self.remove(id);
         }
     }
 
-    fn forget(&mut self, id: Uuid) {
+    fn remove(&mut self, id: Uuid) {
         let Some(instance) = self.all.remove(&id) else {
             return;
         };
-        self.by_end.remove(&(instance.forgotten_at, id));
+        self.by_expiry.remove(&(instance.expires_at, id));
         // The connection may belong to a later instance.
         if self.by_connection.get(&instance.connection) == Some(&id) {
             self.by_connection.remove(&instance.connection);
@@ -191,17 +191,17 @@ fn check(
     bytes_max: usize,
     now: Instant,
 ) -> Result<(), ErrorCode> {
-    if instance.has_ended {
+    if instance.is_terminated {
         return Err(ErrorCode::InvalidRequest);
     }
     // The first push after a subscription request may be early, because clients add jitter.
-    let is_first = instance.requested_at > instance.pushed;
+    let is_first = instance.requested_at > instance.pushed_at;
     match is_first || instance.is_due(now) {
-        true => instance.pushed = Some(now),
+        true => instance.pushed_at = Some(now),
         false if push.is_last => {}
         false => return Err(ErrorCode::ThrottlingQuotaExceeded),
     }
-    if push.subscription != instance.interest.subscription {
+    if push.subscription != instance.subscription.subscription {
         return Err(ErrorCode::UnknownSubscriptionId);
     }
     if Compression::from_id(push.compression.into()).is_none() {
@@ -214,7 +214,7 @@ fn check(
     }
 }
 
-fn interest(instance: Uuid, metrics: Vec<String>, interval_ms: i32) -> ClientSubscription {
+fn subscription_for(instance: Uuid, metrics: Vec<String>, interval_ms: i32) -> ClientSubscription {
     ClientSubscription {
         instance,
         subscription: subscription_id(instance, &metrics, interval_ms),

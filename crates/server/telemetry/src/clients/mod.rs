@@ -88,8 +88,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn add(count: &AtomicU64, more: u64) {
-    count.fetch_add(more, Ordering::Relaxed);
+fn add(count: &AtomicU64, amount: u64) {
+    count.fetch_add(amount, Ordering::Relaxed);
 }
 
 impl ClientMetrics {
@@ -113,21 +113,21 @@ impl ClientMetrics {
         &self,
         all: impl Iterator<Item = (&'a str, BTreeMap<String, String>)>,
     ) -> Vec<String> {
-        let (subscriptions, unreadable) = subscriptions::read(all);
+        let (subscriptions, invalid) = subscriptions::read(all);
         lock(&self.instances).subscribe(subscriptions);
-        unreadable
+        invalid
     }
 
     /// Handles GetTelemetrySubscriptions. A client without an instance id sends zero.
-    pub fn interest(
+    pub fn subscription(
         &self,
         instance: Uuid,
         client: &Client<'_>,
         now: Instant,
     ) -> Result<ClientSubscription, ErrorCode> {
-        let interest = lock(&self.instances).interest(instance, client, now);
-        self.count(interest.as_ref().err());
-        interest
+        let subscription = lock(&self.instances).subscription_for(instance, client, now);
+        self.count(subscription.as_ref().err());
+        subscription
     }
 
     /// PushTelemetry.
@@ -143,10 +143,10 @@ impl ClientMetrics {
         if push.metrics.is_empty() {
             return Ok(PushResult::default());
         }
-        let unpacked = unpack(push);
-        let data = unpacked.and_then(|unpacked| {
-            let data = read(&unpacked).map_err(|_| ErrorCode::InvalidRecord)?;
-            Ok(lock(&self.series).take(push.instance, client, &data, interval, now))
+        let decompressed = decompress_push(push);
+        let data = decompressed.and_then(|decompressed| {
+            let data = read(&decompressed).map_err(|_| ErrorCode::InvalidRecord)?;
+            Ok(lock(&self.series).store(push.instance, client, &data, interval, now))
         });
         match data {
             Ok((refused, is_first)) => {
@@ -157,19 +157,19 @@ impl ClientMetrics {
             }
             Err(code) => {
                 add(&self.counts.refused_pushes, 1);
-                lock(&self.instances).refused(push.instance, code);
+                lock(&self.instances).on_rejected(push.instance, code);
                 Err(code)
             }
         }
     }
 
     /// Removes the client instance of a closed connection. Its pushed metrics remain until they expire.
-    pub fn hung_up(&self, connection: u64) {
-        lock(&self.instances).hung_up(connection);
+    pub fn on_disconnect(&self, connection: u64) {
+        lock(&self.instances).on_disconnect(connection);
     }
 
-    fn count(&self, refusal: Option<&ErrorCode>) {
-        match refusal {
+    fn count(&self, error: Option<&ErrorCode>) {
+        match error {
             Some(ErrorCode::ThrottlingQuotaExceeded) => add(&self.counts.throttled, 1),
             Some(ErrorCode::UnknownSubscriptionId) => add(&self.counts.unknown_subscription, 1),
             Some(ErrorCode::TelemetryTooLarge) => add(&self.counts.refused_pushes, 1),
@@ -178,9 +178,9 @@ impl ClientMetrics {
     }
 
     /// Reports the pushed metrics and this node's own telemetry counters.
-    pub fn show(&self, now: Instant, sink: &mut dyn Sink) {
+    pub fn collect(&self, now: Instant, sink: &mut dyn Sink) {
         let instances = lock(&self.instances).count(now);
-        sink.one(&INSTANCES, instances as f64);
+        sink.single(&INSTANCES, instances as f64);
         let counts = &self.counts;
         for (family, count) in [
             (&UNKNOWN_SUBSCRIPTIONS, &counts.unknown_subscription),
@@ -189,13 +189,13 @@ impl ClientMetrics {
             (&REFUSED_PUSHES, &counts.refused_pushes),
             (&REFUSED_SERIES, &counts.refused_series),
         ] {
-            sink.one(family, count.load(Ordering::Relaxed) as f64);
+            sink.single(family, count.load(Ordering::Relaxed) as f64);
         }
-        series::show(&self.series, now, sink);
+        series::collect(&self.series, now, sink);
     }
 }
 
-fn unpack(push: &Push<'_>) -> Result<Vec<u8>, ErrorCode> {
+fn decompress_push(push: &Push<'_>) -> Result<Vec<u8>, ErrorCode> {
     let compression = Compression::from_id(push.compression.into());
     let compression = compression.ok_or(ErrorCode::UnsupportedCompressionType)?;
     decompress(compression, push.metrics, DECOMPRESSED_BYTES_MAX).map_err(|error| match error {
@@ -207,7 +207,7 @@ fn unpack(push: &Push<'_>) -> Result<Vec<u8>, ErrorCode> {
 const BEAN: &str = "kafka.server:type=client-metrics";
 
 /// An attribute of Kafka's client metrics MBean.
-const fn own(
+const fn family(
     name: &'static str,
     attribute: Option<&'static str>,
     kind: Kind,
@@ -228,37 +228,37 @@ const fn own(
     }
 }
 
-static INSTANCES: Family = own(
+static INSTANCES: Family = family(
     "kafka_server_client_metrics_instance_count",
     Some("instance-count"),
     Kind::Gauge,
     "Clients that ask what to push, or push.",
 );
-static UNKNOWN_SUBSCRIPTIONS: Family = own(
+static UNKNOWN_SUBSCRIPTIONS: Family = family(
     "kafka_server_client_metrics_unknown_subscription_request_count",
     Some("unknown-subscription-request-count"),
     Kind::Counter,
     "Pushes of clients that did not know what they are asked for now.",
 );
-static THROTTLED: Family = own(
+static THROTTLED: Family = family(
     "kafka_server_client_metrics_throttle_count",
     Some("throttle-count"),
     Kind::Counter,
     "Requests that came before their time.",
 );
-static PUSHES: Family = own(
+static PUSHES: Family = family(
     "kafka_server_client_metrics_plugin_export_count",
     Some("plugin-export-count"),
     Kind::Counter,
     "Pushes that were taken.",
 );
-static REFUSED_PUSHES: Family = own(
+static REFUSED_PUSHES: Family = family(
     "kafka_server_client_metrics_plugin_error_count",
     Some("plugin-error-count"),
     Kind::Counter,
     "Pushes that were too large or could not be read.",
 );
-static REFUSED_SERIES: Family = own(
+static REFUSED_SERIES: Family = family(
     "kafka_server_client_metrics_refused_series",
     None,
     Kind::Counter,

@@ -21,23 +21,23 @@ const CLIENT_ID_BYTES_MAX: usize = 256;
 
 pub fn metric(name: &str, suffix: &str) -> String {
     let name = name.strip_prefix(STANDARD_PREFIX).unwrap_or(name);
-    let name: String = name.chars().map(plain).collect();
+    let name: String = name.chars().map(sanitize).collect();
     format!("{PREFIX}{name}{suffix}")
 }
 
 /// A label that began with two underscores would be one of Prometheus' own, such as the metric's name.
 pub fn label(name: &str) -> String {
-    let name: String = name.chars().map(plain).collect();
+    let name: String = name.chars().map(sanitize).collect();
     let name = name.trim_start_matches('_');
-    let begins_well = name.starts_with(|c: char| c.is_ascii_alphabetic());
+    let starts_with_letter = name.starts_with(|c: char| c.is_ascii_alphabetic());
     match name {
-        own if RESERVED.contains(&own) => format!("exported_{own}"),
-        name if begins_well => name.to_owned(),
+        reserved if RESERVED.contains(&reserved) => format!("exported_{reserved}"),
+        name if starts_with_letter => name.to_owned(),
         name => format!("_{name}"),
     }
 }
 
-fn plain(c: char) -> char {
+fn sanitize(c: char) -> char {
     if c.is_ascii_alphanumeric() { c } else { '_' }
 }
 

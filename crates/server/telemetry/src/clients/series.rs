@@ -30,12 +30,12 @@ type Labels = Arc<[(String, String)]>;
 #[derive(Debug)]
 struct ClientSeries {
     /// The client labels on each of its series.
-    own: Labels,
+    identity: Labels,
     /// Additional labels of the client.
     info: Labels,
     families: BTreeSet<Arc<str>>,
     count: usize,
-    silent_at: Instant,
+    expires_at: Instant,
     /// Some of its series were refused.
     was_refused: bool,
 }
@@ -57,7 +57,7 @@ pub struct SeriesStore {
 
 impl SeriesStore {
     /// Stores a push. Returns the number of rejected series, and whether this is the client's first rejection.
-    pub fn take(
+    pub fn store(
         &mut self,
         instance: Uuid,
         client: &Client<'_>,
@@ -65,25 +65,25 @@ impl SeriesStore {
         interval: Duration,
         now: Instant,
     ) -> (u64, bool) {
-        self.forget_silent(now);
-        let known = match self.clients.entry(instance) {
-            Entry::Occupied(known) => known.into_mut(),
+        self.expire(now);
+        let entry = match self.clients.entry(instance) {
+            Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(_) if self.count >= NODE_SERIES_MAX => {
-                return (data.points.len() as u64 + data.left_out, true);
+                return (data.points.len() as u64 + data.dropped, true);
             }
             Entry::Vacant(new) => new.insert(ClientSeries::new(instance, client, data)),
         };
-        known.silent_at = now + interval * EXPIRY_INTERVALS;
-        let mut refused = data.left_out;
+        entry.expires_at = now + interval * EXPIRY_INTERVALS;
+        let mut refused = data.dropped;
         for point in &data.points {
-            refused += u64::from(self.put(instance, point).is_none());
+            refused += u64::from(self.insert_point(instance, point).is_none());
         }
-        let Some(known) = self.clients.get_mut(&instance) else {
+        let Some(entry) = self.clients.get_mut(&instance) else {
             return (refused, false);
         };
-        let is_first = refused > 0 && !known.was_refused;
-        known.was_refused |= is_first;
-        if known.count == 0 {
+        let is_first = refused > 0 && !entry.was_refused;
+        entry.was_refused |= is_first;
+        if entry.count == 0 {
             // A client without series is not stored.
             self.clients.remove(&instance);
         }
@@ -91,7 +91,7 @@ impl SeriesStore {
     }
 
     /// `None`: there is no room for the series.
-    fn put(&mut self, instance: Uuid, point: &Point<'_>) -> Option<()> {
+    fn insert_point(&mut self, instance: Uuid, point: &Point<'_>) -> Option<()> {
         let client = self.clients.get_mut(&instance)?;
         let name = names::metric(point.name, point.suffix);
         let capacity = SERIES_BYTES_MAX.saturating_sub(name.len());
@@ -111,17 +111,17 @@ impl SeriesStore {
                 self.families.entry(name.as_str().into()).or_insert(new)
             }
         };
-        let of_client = family.series.get_mut(&instance);
-        let place = of_client.map(|series| {
-            let place = series.binary_search_by(|(known, _)| known[..].cmp(&labels[..]));
-            (series, place)
+        let client_series = family.series.get_mut(&instance);
+        let slot = client_series.map(|series| {
+            let slot = series.binary_search_by(|(existing, _)| existing[..].cmp(&labels[..]));
+            (series, slot)
         });
-        match place {
+        match slot {
             Some((series, Ok(at))) => {
                 let value = &mut series[at].1;
                 *value = match point.number {
                     Number::Absolute(now) => now,
-                    Number::Delta(more) => *value + more,
+                    Number::Delta(extra) => *value + extra,
                 };
                 return Some(());
             }
@@ -138,10 +138,10 @@ impl SeriesStore {
         Some(())
     }
 
-    fn forget_silent(&mut self, now: Instant) {
+    fn expire(&mut self, now: Instant) {
         let silent = self
             .clients
-            .extract_if(.., |_, client| client.silent_at <= now);
+            .extract_if(.., |_, client| client.expires_at <= now);
         for (instance, client) in silent {
             self.count -= client.count;
             for name in client.families {
@@ -160,7 +160,7 @@ impl SeriesStore {
 impl ClientSeries {
     fn new(instance: Uuid, client: &Client<'_>, data: &Data<'_>) -> ClientSeries {
         let label = |name: &str, value: String| (name.to_owned(), value);
-        let own = [
+        let identity = [
             label(names::INSTANCE_ID, instance.to_string()),
             label(names::CLIENT_ID, names::client_id(client).to_owned()),
         ];
@@ -171,11 +171,11 @@ impl ClientSeries {
         ];
         let resource_labels = labels(&data.resource, SERIES_BYTES_MAX).unwrap_or_default();
         ClientSeries {
-            own: own.into(),
+            identity: identity.into(),
             info: info.into_iter().chain(resource_labels).collect(),
             families: BTreeSet::new(),
             count: 0,
-            silent_at: Instant::ZERO,
+            expires_at: Instant::ZERO,
             was_refused: false,
         }
     }
@@ -185,34 +185,34 @@ impl ClientSeries {
 fn labels(attributes: &[Attribute<'_>], bytes_max: usize) -> Option<Vec<(String, String)>> {
     let bytes = attributes
         .iter()
-        .map(|one| one.name.len() + one.value.len());
+        .map(|attribute| attribute.name.len() + attribute.value.len());
     if bytes.sum::<usize>() > bytes_max {
         return None;
     }
     let labels = attributes.iter();
-    let labels = labels.map(|one| (names::label(one.name), one.value.clone().into_owned()));
+    let labels = labels.map(|attribute| (names::label(attribute.name), attribute.value.clone().into_owned()));
     let by_name: BTreeMap<String, String> = labels.collect();
     Some(by_name.into_iter().collect())
 }
 
 /// Reports all series by family. The reader may be slow, so the lock is held only while one family is copied.
-pub fn show(all: &Mutex<SeriesStore>, now: Instant, sink: &mut dyn Sink) {
+pub fn collect(all: &Mutex<SeriesStore>, now: Instant, sink: &mut dyn Sink) {
     let mut locked = lock(all);
-    locked.forget_silent(now);
+    locked.expire(now);
     let clients: Vec<(Labels, Labels)> = { locked.clients.values() }
-        .map(|client| (client.own.clone(), client.info.clone()))
+        .map(|client| (client.identity.clone(), client.info.clone()))
         .collect();
     drop(locked);
     if !clients.is_empty() && sink.family(&family(INFO, Kind::Gauge)) {
         clients
             .iter()
-            .for_each(|(own, info)| put(sink, own, info, 1.0));
+            .for_each(|(identity, info)| emit(sink, identity, info, 1.0));
     }
     let mut last: Option<Arc<str>> = None;
     while let Some((name, kind, series)) = next_family(all, last.as_ref()) {
         if sink.family(&family(&name, kind)) {
-            for (own, labels, value) in series {
-                put(sink, &own, &labels, value);
+            for (identity, labels, value) in series {
+                emit(sink, &identity, &labels, value);
             }
         }
         last = Some(name);
@@ -243,13 +243,13 @@ fn next_family(all: &Mutex<SeriesStore>, last: Option<&Arc<str>>) -> Option<Fami
             continue;
         };
         let series = series.iter();
-        copied.extend(series.map(|(labels, value)| (client.own.clone(), labels.clone(), *value)));
+        copied.extend(series.map(|(labels, value)| (client.identity.clone(), labels.clone(), *value)));
     }
     Some((name.clone(), family.kind, copied))
 }
 
-fn put(sink: &mut dyn Sink, own: &Labels, more: &Labels, value: f64) {
-    let all = own.iter().chain(more.iter());
+fn emit(sink: &mut dyn Sink, identity: &Labels, extra: &Labels, value: f64) {
+    let all = identity.iter().chain(extra.iter());
     let all: Vec<(&str, Label<'_>)> = all
         .map(|(name, value)| (name.as_str(), value.as_str().into()))
         .collect();

@@ -27,16 +27,16 @@ pub struct Subscription {
 pub fn read<'a>(
     all: impl Iterator<Item = (&'a str, BTreeMap<String, String>)>,
 ) -> (Vec<Subscription>, Vec<String>) {
-    let (mut read, mut unreadable) = (Vec::new(), Vec::new());
+    let (mut read, mut invalid) = (Vec::new(), Vec::new());
     for (name, values) in all {
         let settings = ClientMetricsSettings::resolve(&values).ok();
         match settings.and_then(|settings| Subscription::new(name, settings)) {
             Some(subscription) => read.push(subscription),
-            None => unreadable.push(name.to_owned()),
+            None => invalid.push(name.to_owned()),
         }
     }
-    let read = in_order(read, DEFAULT_CAPACITY, |one| string_hash(&one.name));
-    (read, unreadable)
+    let read = in_order(read, DEFAULT_CAPACITY, |subscription| string_hash(&subscription.name));
+    (read, invalid)
 }
 
 impl Subscription {
@@ -52,7 +52,7 @@ impl Subscription {
         })
     }
 
-    fn is_for(&self, instance: Uuid, client: &Client<'_>) -> bool {
+    fn matches_client(&self, instance: Uuid, client: &Client<'_>) -> bool {
         self.matches.iter().all(|(selector, pattern)| {
             let value = match selector.as_str() {
                 "client_instance_id" => Some(instance.to_string()),
@@ -70,19 +70,19 @@ impl Subscription {
 
 /// Uses Java's set order, because the subscription id is computed from the names in that order.
 fn as_set(names: Vec<String>) -> Vec<String> {
-    let mut once: Vec<String> = Vec::with_capacity(names.len());
+    let mut unique: Vec<String> = Vec::with_capacity(names.len());
     for name in names {
-        if !once.contains(&name) {
-            once.push(name);
+        if !unique.contains(&name) {
+            unique.push(name);
         }
     }
-    in_order(once, DEFAULT_CAPACITY, |name| string_hash(name))
+    in_order(unique, DEFAULT_CAPACITY, |name| string_hash(name))
 }
 
 /// The combined metrics and push interval of all subscriptions that match a client.
 pub fn requested_metrics(all: &[Subscription], instance: Uuid, client: &Client<'_>) -> (Vec<String>, i32) {
     let (mut metrics, mut interval_ms) = (Vec::new(), INTERVAL_MS);
-    for subscription in all.iter().filter(|one| one.is_for(instance, client)) {
+    for subscription in all.iter().filter(|subscription| subscription.matches_client(instance, client)) {
         metrics.extend(subscription.metrics.iter().cloned());
         interval_ms = interval_ms.min(subscription.interval_ms);
     }

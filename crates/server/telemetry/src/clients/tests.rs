@@ -41,7 +41,7 @@ fn subscribe(metrics: &ClientMetrics, all: &[(&str, &str, &str, &str)]) -> Vec<S
 }
 
 /// A node that asks every client for everything once a second.
-fn curious() -> ClientMetrics {
+fn subscribed_to_all() -> ClientMetrics {
     let metrics = ClientMetrics::new(BYTES_MAX, Prng::new(1));
     assert!(subscribe(&metrics, &[("all", "1000", "*", "")]).is_empty());
     metrics
@@ -70,10 +70,10 @@ fn payload(numbers: std::ops::Range<i32>) -> Vec<u8> {
     requests.pop().unwrap_or_default()
 }
 
-fn push<'a>(interest: &ClientSubscription, metrics: &'a [u8]) -> Push<'a> {
+fn push<'a>(subscription: &ClientSubscription, metrics: &'a [u8]) -> Push<'a> {
     Push {
-        instance: interest.instance,
-        subscription: interest.subscription,
+        instance: subscription.instance,
+        subscription: subscription.subscription,
         is_last: false,
         compression: 0,
         metrics,
@@ -83,7 +83,7 @@ fn push<'a>(interest: &ClientSubscription, metrics: &'a [u8]) -> Push<'a> {
 fn page(metrics: &ClientMetrics, now: Instant) -> String {
     let mut page = Vec::new();
     let mut text = Text::new(&mut page);
-    metrics.show(now, &mut text);
+    metrics.collect(now, &mut text);
     text.end().unwrap();
     String::from_utf8(page).unwrap()
 }
@@ -99,18 +99,18 @@ fn value(page: &str, name: &str) -> Option<f64> {
 /// Facts of Apache Kafka's `ClientMetricsManager`.
 #[test]
 fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
-    let (metrics, client) = (curious(), client(1));
-    let interest = metrics.interest(Uuid::ZERO, &client, at(0)).unwrap();
+    let (metrics, client) = (subscribed_to_all(), client(1));
+    let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
     assert_eq!(
-        (interest.interval_ms, &interest.metrics[..]),
+        (subscription.interval_ms, &subscription.metrics[..]),
         (1000, &["*".to_owned()][..])
     );
-    let id = interest.instance;
+    let id = subscription.instance;
     let early = Err(ErrorCode::ThrottlingQuotaExceeded);
-    assert_eq!(metrics.interest(id, &client, at(999)).map(drop), early);
+    assert_eq!(metrics.subscription(id, &client, at(999)).map(drop), early);
 
     let send = |push: &Push<'_>, ms| metrics.push(push, &client, at(ms)).map(drop);
-    let push = push(&interest, &[]);
+    let push = push(&subscription, &[]);
     assert_eq!(send(&push, 500), Ok(()), "the first one may come early");
     assert_eq!(send(&push, 1499), early);
     assert_eq!(send(&push, 1500), Ok(()));
@@ -121,8 +121,8 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
     };
     assert_eq!(send(&unknown, 2500), Err(ErrorCode::UnknownSubscriptionId));
     assert_eq!(
-        metrics.interest(id, &client, at(2501)),
-        Ok(interest),
+        metrics.subscription(id, &client, at(2501)),
+        Ok(subscription),
         "it may ask at once"
     );
     let unsupported = Push {
@@ -156,7 +156,7 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
     };
     assert_eq!(send(&last, 5601), Ok(()), "the last one may come early");
     assert_eq!(send(&push, 9000), Err(ErrorCode::InvalidRequest));
-    metrics.hung_up(1);
+    metrics.on_disconnect(1);
     assert_eq!(
         send(&push, 9001),
         Ok(()),
@@ -167,7 +167,7 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
 #[test]
 fn subscriptions_match_clients_and_changes_apply_immediately() {
     let metrics = ClientMetrics::new(BYTES_MAX, Prng::new(1));
-    let subscribe_as = |id, ms| metrics.interest(id, &client(1), at(ms)).unwrap();
+    let subscribe_as = |id, ms| metrics.subscription(id, &client(1), at(ms)).unwrap();
     let before = subscribe_as(Uuid::ZERO, 0);
     assert_eq!((before.interval_ms, before.metrics.len()), (300_000, 0));
     let java = "client_software_name=apache.*,client_source_port=4[0-9]+";
@@ -191,15 +191,15 @@ fn subscriptions_match_clients_and_changes_apply_immediately() {
 
 #[test]
 fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
-    let (metrics, client) = (curious(), client(1));
-    let interest = metrics.interest(Uuid::ZERO, &client, at(0)).unwrap();
+    let (metrics, client) = (subscribed_to_all(), client(1));
+    let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
     for codec in Compression::ALL {
         let number = i32::from(codec.id());
         let packed = compress(codec.into(), &payload(number..number + 1)).unwrap();
         let compression = codec.id() as i8;
         let push = Push {
             compression,
-            ..push(&interest, &packed)
+            ..push(&subscription, &packed)
         };
         let now = at(u64::from(compression as u8) * 1000 + 1);
         assert_eq!(
@@ -208,7 +208,7 @@ fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
             "{codec}"
         );
     }
-    let id = interest.instance;
+    let id = subscription.instance;
     let mut expected = format!(
         "kafka_client_info{{client_instance_id=\"{id}\",client_id=\"billing\",client_software_name=\"apache-kafka-java\",\
          client_software_version=\"4.4.0\",client_source_address=\"127.0.0.1\",exported_client_id=\"forged\",group_id=\"bill\\\"s\"}} 1\n"
@@ -222,12 +222,12 @@ fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
         )
         .unwrap();
     }
-    let shown = page(&metrics, at(5000));
-    let shown = shown
+    let text = page(&metrics, at(5000));
+    let text = text
         .lines()
         .filter(|line| line.starts_with("kafka_client"));
     assert_eq!(
-        shown.map(|line| format!("{line}\n")).collect::<String>(),
+        text.map(|line| format!("{line}\n")).collect::<String>(),
         expected
     );
     // The client's series expire three intervals after its last push.
@@ -237,15 +237,15 @@ fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
 
 #[test]
 fn a_client_has_500_series_and_a_node_50_000() {
-    let metrics = curious();
+    let metrics = subscribed_to_all();
     let payload = payload(0..600);
     let series = |page: &str| page.matches("kafka_client_consumer").count();
     for connection in 0..101 {
         let client = client(connection);
-        let interest = metrics.interest(Uuid::ZERO, &client, at(0)).unwrap();
+        let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
         let send = |ms| {
             metrics
-                .push(&push(&interest, &payload), &client, at(ms))
+                .push(&push(&subscription, &payload), &client, at(ms))
                 .unwrap()
                 .refused
         };
@@ -254,23 +254,23 @@ fn a_client_has_500_series_and_a_node_50_000() {
             assert_eq!(send(1001), 0, "it is logged once");
         }
     }
-    let shown = page(&metrics, at(1002));
+    let text = page(&metrics, at(1002));
     // Each family has two lines of its own.
-    assert_eq!(series(&shown), 50_000 + 2 * 500);
-    let refused = value(&shown, "kafka_server_client_metrics_refused_series");
+    assert_eq!(series(&text), 50_000 + 2 * 500);
+    let refused = value(&text, "kafka_server_client_metrics_refused_series");
     assert_eq!(refused, Some(2.0 * 100.0 * 100.0 + 600.0));
-    let shown = page(&metrics, at(1001) + Duration::from_secs(3));
-    assert_eq!(series(&shown), 0);
+    let text = page(&metrics, at(1001) + Duration::from_secs(3));
+    assert_eq!(series(&text), 0);
 }
 
 #[test]
 fn a_small_push_can_not_become_a_huge_one() {
-    let (metrics, client) = (curious(), client(1));
-    let interest = metrics.interest(Uuid::ZERO, &client, at(0)).unwrap();
+    let (metrics, client) = (subscribed_to_all(), client(1));
+    let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
     let bomb = compress(Compression::Zstd.into(), &vec![0; DECOMPRESSED_BYTES_MAX + 1]).unwrap();
     let bomb = Push {
         compression: 4,
-        ..push(&interest, &bomb)
+        ..push(&subscription, &bomb)
     };
     assert_eq!(
         metrics.push(&bomb, &client, at(1)),

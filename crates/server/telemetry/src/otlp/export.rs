@@ -50,7 +50,7 @@ pub struct Export<'a> {
     metrics: Vec<u8>,
     requests: Vec<Vec<u8>>,
     bytes: usize,
-    left_out: u64,
+    dropped: u64,
 }
 
 fn nanos(time: Timestamp) -> u64 {
@@ -69,7 +69,7 @@ impl<'a> Export<'a> {
             metrics: Vec::new(),
             requests: Vec::new(),
             bytes: 0,
-            left_out: 0,
+            dropped: 0,
         }
     }
 
@@ -77,7 +77,7 @@ impl<'a> Export<'a> {
     pub fn end(mut self) -> (Vec<Vec<u8>>, u64) {
         self.end_metric();
         self.end_request();
-        (self.requests, self.left_out)
+        (self.requests, self.dropped)
     }
 
     fn end_metric(&mut self) {
@@ -105,15 +105,15 @@ impl<'a> Export<'a> {
         if self.metrics.is_empty() {
             return;
         }
-        let (mut scope, mut of_scope) = (Vec::new(), Vec::new());
+        let (mut scope, mut scope_metrics) = (Vec::new(), Vec::new());
         put_bytes(&mut scope, 1, SCOPE.as_bytes());
-        put_bytes(&mut of_scope, 1, &scope);
-        of_scope.append(&mut self.metrics);
-        let mut of_resource = Vec::with_capacity(of_scope.len() + self.resource.0.len() + 32);
-        put_bytes(&mut of_resource, 1, &self.resource.0);
-        put_bytes(&mut of_resource, 2, &of_scope);
-        let mut request = Vec::with_capacity(of_resource.len() + 16);
-        put_bytes(&mut request, 1, &of_resource);
+        put_bytes(&mut scope_metrics, 1, &scope);
+        scope_metrics.append(&mut self.metrics);
+        let mut resource_metrics = Vec::with_capacity(scope_metrics.len() + self.resource.0.len() + 32);
+        put_bytes(&mut resource_metrics, 1, &self.resource.0);
+        put_bytes(&mut resource_metrics, 2, &scope_metrics);
+        let mut request = Vec::with_capacity(resource_metrics.len() + 16);
+        put_bytes(&mut request, 1, &resource_metrics);
         self.bytes += request.len();
         self.requests.push(request);
     }
@@ -128,7 +128,7 @@ impl Sink for Export<'_> {
 
     fn series(&mut self, labels: &[(&str, Label<'_>)], value: f64) {
         if self.bytes >= PUSH_BYTES_MAX {
-            self.left_out += 1;
+            self.dropped += 1;
             return;
         }
         let mut point = Vec::with_capacity(128);
@@ -171,8 +171,8 @@ mod tests {
         for at in 0..count {
             export.series(&[("topic", "orders".into()), ("partition", at.into())], 0.5);
         }
-        let (requests, left_out) = export.end();
-        assert_eq!(left_out, 0);
+        let (requests, dropped) = export.end();
+        assert_eq!(dropped, 0);
         assert!(requests.len() > 1);
         let mut points = 0;
         for request in &requests {
@@ -183,7 +183,7 @@ mod tests {
             assert_eq!((first.name, first.kind), (BYTES_IN.name, Kind::Counter));
             assert_eq!(first.number, Number::Absolute(0.5));
             assert_eq!(first.attributes.as_ref().unwrap()[0].value, "orders");
-            points += data.points.len() as u64 + data.left_out;
+            points += data.points.len() as u64 + data.dropped;
         }
         assert_eq!(points, count as u64);
     }

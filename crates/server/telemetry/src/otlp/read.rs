@@ -52,21 +52,21 @@ pub struct Data<'a> {
     pub resource: Vec<Attribute<'a>>,
     pub points: Vec<Point<'a>>,
     /// The number of points over the limit.
-    pub left_out: u64,
+    pub dropped: u64,
 }
 
 /// Decodes a push. Any error rejects the whole push.
 pub fn read(bytes: &[u8]) -> Result<Data<'_>, Malformed> {
     let mut data = Data::default();
-    for of_resource in all(bytes, 1) {
-        let of_resource = of_resource?;
-        for resource in all(of_resource, 1) {
+    for resource_metrics in repeated(bytes, 1) {
+        let resource_metrics = resource_metrics?;
+        for resource in repeated(resource_metrics, 1) {
             let attributes = attributes(resource?, 1)?.unwrap_or_default();
             let capacity = ATTRIBUTES_MAX - data.resource.len();
             data.resource.extend(attributes.into_iter().take(capacity));
         }
-        for of_scope in all(of_resource, 2) {
-            for metric in all(of_scope?, 2) {
+        for scope_metrics in repeated(resource_metrics, 2) {
+            for metric in repeated(scope_metrics?, 2) {
                 read_metric(metric?, &mut data)?;
             }
         }
@@ -75,7 +75,7 @@ pub fn read(bytes: &[u8]) -> Result<Data<'_>, Malformed> {
 }
 
 /// The messages in a repeated field.
-fn all(message: &[u8], field_number: u64) -> impl Iterator<Item = Result<&[u8], Malformed>> {
+fn repeated(message: &[u8], field_number: u64) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     Fields(message).filter_map(move |field| match field {
         Ok((field, value)) if field == field_number => Some(value.bytes()),
         Ok(_) => None,
@@ -103,8 +103,8 @@ const DISTRIBUTIONS: [(u64, u64); 3] = [(9, 9), (10, 1), (11, 7)];
 
 fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malformed> {
     let name = last(metric, 1)?.map_or(Ok(""), Value::text)?;
-    for gauge in all(metric, GAUGE.0) {
-        for point in all(gauge?, 1) {
+    for gauge in repeated(metric, GAUGE.0) {
+        for point in repeated(gauge?, 1) {
             let point = point?;
             let Some(value) = number(point)? else {
                 continue;
@@ -113,12 +113,12 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
             data.add((name, ""), value, point, GAUGE.1)?;
         }
     }
-    for sum in all(metric, SUM.0) {
+    for sum in repeated(metric, SUM.0) {
         let sum = sum?;
         let is_delta = is_delta(sum)?;
-        let grows = last(sum, 3)?.map_or(Ok(0), Value::varint)? != 0;
-        let kind = if grows { Kind::Counter } else { Kind::Gauge };
-        for point in all(sum, 1) {
+        let is_monotonic = last(sum, 3)?.map_or(Ok(0), Value::varint)? != 0;
+        let kind = if is_monotonic { Kind::Counter } else { Kind::Gauge };
+        for point in repeated(sum, 1) {
             let point = point?;
             let Some(value) = number(point)? else {
                 continue;
@@ -127,10 +127,10 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
         }
     }
     for (field, attributes) in DISTRIBUTIONS {
-        for spread in all(metric, field) {
-            let spread = spread?;
-            let is_delta = is_delta(spread)?;
-            for point in all(spread, 1) {
+        for distribution in repeated(metric, field) {
+            let distribution = distribution?;
+            let is_delta = is_delta(distribution)?;
+            for point in repeated(distribution, 1) {
                 let point = point?;
                 let count = last(point, 4)?.map_or(Ok(0), Value::fixed64)? as f64;
                 let sum = last(point, 5)?.map_or(Ok(0.0), Value::double)?;
@@ -177,10 +177,10 @@ impl<'a> Data<'a> {
         (name, suffix): (&'a str, &'static str),
         (kind, number): (Kind, Number),
         point: &'a [u8],
-        attributes_in: u64,
+        attributes_field: u64,
     ) -> Result<(), Malformed> {
         if self.points.len() == POINTS_MAX {
-            self.left_out += 1;
+            self.dropped += 1;
             return Ok(());
         }
         self.points.push(Point {
@@ -188,7 +188,7 @@ impl<'a> Data<'a> {
             suffix,
             kind,
             number,
-            attributes: attributes(point, attributes_in)?,
+            attributes: attributes(point, attributes_field)?,
         });
         Ok(())
     }
@@ -197,7 +197,7 @@ impl<'a> Data<'a> {
 /// `None`: there are too many.
 fn attributes(message: &[u8], field_number: u64) -> Result<Option<Vec<Attribute<'_>>>, Malformed> {
     let mut found = Vec::new();
-    for attribute in all(message, field_number) {
+    for attribute in repeated(message, field_number) {
         let attribute = attribute?;
         if found.len() == ATTRIBUTES_MAX {
             return Ok(None);

@@ -9,9 +9,9 @@ use milena_tls::{ClientTls, ServerTls};
 use milena_web::{Address, ResponseFuture, Body, Options, Request, Response, Server};
 use rustls::{ClientConnection, StreamOwned};
 
-fn start(options: Options, site: impl Fn(Request) -> ResponseFuture + Send + Sync + 'static) -> Server {
+fn start(options: Options, handler: impl Fn(Request) -> ResponseFuture + Send + Sync + 'static) -> Server {
     let address: Address = "127.0.0.1:0".parse().unwrap();
-    Server::start(address.bind().unwrap(), options, Arc::new(site)).unwrap()
+    Server::start(address.bind().unwrap(), options, Arc::new(handler)).unwrap()
 }
 
 fn send(server: &Server, text: &str) -> TcpStream {
@@ -38,7 +38,7 @@ fn echo(mut request: Request) -> ResponseFuture {
                 let text = format!("{} {:?} {body:?}", request.path(), request.query().get("b"));
                 Response::text(200, text)
             }
-            Err(refused) => refused,
+            Err(rejection) => rejection,
         }
     })
 }
@@ -132,12 +132,12 @@ fn an_idle_connection_is_evicted_before_a_busy_one() {
 #[test]
 fn a_thread_writes_a_body_while_it_is_sent() {
     let server = start(Options::named("test"), |request| {
-        let breaks = request.path() == "/breaks";
-        let body = Body::written(move |out| {
+        let fails = request.path() == "/breaks";
+        let body = Body::from_writer(move |out| {
             for number in 0..100_000 {
                 writeln!(out, "{number}")?;
             }
-            if breaks {
+            if fails {
                 Err(ErrorKind::Other.into())
             } else {
                 Ok(())
@@ -162,58 +162,58 @@ impl Drop for DropSignal {
 }
 
 fn endless() -> (Server, Receiver<()>) {
-    let (sender, ended) = channel();
+    let (sender, dropped) = channel();
     let server = start(Options::named("test"), move |request| {
         let signal = DropSignal(sender.clone());
         let body = match request.path() {
-            "/thread" => Body::written(move |out| {
+            "/thread" => Body::from_writer(move |out| {
                 let _signal = signal;
                 loop {
                     out.write_all(&[b'x'; 1000])?;
                 }
             }),
-            _ => Body::made(|pieces| async move {
+            _ => Body::from_task(|chunks| async move {
                 let _signal = signal;
-                pieces.send("begun").await?;
+                chunks.send("begun").await?;
                 std::future::pending().await
             }),
         };
         Box::pin(async move { Response::new(200, "text/plain", body) })
     });
-    (server, ended)
+    (server, dropped)
 }
 
 #[test]
 fn a_body_is_dropped_when_its_client_disconnects() {
-    let (server, ended) = endless();
+    let (server, dropped) = endless();
     for path in ["/thread", "/task"] {
         let mut stream = send(&server, &get("localhost").replace("/a", path));
         stream.read_exact(&mut [0; 100]).unwrap();
         drop(stream);
-        ended.recv().unwrap();
+        dropped.recv().unwrap();
     }
 }
 
 #[test]
 fn stopping_aborts_endless_responses() {
-    let (server, ended) = endless();
+    let (server, dropped) = endless();
     let mut stream = send(&server, &get("localhost"));
     stream.read_exact(&mut [0; 100]).unwrap();
     let address = server.address();
     server.stop();
-    ended.recv().unwrap();
+    dropped.recv().unwrap();
     assert!(TcpStream::connect(address).is_err());
 }
 
 #[test]
 fn tls_is_served_and_plain_requests_are_sent_to_it() {
-    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let (key, certificate) = (own.signing_key.serialize_pem(), own.cert.pem());
-    let shown = certificate.clone();
+    let self_signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let (key, certificate) = (self_signed.signing_key.serialize_pem(), self_signed.cert.pem());
+    let chain = certificate.clone();
     let keys = move |name: &str| match name {
         "ssl.keystore.type" => Some("PEM".to_owned()),
         "ssl.keystore.key" => Some(key.clone()),
-        "ssl.keystore.certificate.chain" => Some(shown.clone()),
+        "ssl.keystore.certificate.chain" => Some(chain.clone()),
         _ => None,
     };
     let tls = Arc::new(ServerTls::new(&keys, &|path| std::fs::read(path)).unwrap());

@@ -14,7 +14,7 @@ use std::io;
 
 use bytes::Bytes;
 use milena_base::{Offset, Timestamp};
-use milena_records::{Batch, BatchHeader, Limits, emptied, retain_records};
+use milena_records::{Batch, BatchHeader, Limits, emptied_batch, retain_records};
 
 use super::offset_map::{Keyed, OffsetMap};
 use super::source::invalid;
@@ -48,13 +48,13 @@ pub(super) enum RetainedPart {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub read: u64,
-    pub kept: u64,
+    pub retained: u64,
     /// Records without a key, which a compacted log cannot keep.
     pub keyless: u64,
 }
 
 impl CleaningRules {
-    pub(super) fn kept_part_of(
+    pub(super) fn retained_part_of(
         &self,
         batch: &Batch,
         role: TransactionRole,
@@ -72,13 +72,13 @@ impl CleaningRules {
         let selected = self.select_records(batch, map, counts)?;
         let records = selected.keep.len() as u64;
         counts.read += records;
-        if selected.kept == 0 {
+        if selected.retained == 0 {
             return Ok(without_records(header, kept_when_empty));
         }
-        counts.kept += selected.kept;
+        counts.retained += selected.retained;
         let empty_txn = role.discardable && header.is_control();
         let new_horizon = (selected.tombstones || empty_txn) && header.delete_horizon().is_none();
-        if selected.kept == records && !new_horizon && !header.is_old() {
+        if selected.retained == records && !new_horizon && !header.is_old() {
             return Ok(RetainedPart::WholeBatch);
         }
         let horizon = if new_horizon {
@@ -88,8 +88,8 @@ impl CleaningRules {
         } else {
             header.delete_horizon()
         };
-        let left = retain_records(batch, &selected.keep, horizon, Limits::default());
-        left.map(RetainedPart::SomeRecords).map_err(invalid)
+        let retained = retain_records(batch, &selected.keep, horizon, Limits::default());
+        retained.map(RetainedPart::SomeRecords).map_err(invalid)
     }
 
     /// Whether a batch of no use can be removed now. A transaction marker stays for another `delete.retention.ms` after
@@ -120,17 +120,17 @@ impl CleaningRules {
         let mut scan = batch.scan(Limits::default());
         while let Some(keyed) = map.next_keyed(&mut scan).map_err(invalid)? {
             let keep =
-                batch.header().is_control() || self.keeps(batch.header(), keyed, map, counts);
+                batch.header().is_control() || self.should_retain(batch.header(), keyed, map, counts);
             selected.keep.push(keep);
             if keep {
-                selected.kept += 1;
+                selected.retained += 1;
                 selected.tombstones |= keyed.0.value_bytes < 0;
             }
         }
         Ok(selected)
     }
 
-    fn keeps(
+    fn should_retain(
         &self,
         header: &BatchHeader,
         (record, key): Keyed,
@@ -157,13 +157,13 @@ impl CleaningRules {
 #[derive(Default)]
 struct SelectedRecords {
     keep: Vec<bool>,
-    kept: u64,
+    retained: u64,
     tombstones: bool,
 }
 
-fn without_records(header: &BatchHeader, kept: bool) -> RetainedPart {
-    if kept {
-        RetainedPart::SomeRecords(emptied(header))
+fn without_records(header: &BatchHeader, keep_empty: bool) -> RetainedPart {
+    if keep_empty {
+        RetainedPart::SomeRecords(emptied_batch(header))
     } else {
         RetainedPart::Nothing
     }

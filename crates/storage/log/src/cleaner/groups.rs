@@ -24,13 +24,13 @@ pub(super) fn group(
         while to < segments.len() {
             let next = segments.get(to + 1).map_or(end, |next| next.base());
             let spans = next - 1 - segments[from].base();
-            let together = sizes.plus(&segments[to]);
+            let combined = sizes.plus(&segments[to]);
             // The distance does not matter for a segment without batches.
             let is_near = segments[to].size() == 0 || spans <= i64::from(i32::MAX);
-            if !together.fit(options) || !is_near {
+            if !combined.fit(options) || !is_near {
                 break;
             }
-            sizes = together;
+            sizes = combined;
             to += 1;
         }
         groups.push(from..to);

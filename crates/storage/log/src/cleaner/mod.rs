@@ -17,14 +17,14 @@
 //! cleaning begins there.
 //!
 //! A cleaning works in short steps, on segments that do not change any more. Its owner holds the partition's lock only
-//! for [`Log::begin_cleaning`] and for [`Log::put_in_place`], and can pause or abandon the cleaning between two steps.
+//! for [`Log::begin_cleaning`] and for [`Log::replace_segments`], and can pause or abandon the cleaning between two steps.
 //! Readers that still use the old segments keep their files.
 
 mod dirty;
 mod filter;
 mod groups;
 mod offset_map;
-mod place;
+mod swap;
 mod source;
 mod transactions;
 
@@ -90,7 +90,7 @@ impl std::error::Error for CleanError {}
 pub enum CleanStep {
     /// The step has read and written this many bytes. There is more to do.
     Worked { bytes: u64 },
-    /// A new segment is complete and durable. [`Log::put_in_place`] has to replace the old segments by it.
+    /// A new segment is complete and durable. [`Log::replace_segments`] has to replace the old segments by it.
     Ready,
     /// The cleaning is complete. The log is clean below this offset, which belongs into the checkpoint.
     Done { cleaned_to: Offset },
@@ -427,25 +427,25 @@ impl Cleaning {
         if source.is_at_end() {
             return Ok(());
         }
-        let mut kept = RetainedBatches::default();
+        let mut retained = RetainedBatches::default();
         for batch in source.next(self.io_buffer_bytes)? {
-            self.copy_batch(&batch, &copying.target, &mut kept)?;
+            self.copy_batch(&batch, &copying.target, &mut retained)?;
             // A batch can grow when it is compressed again.
-            if kept.bytes > 2 * self.io_buffer_bytes {
-                self.write_kept(copying, std::mem::take(&mut kept))?;
+            if retained.bytes > 2 * self.io_buffer_bytes {
+                self.write_retained(copying, std::mem::take(&mut retained))?;
             }
         }
         copying.source = Some(source);
-        self.write_kept(copying, kept)
+        self.write_retained(copying, retained)
     }
 
-    fn write_kept(&mut self, copying: &mut Copying, kept: RetainedBatches) -> io::Result<()> {
-        self.stats.bytes_written += kept.bytes as u64;
-        let parts: Vec<&[u8]> = kept.parts.iter().map(|part| &part[..]).collect();
+    fn write_retained(&mut self, copying: &mut Copying, retained: RetainedBatches) -> io::Result<()> {
+        self.stats.bytes_written += retained.bytes as u64;
+        let parts: Vec<&[u8]> = retained.parts.iter().map(|part| &part[..]).collect();
         let interval = self.options.index_interval_bytes;
         copying
             .target
-            .append(&mut copying.appender, interval, &parts, &kept.appended)
+            .append(&mut copying.appender, interval, &parts, &retained.appended)
     }
 
     fn begin_source(&mut self, index: usize) -> io::Result<SegmentReader> {
@@ -457,25 +457,25 @@ impl Cleaning {
         SegmentReader::new(segment, 0)
     }
 
-    fn copy_batch(&mut self, batch: &Batch, target: &Segment, kept: &mut RetainedBatches) -> io::Result<()> {
+    fn copy_batch(&mut self, batch: &Batch, target: &Segment, retained: &mut RetainedBatches) -> io::Result<()> {
         self.stats.bytes_read += batch.bytes().len() as u64;
         let role = self.transactions.on_batch(batch.header(), batch.bytes());
         if let Some(txn) = role.aborts {
             target.append_aborted(txn)?;
         }
         let mut counts = Counts::default();
-        let left = self
+        let retained_part = self
             .rules
-            .kept_part_of(batch, role, &self.map, &mut counts)?;
+            .retained_part_of(batch, role, &self.map, &mut counts)?;
         self.stats.records_read += counts.read;
-        self.stats.records_kept += counts.kept;
+        self.stats.records_kept += counts.retained;
         self.stats.keyless += counts.keyless;
-        let bytes = match left {
+        let bytes = match retained_part {
             RetainedPart::Nothing => return Ok(()),
             RetainedPart::WholeBatch => batch.bytes().clone(),
             RetainedPart::SomeRecords(bytes) => bytes,
         };
-        kept.push(bytes);
+        retained.push(bytes);
         Ok(())
     }
 

@@ -77,13 +77,13 @@ impl OffsetMap {
         let Some(slot) = self.find(&hash) else {
             unreachable!("a map that is not full has a place");
         };
-        let place = slot * ENTRY_BYTES;
+        let position = slot * ENTRY_BYTES;
         if self.offset_at(slot).is_none() {
             self.entries += 1;
-            self.table[place..place + HASH_BYTES].copy_from_slice(&hash);
+            self.table[position..position + HASH_BYTES].copy_from_slice(&hash);
         }
         let stored = (offset.0 + 1).to_be_bytes();
-        self.table[place + HASH_BYTES..place + ENTRY_BYTES].copy_from_slice(&stored);
+        self.table[position + HASH_BYTES..position + ENTRY_BYTES].copy_from_slice(&stored);
         self.latest = offset;
     }
 
@@ -113,10 +113,10 @@ impl OffsetMap {
             std::array::from_fn(|index| u32::from_be_bytes(words[index]) as usize % self.slots);
         let last = words[HASHED_PROBES - 1];
         let further = (1..self.slots).map(|step| (last + step) % self.slots);
-        let mut places = words.into_iter().chain(further);
-        places.find(|slot| {
-            let place = slot * ENTRY_BYTES;
-            self.table[place..place + HASH_BYTES] == *hash || self.offset_at(*slot).is_none()
+        let mut probes = words.into_iter().chain(further);
+        probes.find(|slot| {
+            let position = slot * ENTRY_BYTES;
+            self.table[position..position + HASH_BYTES] == *hash || self.offset_at(*slot).is_none()
         })
     }
 
@@ -164,7 +164,7 @@ mod tests {
     fn a_short_dirty_part_needs_a_small_offset_map() {
         let map = OffsetMap::new([0; 16], 128 << 20, 0.9, 9);
         assert!(map.table.len() <= 11 * ENTRY_BYTES, "{}", map.table.len());
-        let least = OffsetMap::new([0; 16], 0, 0.5, 9);
-        assert!(!least.is_full());
+        let smallest = OffsetMap::new([0; 16], 0, 0.5, 9);
+        assert!(!smallest.is_full());
     }
 }

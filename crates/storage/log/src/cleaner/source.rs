@@ -57,8 +57,8 @@ impl SegmentReader {
     }
 
     fn read(&self, bytes_max: usize) -> io::Result<Bytes> {
-        let left = (self.end - self.position) as usize;
-        let mut chunk = vec![0; bytes_max.min(left)];
+        let remaining = (self.end - self.position) as usize;
+        let mut chunk = vec![0; bytes_max.min(remaining)];
         self.file
             .read_exact_at(&mut chunk, u64::from(self.position))?;
         Ok(chunk.into())

@@ -13,13 +13,13 @@ use crate::segment::AbortedTxn;
 #[derive(Clone, Copy, Debug)]
 struct Aborting {
     txn: AbortedTxn,
-    met: bool,
+    has_batch: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// Transactions that begin later, by first offset and producer id.
-    ahead: BTreeMap<(Offset, i64), AbortedTxn>,
+    upcoming: BTreeMap<(Offset, i64), AbortedTxn>,
     aborting: BTreeMap<i64, Aborting>,
     /// Producers with batches of a transaction that was not aborted.
     committing: BTreeSet<i64>,
@@ -41,7 +41,7 @@ impl Transactions {
         let keyed = aborted
             .into_iter()
             .map(|txn| ((txn.first_offset, txn.producer_id), txn));
-        self.ahead.extend(keyed);
+        self.upcoming.extend(keyed);
     }
 
     /// Takes the next batch: its header and all its bytes.
@@ -55,7 +55,7 @@ impl Transactions {
         }
         let discardable = match self.aborting.get_mut(&header.producer_id()) {
             Some(aborting) => {
-                aborting.met = true;
+                aborting.has_batch = true;
                 true
             }
             None => {
@@ -82,7 +82,7 @@ impl Transactions {
             // Not a transaction marker, but a control record of a later release.
             None => discard(false),
             Some(end) if end.abort => match self.aborting.remove(&id) {
-                Some(Aborting { txn, met: true }) => TransactionRole {
+                Some(Aborting { txn, has_batch: true }) => TransactionRole {
                     discardable: false,
                     aborts: Some(txn),
                 },
@@ -93,12 +93,12 @@ impl Transactions {
     }
 
     fn begin_up_to(&mut self, offset: Offset) {
-        while let Some(entry) = self.ahead.first_entry() {
+        while let Some(entry) = self.upcoming.first_entry() {
             if entry.key().0 > offset {
                 return;
             }
             let txn = entry.remove();
-            let aborting = Aborting { txn, met: false };
+            let aborting = Aborting { txn, has_batch: false };
             self.aborting.entry(txn.producer_id).or_insert(aborting);
         }
     }

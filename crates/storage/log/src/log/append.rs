@@ -53,7 +53,7 @@ impl Log {
         self.check_size(size)?;
         let producer = producer_batch(header, parts[1]);
         if let Some(duplicate) = self.check_producer(producer.as_ref(), origin)? {
-            return Ok(self.repeated(epoch, duplicate));
+            return Ok(self.duplicate_result(epoch, duplicate));
         }
         let appended = AppendedBatch {
             size,
@@ -170,7 +170,7 @@ impl Log {
             let batch_parts = batch.parts();
             let start = header.base_offset().max(self.log_start());
             if header.is_old() {
-                self.forget_epochs();
+                self.clear_epochs();
             } else {
                 self.assign_epoch_of(header.leader_epoch(), start);
             }
@@ -183,7 +183,7 @@ impl Log {
             producers.extend(producer_batch(header, batch_parts[1]));
             parts.extend(batch_parts);
         }
-        let whole = AppendedBatch {
+        let combined = AppendedBatch {
             size: appended.iter().map(|batch| batch.size).sum(),
             base_offset: batches
                 .first()
@@ -197,7 +197,7 @@ impl Log {
                 .max()
                 .unwrap_or_default(),
         };
-        let rolled = self.roll_for(&whole, now)?;
+        let rolled = self.roll_for(&combined, now)?;
         self.write(&parts, &appended, &producers)?;
         Ok(rolled)
     }
@@ -227,7 +227,7 @@ impl Log {
             Ok(BatchCheck::Duplicate(earlier)) => Ok(Some(earlier)),
             Err((code, message)) => {
                 let repeated = match code {
-                    ErrorCode::OutOfOrderSequenceNumber => self.find_repeated(batch),
+                    ErrorCode::OutOfOrderSequenceNumber => self.find_duplicate(batch),
                     _ => Ok(None),
                 };
                 let repeated = repeated.map_err(|source| self.shared.env.fault(source))?;
@@ -236,7 +236,7 @@ impl Log {
         }
     }
 
-    fn repeated(&self, epoch: Epoch, earlier: BatchMetadata) -> LogAppended {
+    fn duplicate_result(&self, epoch: Epoch, earlier: BatchMetadata) -> LogAppended {
         LogAppended {
             first: earlier.first_offset(),
             last: earlier.last_offset,
@@ -262,7 +262,7 @@ impl Log {
 
     /// Messages of formats 0 and 1 have no leader epoch. Earlier epochs would wrongly suggest that this log matches the
     /// leader's, so they are cleared, as in Kafka.
-    fn forget_epochs(&mut self) {
+    fn clear_epochs(&mut self) {
         if self.shared.epochs.load().latest().is_some() {
             self.update_epochs(|epochs| {
                 epochs.clear();
@@ -319,23 +319,23 @@ impl Log {
                 continue;
             };
             let entry = AbortedTxn::of(&txn, self.producers.last_stable_offset(&txn));
-            let noted = self.active.append_aborted(entry);
-            if let Err(fault) = self.guard(noted) {
-                self.take_back(before);
+            let indexed = self.active.append_aborted(entry);
+            if let Err(fault) = self.guard(indexed) {
+                self.roll_back(before);
                 return Err(fault);
             }
         }
         if !planted(Plant::Kafka7866)
             && let Err(fault) = self.write_batches(parts, appended)
         {
-            self.take_back(before);
+            self.roll_back(before);
             return Err(fault);
         }
         self.finish_append();
         Ok(())
     }
 
-    fn take_back(&mut self, before: crate::producers::ProducerState) {
+    fn roll_back(&mut self, before: crate::producers::ProducerState) {
         self.producers = before;
         let cut = self.active.truncate_txns(self.log_end());
         // If this truncation fails, the log is broken. The caller gets the first failure.
@@ -349,7 +349,7 @@ impl Log {
             .active
             .append(&mut self.appender, interval, parts, appended);
         if is_first {
-            self.shared.unflushed.dir.note(); // the append may have created the segment's files
+            self.shared.unflushed.dir.mark_changed(); // the append may have created the segment's files
         }
         self.guard(written)
     }

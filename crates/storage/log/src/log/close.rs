@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_base::{Now, Offset};
-use milena_disk::{place, stage};
+use milena_disk::{commit_staged, stage};
 
 use crate::error::{Fault, unless_full};
 use crate::log::Log;
@@ -40,7 +40,7 @@ impl Unsynced {
     /// Renames the small files to their final names. Returns whether there were any.
     pub fn rename_staged(&self) -> Result<bool, Fault> {
         for path in &self.staged {
-            place(&*self.env.disk, path).map_err(|error| self.env.fault(error))?;
+            commit_staged(&*self.env.disk, path).map_err(|error| self.env.fault(error))?;
         }
         Ok(!self.staged.is_empty())
     }
@@ -53,7 +53,7 @@ impl Log {
             || self.needs_sync()
             || self.indexes_dirty
             || !self.is_id_written
-            || !self.snapshots.are_settled(self.producers.end())
+            || !self.snapshots.are_durable_at(self.producers.end())
     }
 
     /// The number of segments that a clean stop has to sync.
@@ -76,7 +76,7 @@ impl Log {
     pub fn close(mut self, now: Now) -> Result<Closed, Fault> {
         let (recovered_from, mut is_complete) = (self.recovered_from(), true);
         if self.is_dirty() {
-            is_complete = self.write_last()?;
+            is_complete = self.write_final_state()?;
             is_complete &= unless_fault_is_full(self.write_topic_id())?;
             if let Some(flush) = self.prepare_flush(self.log_end(), self.indexes_dirty)? {
                 flush.run()?;
@@ -92,20 +92,20 @@ impl Log {
     pub fn close_unsynced(mut self) -> Result<Unsynced, Fault> {
         let env = Arc::clone(&self.shared.env);
         let (recovered_from, mut is_complete) = (self.recovered_from(), true);
-        let mut small = Vec::new();
+        let mut small_files = Vec::new();
         if self.is_dirty() {
-            is_complete = self.write_last()?;
+            is_complete = self.write_final_state()?;
             if self.epochs_version.is_dirty() {
                 let text = self.epochs_text();
-                small.push((LEADER_EPOCH_CHECKPOINT, text));
+                small_files.push((LEADER_EPOCH_CHECKPOINT, text));
             }
             if let (Some(id), false) = (self.topic_id, self.is_id_written) {
-                small.push((PARTITION_METADATA, partition_metadata::format(id)));
+                small_files.push((PARTITION_METADATA, partition_metadata::format(id)));
             }
             self.set_recovery_point(self.log_end());
         }
         let mut staged = Vec::new();
-        for (name, text) in small {
+        for (name, text) in small_files {
             let path = env.dir().join(name);
             let written = stage(&*env.disk, &path, text.as_bytes());
             if self.guard(unless_full(written))? {
@@ -123,7 +123,7 @@ impl Log {
     }
 
     /// Writes everything that is only in memory. Returns whether there was space for it.
-    fn write_last(&mut self) -> Result<bool, Fault> {
+    fn write_final_state(&mut self) -> Result<bool, Fault> {
         self.check_writable()?;
         // A recovery that begins at the snapshot relies on the indexes below it.
         let is_complete = self.write_deferred_indexes()?
@@ -131,17 +131,17 @@ impl Log {
             && self.take_snapshot()?;
         // The transaction index may be a new file.
         if self.indexes_dirty {
-            self.shared.unflushed.dir.note();
+            self.shared.unflushed.dir.mark_changed();
         }
         Ok(is_complete)
     }
 
     fn take_snapshot(&mut self) -> Result<bool, Fault> {
-        let taken = self.snapshots.take(&self.shared.env, &self.producers);
-        if matches!(taken, Ok(true)) {
-            self.shared.unflushed.dir.note();
+        let written = self.snapshots.take(&self.shared.env, &self.producers);
+        if matches!(written, Ok(true)) {
+            self.shared.unflushed.dir.mark_changed();
         }
-        self.guard(unless_full(taken))
+        self.guard(unless_full(written))
     }
 
     /// `recovered_from` is the value from before the log was closed.

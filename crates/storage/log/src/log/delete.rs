@@ -33,7 +33,7 @@ pub struct RetentionResult {
     /// Why the segments were deleted: the configuration key and its limit.
     pub reasons: Vec<String>,
     /// A timestamp in the oldest segment that lies in the future. It is reported once for each segment.
-    pub from_future: Option<Timestamp>,
+    pub future_timestamp: Option<Timestamp>,
 }
 
 /// A segment that was dropped for its room.
@@ -67,12 +67,12 @@ impl Log {
     /// The age of the oldest segment, if [`Log::drop_oldest_segment`] would drop it.
     pub fn oldest_droppable(&self, high_watermark: Offset) -> Result<Option<Timestamp>, Fault> {
         let segments = self.shared.segments.load();
-        let goes = segments.len() > 1 && segments[1].base() <= high_watermark;
+        let should_delete = segments.len() > 1 && segments[1].base() <= high_watermark;
         let Cleanup { delete, compact } = self.options.cleanup;
         let is_allowed = if self.options.tiering.is_some() {
-            goes && self.is_uploaded_below(segments[1].base())
+            should_delete && self.is_uploaded_below(segments[1].base())
         } else {
-            goes && delete && !compact
+            should_delete && delete && !compact
         };
         if !is_allowed {
             return Ok(None);
@@ -113,7 +113,7 @@ impl Log {
     /// that are too old, or too many. A segment with records at or above the high watermark always stays.
     pub fn retention(&mut self, now: Now, high_watermark: Offset) -> Result<RetentionResult, Fault> {
         self.check_writable()?;
-        let mut done = RetentionResult::default();
+        let mut result = RetentionResult::default();
         let start = self.log_start();
         let reason = || format!("they are below the log start offset {start}");
         let mut check = Check {
@@ -121,7 +121,7 @@ impl Log {
             high_watermark,
             removal: Removal::Records,
         };
-        self.drop_while(&mut done, check, reason, |_, next| {
+        self.drop_while(&mut result, check, reason, |_, next| {
             Ok(next.is_some_and(|next| next <= start))
         })?;
         let options = &self.options;
@@ -134,32 +134,32 @@ impl Log {
                     local.local_retention_ms,
                 )
             }
-            Some(_) if options.retention_permit.is_none() => return Ok(done),
+            Some(_) if options.retention_permit.is_none() => return Ok(result),
             _ if options.cleanup.delete => ("", options.retention_bytes, options.retention_ms),
-            _ => return Ok(done),
+            _ => return Ok(result),
         };
         if let Some(bytes_max) = bytes_max {
             let mut excess = self.size_bytes().saturating_sub(bytes_max);
             let reason = || format!("{prefix}retention.bytes is {bytes_max}");
-            self.drop_while(&mut done, check, reason, |segment, _| {
+            self.drop_while(&mut result, check, reason, |segment, _| {
                 let size = u64::from(segment.size());
-                let goes = excess >= size && excess > 0;
+                let should_delete = excess >= size && excess > 0;
                 excess = excess.saturating_sub(size);
-                Ok(goes)
+                Ok(should_delete)
             })?;
         }
         if let Some(ms_max) = ms_max {
             let reason = || format!("{prefix}retention.ms is {ms_max}");
-            let mut from_future = None;
+            let mut future_timestamp = None;
             // Records with old timestamps would otherwise become a remote segment at every check.
             let arrival = match check.removal {
                 Removal::LocalCopy => self.first_arrival()?,
                 Removal::Records => Timestamp::NONE,
             };
-            self.drop_while(&mut done, check, reason, |segment, next| {
+            self.drop_while(&mut result, check, reason, |segment, next| {
                 let newest = segment.age_timestamp()?;
                 let time = if newest > now.wall {
-                    from_future = Some((segment.base(), newest));
+                    future_timestamp = Some((segment.base(), newest));
                     segment.written_at()?
                 } else {
                     newest
@@ -171,12 +171,12 @@ impl Log {
                 };
                 Ok(now.wall.0 - time.0 > ms_max)
             })?;
-            done.from_future = from_future
+            result.future_timestamp = future_timestamp
                 .filter(|(_, time)| time.0.saturating_sub(now.wall.0) > FUTURE_TOLERANCE_MS)
                 .filter(|(base, _)| self.reported_future.replace(*base) != Some(*base))
                 .map(|(_, time)| time);
         }
-        Ok(done)
+        Ok(result)
     }
 
     /// Size of all log files.
@@ -188,13 +188,13 @@ impl Log {
             .sum()
     }
 
-    /// Deletes the oldest segments while `goes` returns `true`. It gets a segment and the base offset of the next one.
+    /// Deletes the oldest segments while `should_delete` returns `true`. It gets a segment and the base offset of the next one.
     fn drop_while(
         &mut self,
-        done: &mut RetentionResult,
+        result: &mut RetentionResult,
         check: Check,
         reason: impl FnOnce() -> String,
-        mut goes: impl FnMut(&Segment, Option<Offset>) -> std::io::Result<bool>,
+        mut should_delete: impl FnMut(&Segment, Option<Offset>) -> std::io::Result<bool>,
     ) -> Result<(), Fault> {
         let segments = self.shared.segments.load_full();
         let Check {
@@ -210,8 +210,8 @@ impl Log {
             if empty_active || high_watermark < end {
                 break;
             }
-            let goes = goes(segment, next);
-            if !self.guard(goes)? {
+            let should_delete = should_delete(segment, next);
+            if !self.guard(should_delete)? {
                 break;
             }
             if removal == Removal::LocalCopy && !self.is_uploaded_below(end) {
@@ -219,7 +219,7 @@ impl Log {
                     // Only a closed segment is uploaded. On a full disk, the others make room for that first.
                     match self.roll(now) {
                         Err(fault) if fault.is_full() && count > 0 => {}
-                        rolled => done.rolled = rolled?,
+                        rolled => result.rolled = rolled?,
                     }
                 }
                 break;
@@ -237,17 +237,17 @@ impl Log {
             match rolled {
                 // A file does not fit, so the active segment stays until the others have made room.
                 Err(fault) if fault.is_full() && count > 1 => count -= 1,
-                rolled => done.rolled = rolled?,
+                rolled => result.rolled = rolled?,
             }
         }
-        done.reasons.push(reason());
-        done.segments += count;
-        done.bytes += segments[..count]
+        result.reasons.push(reason());
+        result.segments += count;
+        result.bytes += segments[..count]
             .iter()
             .map(|segment| u64::from(segment.size()))
             .sum::<u64>();
         self.drop_oldest(count, removal, now.mono)?;
-        done.log_start = self.log_start();
+        result.log_start = self.log_start();
         Ok(())
     }
 
@@ -292,7 +292,7 @@ impl Log {
         }
         self.set_log_start(offset);
         self.update_epochs(|epochs| epochs.truncate_from_start(offset));
-        self.producers.forget_replicated(offset);
+        self.producers.remove_replicated(offset);
         if self.producers.end() < offset {
             self.producers.set_end(offset);
         }
@@ -310,7 +310,7 @@ impl Log {
     ) -> Result<(), Fault> {
         let env = Arc::clone(&self.shared.env);
         let mut paths = Vec::new();
-        self.shared.unflushed.forget(removed);
+        self.shared.unflushed.remove(removed);
         for segment in removed {
             segment.close_files();
             let renamed = rename_to_deleted(&env, segment.base(), &[FileKind::Log]);
@@ -327,7 +327,7 @@ impl Log {
             paths.extend(self.guard(snapshot)?);
         }
         if !paths.is_empty() {
-            self.shared.unflushed.dir.note();
+            self.shared.unflushed.dir.mark_changed();
             let due = now + self.options.file_delete_delay;
             self.deletions.push(Deletion { due, paths });
         }

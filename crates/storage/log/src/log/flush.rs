@@ -66,7 +66,7 @@ impl Flush {
             Some(active) => active.sync_log()?,
             None => {}
         }
-        env.in_place(|dir| {
+        env.with_dir_locked(|dir| {
             unflushed.dir.sync_if_changed(|| env.sync_dir(dir))?;
             match dir.parent() {
                 Some(parent) => unflushed.parent.sync_if_changed(|| env.sync_dir(parent)),
@@ -80,7 +80,7 @@ impl Flush {
 fn write_epochs(env: &Env, text: &str, version: u64, written: &Mutex<u64>) -> io::Result<()> {
     let mut written = written.lock().unwrap_or_else(PoisonError::into_inner);
     if *written < version {
-        env.in_place(|dir| {
+        env.with_dir_locked(|dir| {
             let path = dir.join(LEADER_EPOCH_CHECKPOINT);
             replace(&*env.disk, &path, text.as_bytes())
         })?;
@@ -103,13 +103,13 @@ impl Log {
             let epochs = &mut self.epochs_version;
             epochs.durable = epochs.durable.max(flush.epochs_version);
         }
-        let overtaken = flush.generation != self.shared.generation.current();
+        let is_stale = flush.generation != self.shared.generation.current();
         if are_epochs_deferred || flush.are_indexes_deferred {
             self.shared.set_deferred_from(self.recovered_from());
-        } else if !overtaken && flush.upto >= self.recovery_point() {
+        } else if !is_stale && flush.upto >= self.recovery_point() {
             self.shared.set_deferred_from(Offset::MAX);
         }
-        if !overtaken && flush.upto > self.recovery_point() {
+        if !is_stale && flush.upto > self.recovery_point() {
             self.set_recovery_point(flush.upto.min(self.log_end()));
         }
     }
@@ -187,8 +187,8 @@ impl Log {
         if upto <= self.recovery_point() && !with_indexes && !self.needs_sync() {
             return Ok(None);
         }
-        let wants_active = upto > self.active.base() || with_indexes;
-        let active = (wants_active || !self.active.is_log_synced()).then(|| self.active.clone());
+        let includes_active = upto > self.active.base() || with_indexes;
+        let active = (includes_active || !self.active.is_log_synced()).then(|| self.active.clone());
         let mut are_indexes_written = self.write_deferred_indexes()?;
         if active.is_some() {
             are_indexes_written &= self.guard(unless_full(self.active.write_indexes()))?;

@@ -33,8 +33,8 @@ fn path(dir: &Path, upto: Offset) -> PathBuf {
 
 /// The offset up to which gaps are allowed, if this file is the gap marker.
 pub(in crate::log) fn gaps_allowed_by(kind: FileKind, offset: Offset) -> Option<Offset> {
-    let is_note = kind == FileKind::TxnIndex && offset > MARKER_OFFSET_MIN;
-    is_note.then(|| Offset(i64::MAX - offset.0))
+    let is_marker = kind == FileKind::TxnIndex && offset > MARKER_OFFSET_MIN;
+    is_marker.then(|| Offset(i64::MAX - offset.0))
 }
 
 impl Log {
@@ -45,7 +45,7 @@ impl Log {
         let renamed = self
             .gaps_allowed_to
             .map(|upto| disk.rename(&path(&dir, upto), &target));
-        let named = match renamed {
+        let result = match renamed {
             // An earlier call may have renamed the file before it failed.
             None => disk.open(&target, OpenMode::Create).map(drop),
             Some(Err(error)) if error.kind() == io::ErrorKind::NotFound => {
@@ -53,8 +53,8 @@ impl Log {
             }
             Some(renamed) => renamed,
         };
-        self.guard(named)?;
-        self.shared.unflushed.dir.note();
+        self.guard(result)?;
+        self.shared.unflushed.dir.mark_changed();
         self.sync_file_names()?;
         self.gaps_allowed_to = Some(offset);
         Ok(())

@@ -8,7 +8,7 @@ mod flush;
 mod gaps;
 mod open;
 mod recover;
-mod repeats;
+mod duplicates;
 mod replace;
 mod roll;
 mod snapshots;
@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use milena_base::{Epoch, ErrorCode, Instant, Offset, Plant, TopicPartition, Uuid, planted};
-use milena_disk::{Generation, place, replace, stage};
+use milena_disk::{Generation, commit_staged, replace, stage};
 
 use crate::epochs::LeaderEpochs;
 use crate::error::{AppendError, Fault};
@@ -247,7 +247,7 @@ impl Log {
     }
 
     /// Whether `partition.metadata` has to be written.
-    pub fn lacks_topic_id(&self) -> bool {
+    pub fn needs_topic_id_write(&self) -> bool {
         !self.is_id_written
     }
 
@@ -271,17 +271,17 @@ impl Log {
         };
         let path = self.dir().join(PARTITION_METADATA);
         let disk = &*self.shared.env.disk;
-        let done = match step {
+        let result = match step {
             TopicIdStep::Stage => {
                 stage(disk, &path, partition_metadata::format(id).as_bytes()).map(drop)
             }
-            TopicIdStep::Rename => place(disk, &path),
+            TopicIdStep::Rename => commit_staged(disk, &path),
             TopicIdStep::Done => {
                 self.is_id_written = true;
                 Ok(())
             }
         };
-        self.guard(done)
+        self.guard(result)
     }
 
     /// The producers of the partition by id (DescribeProducers).
@@ -312,7 +312,7 @@ impl Log {
 
     /// Takes the new high watermark. Transactions whose marker is below it no longer hold back the last stable offset.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
-        if self.producers.has_unreplicated() && self.producers.forget_replicated(high_watermark) {
+        if self.producers.has_unreplicated() && self.producers.remove_replicated(high_watermark) {
             self.publish_first_unstable();
         }
     }
@@ -365,7 +365,7 @@ impl Log {
     pub(crate) fn guard<T>(&mut self, result: std::io::Result<T>) -> Result<T, Fault> {
         result.map_err(|source| {
             let fault = self.shared.env.fault(source);
-            if !fault.may_pass() && self.broken.is_none() {
+            if !fault.is_transient() && self.broken.is_none() {
                 self.broken = Some(fault.source.to_string());
             }
             fault

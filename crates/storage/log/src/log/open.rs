@@ -135,7 +135,7 @@ impl LogLoader<'_> {
         hints: OpenHints,
         now: Now,
     ) -> io::Result<(Log, Opened)> {
-        let (created, listing) = match files::tidy_and_list(env) {
+        let (created, listing) = match files::clean_up_and_list(env) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 env.disk.create_dir_all(&env.dir())?;
                 (true, Listing::default())
@@ -192,7 +192,7 @@ impl LogLoader<'_> {
             if lens.offset_index.is_none() || lens.time_index.is_none() {
                 self.unindexed.insert(*base);
             }
-            let segment = Segment::of_files(&self.env, *base, *lens, next);
+            let segment = Segment::from_files(&self.env, *base, *lens, next);
             self.segments.push(Arc::new(segment));
         }
     }
@@ -309,7 +309,7 @@ impl LogLoader<'_> {
             log_start: self.hints.log_start,
         };
         let epochs_before = rebuilt.epochs.clone();
-        let done = recover_segment(&segment, from, self.options, &mut rebuilt)?;
+        let recovery = recover_segment(&segment, from, self.options, &mut rebuilt)?;
         self.epochs_dirty |= self.epochs != epochs_before;
         let are_indexes_written = !segment.has_unwritten_indexes();
         if !are_indexes_written && !is_unflushed {
@@ -329,13 +329,13 @@ impl LogLoader<'_> {
         self.producers = Some(producers);
         self.recovered.push(segment.base());
         self.opened.recovered_segments += 1;
-        self.opened.recovered_bytes += done.checked;
-        self.opened.truncated_bytes += done.cut_off;
-        if done.cut_off > 0 {
+        self.opened.recovered_bytes += recovery.checked;
+        self.opened.truncated_bytes += recovery.cut_off;
+        if recovery.cut_off > 0 {
             reached("a segment ends with bytes that are not a batch");
         }
-        self.rebuilt = (!done.are_indexes_kept).then_some(segment.base());
-        Ok(done.cut_off)
+        self.rebuilt = (!recovery.are_indexes_kept).then_some(segment.base());
+        Ok(recovery.cut_off)
     }
 
     /// The producer states at the recovery point, if it lies within this segment and a clean stop has written a
@@ -363,11 +363,11 @@ impl LogLoader<'_> {
             self.options.producer_id_expiration_ms,
         )?;
         // A damaged snapshot is ignored, and an earlier one was loaded.
-        let is_whole = Some(producers.end()) == snapshot;
-        if is_whole {
+        let is_intact = Some(producers.end()) == snapshot;
+        if is_intact {
             reached("recovery begins within a segment");
         }
-        Ok(Some(producers).filter(|_| is_whole))
+        Ok(Some(producers).filter(|_| is_intact))
     }
 
     /// The producer states at the beginning of a segment that will be recovered.

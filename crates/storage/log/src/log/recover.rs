@@ -130,7 +130,7 @@ pub(crate) fn replay_to(
 
 /// Adds the batches of a segment, from the state's end up to `end`, to the producer states.
 fn replay(segment: &Segment, state: &mut ProducerState, end: Offset) -> io::Result<()> {
-    let mut scan = segment.sweep_from(state.end(), segment.size())?;
+    let mut scan = segment.bulk_scan_from(state.end(), segment.size())?;
     while let Step::Batch(batch) = scan.step()? {
         if batch.base_offset >= end {
             break;
@@ -151,7 +151,7 @@ fn replay(segment: &Segment, state: &mut ProducerState, end: Offset) -> io::Resu
 pub(crate) fn epochs_of(segments: &[Arc<Segment>]) -> io::Result<LeaderEpochs> {
     let mut epochs = LeaderEpochs::default();
     for segment in segments {
-        let mut scan = segment.sweep_from(segment.base(), segment.size())?;
+        let mut scan = segment.bulk_scan_from(segment.base(), segment.size())?;
         while let Step::Batch(batch) = scan.step()? {
             if batch.leader_epoch >= Epoch::ZERO {
                 epochs.assign(batch.leader_epoch, batch.base_offset);

@@ -31,12 +31,12 @@ impl Log {
         self.raise_log_start(other.log_start());
         self.set_options(other.options.clone());
         self.set_highest_remote(other.reader().highest_remote());
-        let are_lost = other.reader().lacks_remote_epochs();
+        let are_lost = other.reader().is_missing_remote_epochs();
         self.shared.tiers.set_epochs_lost(are_lost);
         let epochs = other.shared.epochs.load_full();
-        self.update_epochs(|own| {
-            let differs = *own != *epochs;
-            own.clone_from(&epochs);
+        self.update_epochs(|current| {
+            let differs = *current != *epochs;
+            current.clone_from(&epochs);
             differs
         });
         self.truncated_to = other

@@ -50,15 +50,15 @@ impl Log {
         self.shared.unflushed.add(&self.active);
         self.active.seal()?;
         self.producers.set_end(base);
-        let taken = self.snapshots.take(&self.shared.env, &self.producers);
-        taken.map(drop)
+        let written = self.snapshots.take(&self.shared.env, &self.producers);
+        written.map(drop)
     }
 
     fn open_segment(&mut self, base: Offset, now: Now) -> Result<Option<Flush>, Fault> {
         self.sync_before_next_segment(base)?;
         let created = Segment::create(&self.shared.env, base, &self.options);
         let segment = Arc::new(self.guard(created)?);
-        self.shared.unflushed.dir.note();
+        self.shared.unflushed.dir.mark_changed();
         let mut segments = Segments::clone(&self.shared.segments.load());
         segments.push(Arc::clone(&segment));
         self.activate(segments, segment, now);
@@ -102,7 +102,7 @@ impl Log {
         self.active = active;
         self.appender = Appender::new(now.wall);
         if self.active.size() == 0 {
-            self.appender.note_empty(now.wall);
+            self.appender.mark_empty(now.wall);
         }
         self.publish_log_end();
     }

@@ -29,7 +29,7 @@ impl UnsyncedSnapshots {
         self.files().insert(offset, number);
     }
 
-    fn forget(&self, offset: Offset) {
+    fn remove(&self, offset: Offset) {
         self.files().remove(&offset);
     }
 
@@ -42,12 +42,12 @@ impl UnsyncedSnapshots {
         let due: Vec<(Offset, u64)> = self.files().range(..=upto).map(|(o, n)| (*o, *n)).collect();
         for (offset, number) in due {
             let kind = FileKind::ProducerSnapshot;
-            let file = env.in_place(|dir| env.disk.open(&kind.path(dir, offset), OpenMode::Read));
+            let file = env.with_dir_locked(|dir| env.disk.open(&kind.path(dir, offset), OpenMode::Read));
             let synced = file.and_then(|file| file.sync_data());
             let is_same = self.files().get(&offset) == Some(&number);
             if is_same {
                 synced?; // the error counts only if the file was not deleted meanwhile
-                self.forget(offset);
+                self.remove(offset);
             }
         }
         Ok(())
@@ -57,7 +57,7 @@ impl UnsyncedSnapshots {
 /// The producers in the snapshot at `offset`; `None` if it is missing or damaged.
 pub(crate) fn read_snapshot(env: &Env, offset: Offset) -> io::Result<Option<Vec<ProducerEntry>>> {
     let path = |dir: &Path| FileKind::ProducerSnapshot.path(dir, offset);
-    let bytes = match env.in_place(|dir| read_all(&*env.disk, &path(dir), SNAPSHOT_BYTES_MAX)) {
+    let bytes = match env.with_dir_locked(|dir| read_all(&*env.disk, &path(dir), SNAPSHOT_BYTES_MAX)) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
         other => other?,
     };
@@ -120,7 +120,7 @@ impl ProducerSnapshots {
 
     fn remove(&mut self, env: &Env, offset: Offset) -> io::Result<()> {
         self.offsets.remove(&offset);
-        self.unsynced.forget(offset);
+        self.unsynced.remove(offset);
         match env
             .disk
             .remove_file(&FileKind::ProducerSnapshot.path(&env.dir(), offset))
@@ -139,7 +139,7 @@ impl ProducerSnapshots {
         if !self.offsets.remove(&offset) {
             return Ok(None);
         }
-        self.unsynced.forget(offset);
+        self.unsynced.remove(offset);
         let path = FileKind::ProducerSnapshot.path(&env.dir(), offset);
         let target = deleted_name(&path);
         match env.disk.rename(&path, &target) {
@@ -216,7 +216,7 @@ impl ProducerSnapshots {
     }
 
     /// Whether there is a durable snapshot for the producer states at `end`.
-    pub(crate) fn are_settled(&self, end: Offset) -> bool {
+    pub(crate) fn are_durable_at(&self, end: Offset) -> bool {
         end <= self.last && self.unsynced.is_empty()
     }
 

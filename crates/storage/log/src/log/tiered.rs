@@ -146,7 +146,7 @@ impl LogReader {
     }
 
     /// Whether the leader epochs of remote records are unknown, because their checkpoint was lost.
-    pub fn lacks_remote_epochs(&self) -> bool {
+    pub fn is_missing_remote_epochs(&self) -> bool {
         let (start, first) = (self.log_start(), self.epochs().earliest());
         self.shared.tiers.were_epochs_lost.load(Ordering::Acquire)
             && start < self.local_start()
@@ -178,7 +178,7 @@ impl LogReader {
     /// The state at the local start offset, for a copy of the local part. `None` if that offset has just changed, or
     /// if the leader epochs are incomplete.
     pub fn remote_state(&self) -> Result<Option<RemoteState>, Fault> {
-        if self.lacks_remote_epochs() {
+        if self.is_missing_remote_epochs() {
             return Ok(None);
         }
         let (env, end) = (&self.shared.env, self.local_start());
@@ -220,7 +220,7 @@ impl Log {
         }
     }
 
-    /// Adds a leader epoch of remote records, below the known ones. See [`LogReader::lacks_remote_epochs`].
+    /// Adds a leader epoch of remote records, below the known ones. See [`LogReader::is_missing_remote_epochs`].
     pub fn restore_epoch(&mut self, entry: EpochEntry) {
         self.update_epochs(|epochs| {
             epochs.learn(entry.epoch, entry.start_offset);
@@ -231,7 +231,7 @@ impl Log {
     /// The content of the leader epoch checkpoint. It stays empty while epochs are missing, because the next start
     /// would raise the log start offset to its first entry.
     pub(super) fn epochs_text(&self) -> String {
-        if self.reader().lacks_remote_epochs() {
+        if self.reader().is_missing_remote_epochs() {
             String::new()
         } else {
             format_epochs(&self.shared.epochs.load())
@@ -313,7 +313,7 @@ impl Log {
         reached("the producer snapshot of a closed segment is rebuilt");
         replay_to(&self.shared.segments.load_full(), &mut state, base)?;
         self.snapshots.write(&env, &state)?;
-        self.shared.unflushed.dir.note();
+        self.shared.unflushed.dir.mark_changed();
         Ok(state.entries().cloned().collect())
     }
 
@@ -427,11 +427,11 @@ impl Log {
         self.producers = ProducerState::from_snapshot(entries, end, now.wall, expiration_ms);
         let written = self.snapshots.write(&shared.env, &self.producers);
         self.guard(written.and_then(|()| shared.unflushed.snapshots.sync(&shared.env, end)))?;
-        shared.unflushed.dir.note();
+        shared.unflushed.dir.mark_changed();
         self.sync_file_names()?;
         let created = Segment::create(&shared.env, end, &self.options);
         let segment = Arc::new(self.guard(created)?);
-        shared.unflushed.dir.note();
+        shared.unflushed.dir.mark_changed();
         self.sync_file_names()?;
         shared.tiers.offloaded_to.store(end.0, Ordering::Release);
         self.lower_end_offsets(end);
@@ -440,7 +440,7 @@ impl Log {
         self.publish_first_unstable();
         self.activate(vec![Arc::clone(&segment)], segment, now);
         self.set_highest_remote(Some(end - 1));
-        self.generation_bump_after_cut();
+        self.bump_generation_after_truncation();
         Ok(())
     }
 }

@@ -32,8 +32,8 @@ impl Log {
         // Do first what can fail before anything is removed.
         let segments = self.shared.segments.load_full();
         let last = segments.partition_point(|segment| segment.base() <= offset) - 1;
-        let held = segments[last].hold_files();
-        let _held = self.guard(held)?;
+        let open_files = segments[last].hold_files();
+        let _open_files = self.guard(open_files)?;
         let result = self.cut(offset, now);
         if result.is_err() {
             // The log may be truncated halfway, so it accepts no more records.
@@ -58,9 +58,9 @@ impl Log {
     fn cut(&mut self, offset: Offset, now: Now) -> Result<(), Fault> {
         self.shared.generation.bump();
         let mut segments = Segments::clone(&self.shared.segments.load());
-        let kept = segments.partition_point(|segment| segment.base() <= offset);
-        let removed = segments.split_off(kept);
-        let active = Arc::clone(&segments[kept - 1]);
+        let retained_count = segments.partition_point(|segment| segment.base() <= offset);
+        let removed = segments.split_off(retained_count);
+        let active = Arc::clone(&segments[retained_count - 1]);
         self.lower_end_offsets(offset);
         self.delete_from_end(&removed, now)?;
         // The truncation has to be durable. Otherwise a power cut could bring the old records back, directly before a
@@ -76,9 +76,9 @@ impl Log {
             self.guard(rebuilt)?;
         }
         self.publish_first_unstable();
-        self.shared.unflushed.dir.note();
+        self.shared.unflushed.dir.mark_changed();
         self.indexes_dirty = true;
-        self.generation_bump_after_cut();
+        self.bump_generation_after_truncation();
         self.write_truncated_epochs()
     }
 
@@ -101,7 +101,7 @@ impl Log {
         let created = Segment::create(&env, base, &self.options);
         let segment = Arc::new(self.guard(created)?);
         segment.set_next_offset(offset);
-        self.shared.unflushed.dir.note();
+        self.shared.unflushed.dir.mark_changed();
         self.lower_end_offsets(offset);
         self.set_log_start(offset);
         self.shared.tiers.clear();
@@ -113,7 +113,7 @@ impl Log {
         });
         self.producers = ProducerState::starting_at(offset);
         self.publish_first_unstable();
-        self.generation_bump_after_cut();
+        self.bump_generation_after_truncation();
         self.write_truncated_epochs()
     }
 
@@ -150,7 +150,7 @@ impl Log {
     }
 
     /// A slice that was read between the first change of the generation and the truncation may reach too far.
-    pub(super) fn generation_bump_after_cut(&mut self) {
+    pub(super) fn bump_generation_after_truncation(&mut self) {
         self.shared.generation.bump();
         self.appender = Appender::new(self.appender.created());
     }

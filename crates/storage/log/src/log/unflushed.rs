@@ -14,26 +14,26 @@ use crate::segment::{Env, Segment};
 /// Changes of the names in a directory.
 #[derive(Debug, Default)]
 pub(crate) struct DirChanges {
-    made: AtomicU64,
+    count: AtomicU64,
     durable: AtomicU64,
 }
 
 impl DirChanges {
     /// Counts a change. The caller makes the change first: a sync that is running meanwhile may not include it.
-    pub(crate) fn note(&self) {
-        self.made.fetch_add(1, Ordering::AcqRel);
+    pub(crate) fn mark_changed(&self) {
+        self.count.fetch_add(1, Ordering::AcqRel);
     }
 
     pub(crate) fn are_durable(&self) -> bool {
-        self.durable.load(Ordering::Acquire) >= self.made.load(Ordering::Acquire)
+        self.durable.load(Ordering::Acquire) >= self.count.load(Ordering::Acquire)
     }
 
     /// Syncs the directory with `sync`, if it has changed.
     pub(crate) fn sync_if_changed(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        let made = self.made.load(Ordering::Acquire);
-        if made > self.durable.load(Ordering::Acquire) {
+        let count = self.count.load(Ordering::Acquire);
+        if count > self.durable.load(Ordering::Acquire) {
             sync()?;
-            self.durable.fetch_max(made, Ordering::AcqRel);
+            self.durable.fetch_max(count, Ordering::AcqRel);
         }
         Ok(())
     }
@@ -63,8 +63,8 @@ impl Unflushed {
             ..Unflushed::default()
         };
         if is_dir_unsynced {
-            unflushed.dir.note();
-            unflushed.parent.note();
+            unflushed.dir.mark_changed();
+            unflushed.parent.mark_changed();
         }
         unflushed
     }
@@ -92,7 +92,7 @@ impl Unflushed {
     }
 
     /// Removes segments that will be deleted. They need no sync.
-    pub(crate) fn forget(&self, removed: &[Arc<Segment>]) {
+    pub(crate) fn remove(&self, removed: &[Arc<Segment>]) {
         let is_removed = |segment: &Arc<Segment>| removed.iter().any(|removed| Arc::ptr_eq(removed, segment));
         self.segments().retain(|segment| !is_removed(segment));
     }
@@ -128,10 +128,10 @@ impl Unflushed {
         }
         self.snapshots.sync(env, upto)?;
         // A truncation may have made one of these segments the active one again, with new records.
-        let is_left = |segment: &Arc<Segment>| {
+        let is_pending = |segment: &Arc<Segment>| {
             !is_due(segment) || segment.has_unwritten_indexes() || !segment.is_synced()
         };
-        self.segments().retain(is_left);
+        self.segments().retain(is_pending);
         Ok(())
     }
 }

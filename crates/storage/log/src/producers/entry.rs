@@ -145,12 +145,12 @@ mod tests {
         for last in 0..7 {
             entry.recent.push(batch(last, 0));
         }
-        let kept: Vec<i32> = entry
+        let retained: Vec<i32> = entry
             .batches()
             .iter()
             .map(|batch| batch.last_sequence)
             .collect();
-        assert_eq!(kept, [2, 3, 4, 5, 6]);
+        assert_eq!(retained, [2, 3, 4, 5, 6]);
         assert!(entry.duplicate_of(0, 2, 2).is_some());
         assert!(entry.duplicate_of(0, 1, 1).is_none());
         assert!(entry.duplicate_of(1, 2, 2).is_none());

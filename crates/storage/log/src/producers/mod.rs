@@ -162,7 +162,7 @@ impl ProducerState {
     }
 
     /// Forgets the ended transactions whose marker is below `offset`. Returns whether there were any.
-    pub fn forget_replicated(&mut self, offset: Offset) -> bool {
+    pub fn remove_replicated(&mut self, offset: Offset) -> bool {
         let before = self.unreplicated.len();
         self.unreplicated.retain(|_, last| *last >= offset);
         self.unreplicated.len() < before

@@ -53,9 +53,9 @@ fn a_batch_is_refused_unless_its_sequence_number_is_the_next() {
     );
     state.apply(&batch(0, 5, 0));
     assert_eq!(check(&state, &batch(0, 6, 1)), Ok(BatchCheck::Append));
-    for wrong in [4, 7, 0] {
+    for sequence in [4, 7, 0] {
         let refused = Err(ErrorCode::OutOfOrderSequenceNumber);
-        assert_eq!(check(&state, &batch(0, wrong, 1)), refused, "{wrong}");
+        assert_eq!(check(&state, &batch(0, sequence, 1)), refused, "{sequence}");
     }
     let last = BatchMetadata {
         last_sequence: 5,
@@ -93,8 +93,8 @@ fn a_new_producer_epoch_starts_at_zero_and_fences_the_old_one() {
 fn batches_from_the_leader_are_not_checked() {
     let mut state = ProducerState::default();
     state.apply(&batch(3, 0, 0));
-    let verdict = state.check(&batch(2, 9, 1), AppendOrigin::Replication, &PARTITION);
-    assert_eq!(verdict, Ok(BatchCheck::Append));
+    let result = state.check(&batch(2, 9, 1), AppendOrigin::Replication, &PARTITION);
+    assert_eq!(result, Ok(BatchCheck::Append));
 }
 
 #[test]
@@ -117,8 +117,8 @@ fn an_open_transaction_holds_back_the_last_stable_offset_until_its_marker_is_rep
     assert_eq!(state.last_stable_offset(&ended), Offset(13));
     state.complete(&ended);
     assert_eq!(state.first_unstable_offset(), Some(Offset(10)));
-    assert!(!state.forget_replicated(Offset(12)));
-    assert!(state.forget_replicated(Offset(13)));
+    assert!(!state.remove_replicated(Offset(12)));
+    assert!(state.remove_replicated(Offset(13)));
     assert_eq!(state.first_unstable_offset(), None);
     assert_eq!(state.apply(&marker(0, 14, true)), None, "nothing was open");
 }
@@ -129,8 +129,8 @@ fn markers_of_old_epochs_and_coordinators_are_refused() {
     state.apply(&transactional(0, 10));
     state.apply(&marker(4, 11, false));
     let code = |batch: &ProducerBatch| {
-        let verdict = state.check(batch, AppendOrigin::Coordinator, &PARTITION);
-        verdict.map_err(|(code, _)| code)
+        let result = state.check(batch, AppendOrigin::Coordinator, &PARTITION);
+        result.map_err(|(code, _)| code)
     };
     assert_eq!(
         code(&marker(3, 12, false)),
@@ -167,6 +167,6 @@ fn a_snapshot_restores_all_producers_except_expired_ones() {
     assert_eq!(loaded.entries().len(), 2);
     assert_eq!(loaded.first_unstable_offset(), Some(Offset(10)));
     let loaded = ProducerState::from_snapshot(entries, Offset(12), Timestamp(2000), 1000);
-    let left: Vec<i64> = loaded.entries().map(|entry| entry.producer_id).collect();
-    assert_eq!(left, [7], "an open transaction never expires");
+    let remaining: Vec<i64> = loaded.entries().map(|entry| entry.producer_id).collect();
+    assert_eq!(remaining, [7], "an open transaction never expires");
 }

@@ -22,19 +22,19 @@ const FETCHED_BYTES_MAX: u32 = 1 << 20;
 
 impl Segment {
     /// The scan, if it begins with the batch that the index entry refers to.
-    pub(super) fn if_at(
+    pub(super) fn verify_index_entry(
         &self,
         mut scan: Scan<SmallWindow>,
         entry: OffsetEntry,
     ) -> io::Result<Option<Scan<SmallWindow>>> {
-        let named = entry.offset(self.base);
+        let indexed_offset = entry.offset(self.base);
         while let Step::Batch(batch) = scan.step()? {
             let is_first = batch.position == entry.position;
-            if batch.last_offset == named || is_first && self.begins_at(&batch, named)? {
-                scan.go_to(entry.position);
+            if batch.last_offset == indexed_offset || is_first && self.begins_at(&batch, indexed_offset)? {
+                scan.seek(entry.position);
                 return Ok(Some(scan));
             }
-            if batch.last_offset > named || batch.end() - entry.position > FETCHED_BYTES_MAX {
+            if batch.last_offset > indexed_offset || batch.end() - entry.position > FETCHED_BYTES_MAX {
                 break;
             }
         }

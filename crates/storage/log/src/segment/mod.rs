@@ -49,7 +49,7 @@ impl Env {
     }
 
     /// Calls `body` while the directory cannot be renamed. For callers without the partition's lock.
-    pub(crate) fn in_place<T>(&self, body: impl FnOnce(&Path) -> T) -> T {
+    pub(crate) fn with_dir_locked<T>(&self, body: impl FnOnce(&Path) -> T) -> T {
         body(&self.dir.read().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -124,7 +124,7 @@ pub(crate) struct FoundBatch {
 
 impl Segment {
     /// A segment with existing files. They are not read yet; `next` is the offset after the last record.
-    pub(crate) fn of_files(env: &Arc<Env>, base: Offset, lens: FileLens, next: Offset) -> Segment {
+    pub(crate) fn from_files(env: &Arc<Env>, base: Offset, lens: FileLens, next: Offset) -> Segment {
         let segment = Segment {
             env: Arc::clone(env),
             base,
@@ -134,9 +134,9 @@ impl Segment {
             end: AtomicU64::new(0),
             last: AtomicU64::new(NO_BATCH),
             log: CachedFile::default(),
-            offsets: OffsetIndex::of_len(lens.offset_index.unwrap_or(0)),
+            offsets: OffsetIndex::with_file_len(lens.offset_index.unwrap_or(0)),
             offsets_file: CachedFile::default(),
-            times: Mutex::new(TimeIndex::of_len(lens.time_index.unwrap_or(0))),
+            times: Mutex::new(TimeIndex::with_file_len(lens.time_index.unwrap_or(0))),
             times_file: CachedFile::default(),
             txns_len: AtomicU32::new(lens.txn_index as u32),
             txns_file: CachedFile::default(),
@@ -147,7 +147,7 @@ impl Segment {
 
     /// An empty segment without files.
     pub(crate) fn plan(env: &Arc<Env>, base: Offset) -> Segment {
-        let segment = Segment::of_files(env, base, FileLens::default(), base);
+        let segment = Segment::from_files(env, base, FileLens::default(), base);
         segment.is_planned.store(true, Ordering::Release);
         segment
     }
@@ -163,7 +163,7 @@ impl Segment {
             env.disk.remove_file(&path)?;
         }
         let empty = |kind: FileKind| open_empty(&*env.disk, &kind.path(&env.dir(), base));
-        let segment = Segment::of_files(env, base, FileLens::default(), base);
+        let segment = Segment::from_files(env, base, FileLens::default(), base);
         empty(FileKind::OffsetIndex)?;
         empty(FileKind::TimeIndex)?;
         let log = empty(FileKind::Log)?;
@@ -171,19 +171,19 @@ impl Segment {
             log.set_len(options.segment_bytes.into())?;
             segment.is_preallocated.store(true, Ordering::Release);
         }
-        segment.keep(FileKind::Log, || Ok(log))?;
+        segment.get_or_open(FileKind::Log, || Ok(log))?;
         Ok(segment)
     }
 
     /// Creates the files for the output of a cleaning. They replace those of an interrupted cleaning.
     pub(crate) fn create_cleaned(env: &Arc<Env>, base: Offset) -> io::Result<Segment> {
-        let segment = Segment::of_files(env, base, FileLens::default(), base);
+        let segment = Segment::from_files(env, base, FileLens::default(), base);
         segment.is_cleaned.store(true, Ordering::Release);
         segment.remove_cleaned()?;
         for kind in [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex] {
             let path = segment.path(kind);
             let file = env.disk.open(&path, OpenMode::CreateNew)?;
-            segment.keep(kind, || Ok(file))?;
+            segment.get_or_open(kind, || Ok(file))?;
         }
         Ok(segment)
     }
@@ -200,11 +200,11 @@ impl Segment {
     }
 
     /// Notes that the files of a cleaning's output now have the names of a segment.
-    pub(crate) fn set_in_place(&self) {
+    pub(crate) fn mark_swapped(&self) {
         self.is_cleaned.store(false, Ordering::Release);
     }
 
-    fn kept(&self, kind: FileKind) -> &CachedFile {
+    fn cached_file(&self, kind: FileKind) -> &CachedFile {
         match kind {
             FileKind::OffsetIndex => &self.offsets_file,
             FileKind::TimeIndex => &self.times_file,
@@ -213,12 +213,12 @@ impl Segment {
         }
     }
 
-    fn keep(
+    fn get_or_open(
         &self,
         kind: FileKind,
         open: impl FnOnce() -> io::Result<Arc<dyn File>>,
     ) -> io::Result<Arc<dyn File>> {
-        self.kept(kind).get(self.env.disk.open_files(), open)
+        self.cached_file(kind).get(self.env.disk.open_files(), open)
     }
 
     /// Opens all files that readers of this segment may need, and keeps them open. Other files will get their names.
@@ -227,7 +227,7 @@ impl Segment {
             let has_aborted = self.txns_len.load(Ordering::Acquire) > 0;
             if kind != FileKind::TxnIndex || has_aborted {
                 let files = self.env.disk.open_files();
-                self.kept(kind).pin(files, || self.open(kind))?;
+                self.cached_file(kind).pin(files, || self.open(kind))?;
             }
         }
         Ok(())
@@ -250,7 +250,7 @@ impl Segment {
         };
         let mut bytes = vec![0; length as usize];
         if length > 0 {
-            let file = self.keep(kind, || self.open(kind))?;
+            let file = self.get_or_open(kind, || self.open(kind))?;
             file.read_exact_at(&mut bytes, 0)?;
         }
         Ok(bytes)
@@ -286,16 +286,16 @@ impl Segment {
     }
 
     fn set_end(&self, next: Offset, size: u32) {
-        self.set_end_behind(next, size, NO_BATCH);
+        self.store_end(next, size, NO_BATCH);
     }
 
     /// Notes that the file now ends after the batch with `base_offset` at `position`.
-    fn set_grown(&self, next: Offset, size: u32, base_offset: Offset, position: u32) {
+    fn set_appended(&self, next: Offset, size: u32, base_offset: Offset, position: u32) {
         let relative = (base_offset - self.base) as u64;
-        self.set_end_behind(next, size, relative << 32 | u64::from(position));
+        self.store_end(next, size, relative << 32 | u64::from(position));
     }
 
-    fn set_end_behind(&self, next: Offset, size: u32, last: u64) {
+    fn store_end(&self, next: Offset, size: u32, last: u64) {
         self.last.store(last, Ordering::Release);
         let relative = (next - self.base) as u64;
         self.end
@@ -328,9 +328,9 @@ impl Segment {
     }
 
     fn open_as(&self, kind: FileKind, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        self.env.in_place(|dir| {
+        self.env.with_dir_locked(|dir| {
             if self.is_planned() {
-                self.make_planned(dir)?;
+                self.create_planned_files(dir)?;
             }
             self.env.disk.open(&self.path_in(dir, kind), mode)
         })
@@ -341,7 +341,7 @@ impl Segment {
     }
 
     /// Creates the missing files. Two threads may do this concurrently, and neither truncates the other's file.
-    fn make_planned(&self, dir: &Path) -> io::Result<()> {
+    fn create_planned_files(&self, dir: &Path) -> io::Result<()> {
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
             self.env
                 .disk
@@ -352,21 +352,21 @@ impl Segment {
     }
 
     pub(crate) fn log_file(&self) -> io::Result<Arc<dyn File>> {
-        self.keep(FileKind::Log, || self.open(FileKind::Log))
+        self.get_or_open(FileKind::Log, || self.open(FileKind::Log))
     }
 
     fn offsets_file(&self) -> io::Result<Arc<dyn File>> {
         let kind = FileKind::OffsetIndex;
-        self.keep(kind, || self.open_as(kind, OpenMode::Create))
+        self.get_or_open(kind, || self.open_as(kind, OpenMode::Create))
     }
 
     fn times_file(&self) -> io::Result<Arc<dyn File>> {
         let kind = FileKind::TimeIndex;
-        self.keep(kind, || self.open_as(kind, OpenMode::Create))
+        self.get_or_open(kind, || self.open_as(kind, OpenMode::Create))
     }
 
     fn txns_file(&self) -> io::Result<Arc<dyn File>> {
-        self.keep(FileKind::TxnIndex, || self.open(FileKind::TxnIndex))
+        self.get_or_open(FileKind::TxnIndex, || self.open(FileKind::TxnIndex))
     }
 
     fn times(&self) -> MutexGuard<'_, TimeIndex> {
@@ -384,7 +384,7 @@ impl Segment {
     /// The first batch that holds `offset` or a later one, before the position `end`. For the last batch, which most
     /// followers and consumers ask for, the file is not read.
     pub(crate) fn find(&self, offset: Offset, end: u32) -> io::Result<Option<FoundBatch>> {
-        if let Some(last) = self.last_if_it_holds(offset)
+        if let Some(last) = self.last_batch_containing(offset)
             && last.position < end
         {
             return Ok(Some(last));
@@ -402,15 +402,15 @@ impl Segment {
         Ok(None)
     }
 
-    fn last_if_it_holds(&self, offset: Offset) -> Option<FoundBatch> {
+    fn last_batch_containing(&self, offset: Offset) -> Option<FoundBatch> {
         let end = self.end();
         let last = self.last.load(Ordering::Acquire);
         // The writer may have stored `last` but not `end` yet. Then `last` begins at the old end, or `end` has changed
         // since.
         let (next, size) = end;
         let (base_offset, position) = (self.base + (last >> 32) as i64, last as u32);
-        let belong_together = last != NO_BATCH && position < size && self.end() == end;
-        (belong_together && (base_offset..next).contains(&offset)).then(|| FoundBatch {
+        let is_consistent = last != NO_BATCH && position < size && self.end() == end;
+        (is_consistent && (base_offset..next).contains(&offset)).then(|| FoundBatch {
             base_offset,
             position,
             size: size - position,
@@ -425,7 +425,7 @@ impl Segment {
         let file = self.log_file()?;
         if let Some(entry) = entry.filter(|entry| entry.position < end) {
             let scan = Scan::small(Arc::clone(&file), entry.position, end);
-            if let Some(scan) = self.if_at(scan, entry)? {
+            if let Some(scan) = self.verify_index_entry(scan, entry)? {
                 return Ok(scan);
             }
         }
@@ -453,7 +453,7 @@ impl Segment {
         }
         let scan = Scan::small(self.log_file()?, start, size);
         let scan = match last {
-            Some(entry) => self.if_at(scan, entry)?,
+            Some(entry) => self.verify_index_entry(scan, entry)?,
             None => Some(scan),
         };
         let Some(mut scan) = scan else {
@@ -516,7 +516,7 @@ impl Segment {
     }
 
     /// Scans the file from a batch shortly before `offset` up to the position `end`, with large reads.
-    pub(crate) fn sweep_from(&self, offset: Offset, end: u32) -> io::Result<Scan<Vec<u8>>> {
+    pub(crate) fn bulk_scan_from(&self, offset: Offset, end: u32) -> io::Result<Scan<Vec<u8>>> {
         let start = self.scan_near(offset, end)?.position();
         Ok(Scan::large(self.log_file()?, start, end))
     }
@@ -546,19 +546,19 @@ impl Segment {
         Ok([self.log_file()?, self.offsets_file()?, self.times_file()?])
     }
 
-    fn all_kept(&self) -> [&CachedFile; 4] {
-        FileKind::OF_SEGMENT.map(|kind| self.kept(kind))
+    fn cached_files(&self) -> [&CachedFile; 4] {
+        FileKind::OF_SEGMENT.map(|kind| self.cached_file(kind))
     }
 
     /// Closes durable files that were not used since the last call.
     pub(crate) fn close_idle_files(&self) {
-        self.all_kept()
+        self.cached_files()
             .into_iter()
             .for_each(CachedFile::close_if_idle);
     }
 
     pub(crate) fn close_files(&self) {
-        self.all_kept().into_iter().for_each(CachedFile::close);
+        self.cached_files().into_iter().for_each(CachedFile::close);
     }
 
     /// Makes the batches and the size of the log file durable.
@@ -571,7 +571,7 @@ impl Segment {
     pub(crate) fn sync(&self) -> io::Result<()> {
         let files = self.env.disk.open_files();
         let mut kinds = FileKind::OF_SEGMENT.into_iter();
-        kinds.try_for_each(|kind| self.kept(kind).sync(files, || self.open(kind)))
+        kinds.try_for_each(|kind| self.cached_file(kind).sync(files, || self.open(kind)))
     }
 
     pub(crate) fn is_log_synced(&self) -> bool {
@@ -580,13 +580,13 @@ impl Segment {
 
     /// Closes the files that are durable, since a closed segment is seldom read.
     pub(crate) fn close_synced_files(&self) {
-        self.all_kept()
+        self.cached_files()
             .into_iter()
             .for_each(CachedFile::close_if_synced);
     }
 
     pub(crate) fn is_synced(&self) -> bool {
-        self.all_kept().into_iter().all(CachedFile::is_synced)
+        self.cached_files().into_iter().all(CachedFile::is_synced)
     }
 }
 

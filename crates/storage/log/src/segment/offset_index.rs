@@ -86,7 +86,7 @@ pub(crate) struct OffsetIndex {
 
 impl OffsetIndex {
     /// An index whose file has this size.
-    pub(crate) fn of_len(bytes: u64) -> OffsetIndex {
+    pub(crate) fn with_file_len(bytes: u64) -> OffsetIndex {
         let count = (bytes / OFFSET_ENTRY_BYTES as u64) as u32;
         let index = OffsetIndex::default();
         index.set_count(count);
@@ -209,20 +209,20 @@ impl OffsetIndex {
 
     /// The number of valid entries at the beginning of the file, and the last of them. They are in order, and their
     /// batches end below `relative_offset`. After a crash, the rest of the file may hold anything.
-    pub(crate) fn sound_below(
+    pub(crate) fn valid_entries_below(
         relative_offset: u32,
         file: &dyn File,
     ) -> io::Result<(u32, Option<OffsetEntry>)> {
         let follows = |last: Option<&[u8; OFFSET_ENTRY_BYTES]>, next: &[u8; OFFSET_ENTRY_BYTES]| {
             let next = OffsetEntry::from_bytes(next);
             let last = last.map(OffsetEntry::from_bytes);
-            let is_behind = |last: OffsetEntry| {
+            let is_after = |last: OffsetEntry| {
                 last.relative_offset < next.relative_offset && last.position < next.position
             };
             // The first batch never has an entry, so an entry of zeros is not valid.
-            next.relative_offset < relative_offset && last.map_or(next.position > 0, is_behind)
+            next.relative_offset < relative_offset && last.map_or(next.position > 0, is_after)
         };
-        let (count, last) = search::sound_prefix(file, follows)?;
+        let (count, last) = search::valid_prefix(file, follows)?;
         Ok((count, last.as_ref().map(OffsetEntry::from_bytes)))
     }
 
@@ -231,8 +231,8 @@ impl OffsetIndex {
     pub(crate) fn truncate(&self, relative_offset: u32, file: &dyn File) -> io::Result<()> {
         let (written, count) = (self.written.load(Ordering::Relaxed), self.count());
         // The entries in memory are not written first, because the disk may be full.
-        let is_kept = |index: &u32| self.in_ring(*index).relative_offset < relative_offset;
-        if let Some(last) = (written..count).rev().find(is_kept) {
+        let is_retained = |index: &u32| self.in_ring(*index).relative_offset < relative_offset;
+        if let Some(last) = (written..count).rev().find(is_retained) {
             let (ring_from, _) = self.newest();
             self.ring_from.store(ring_from, Ordering::Release);
             self.count.store(last + 1, Ordering::Release);
@@ -241,8 +241,8 @@ impl OffsetIndex {
         let below = |bytes: &[u8; OFFSET_ENTRY_BYTES]| {
             OffsetEntry::from_bytes(bytes).relative_offset < relative_offset
         };
-        let kept = search::partition_point(file, written, below)?;
-        self.reset_to(kept, file)
+        let retained = search::partition_point(file, written, below)?;
+        self.reset_to(retained, file)
     }
 
     /// Keeps only the first `count` entries, after the batches of the others could not be written. Some more entries

@@ -72,7 +72,7 @@ impl BatchView {
         ((i64::from(self.base_sequence) + delta) & i64::from(i32::MAX)) as i32
     }
 
-    fn of_current(position: u32, size: u32, head: &[u8; HEADER_BYTES]) -> Option<BatchView> {
+    fn from_current_format(position: u32, size: u32, head: &[u8; HEADER_BYTES]) -> Option<BatchView> {
         let base_offset = Offset(i64_at(head, 0));
         let delta = i32_at(head, 23);
         if delta < 0 || (size as usize) < HEADER_BYTES || base_offset < Offset::ZERO {
@@ -95,7 +95,7 @@ impl BatchView {
     }
 
     /// A message, or a set of compressed messages, of format 0 or 1. Its offset is that of its last record.
-    fn of_legacy(position: u32, size: u32, head: &[u8]) -> Option<BatchView> {
+    fn from_legacy_format(position: u32, size: u32, head: &[u8]) -> Option<BatchView> {
         let offset = Offset(i64_at(head, 0));
         let has_timestamp = head[16] == 1 && head.len() >= LEGACY_BYTES;
         if (size as usize) < LEGACY_BYTES - 8 || offset < Offset::ZERO {
@@ -188,18 +188,18 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
     }
 
     /// Continues the scan at a batch that begins at `position`.
-    pub(crate) fn go_to(&mut self, position: u32) {
+    pub(crate) fn seek(&mut self, position: u32) {
         self.position = position;
     }
 
     /// Reads the batch header at the current position, and moves to the next batch.
     pub(crate) fn step(&mut self) -> io::Result<Step> {
-        let left = u64::from(self.end - self.position.min(self.end));
-        if left < MAGIC_END as u64 {
+        let remaining = u64::from(self.end - self.position.min(self.end));
+        if remaining < MAGIC_END as u64 {
             return Ok(Step::End);
         }
         let position = self.position;
-        let read_length = left.min(HEADER_BYTES as u64) as usize;
+        let read_length = remaining.min(HEADER_BYTES as u64) as usize;
         let head = self.bytes(u64::from(position), read_length)?;
         let length = i32_at(head, 8);
         let Some(size) = u32::try_from(length)
@@ -209,14 +209,14 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
             return Ok(Step::Corrupt);
         };
         let view = match (head[16], head.first_chunk()) {
-            (2, Some(head)) => BatchView::of_current(position, size, head),
-            (0 | 1, _) => BatchView::of_legacy(position, size, head),
+            (2, Some(head)) => BatchView::from_current_format(position, size, head),
+            (0 | 1, _) => BatchView::from_legacy_format(position, size, head),
             _ => None,
         };
         let Some(view) = view else {
             return Ok(Step::Corrupt);
         };
-        if u64::from(size) > left {
+        if u64::from(size) > remaining {
             return Ok(Step::End);
         }
         self.position = view.end();
@@ -263,11 +263,11 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
 
     /// `length` bytes at `position`, at most the size of the window.
     fn bytes(&mut self, position: u64, length: usize) -> io::Result<&[u8]> {
-        let have = self.window_at..self.window_at + self.window_len as u64;
-        if !(have.start <= position && position + length as u64 <= have.end) {
+        let buffered = self.window_at..self.window_at + self.window_len as u64;
+        if !(buffered.start <= position && position + length as u64 <= buffered.end) {
             let window = self.window.as_mut();
-            let left = u64::from(self.end).saturating_sub(position);
-            let read_length = left.min(window.len() as u64) as usize;
+            let remaining = u64::from(self.end).saturating_sub(position);
+            let read_length = remaining.min(window.len() as u64) as usize;
             self.window_len = 0;
             let read = self.file.read_at(&mut window[..read_length], position)?;
             if read < length {

@@ -35,7 +35,7 @@ pub(crate) fn partition_point<const N: usize>(
 
 /// Number of valid entries at the beginning of a file whose end may be damaged, and the last of them. `follows` gets an
 /// entry and the next one, and returns whether the next one is valid.
-pub(crate) fn sound_prefix<const N: usize>(
+pub(crate) fn valid_prefix<const N: usize>(
     file: &dyn File,
     follows: impl Fn(Option<&[u8; N]>, &[u8; N]) -> bool,
 ) -> io::Result<(u32, Option<[u8; N]>)> {

@@ -82,7 +82,7 @@ pub(crate) type Mark = (usize, Option<Option<TimeEntry>>, Option<Option<TimeEntr
 
 impl TimeIndex {
     /// An index whose file has this size.
-    pub(crate) fn of_len(bytes: u64) -> TimeIndex {
+    pub(crate) fn with_file_len(bytes: u64) -> TimeIndex {
         let written = (bytes / TIME_ENTRY_BYTES as u64) as u32;
         let known = (written == 0).then_some(None);
         TimeIndex {
@@ -221,35 +221,35 @@ impl TimeIndex {
         let below = |bytes: &[u8; TIME_ENTRY_BYTES]| {
             TimeEntry::from_bytes(bytes).relative_offset < relative_offset
         };
-        let kept = search::partition_point(file, self.written, below)?;
-        self.reset_to(kept, file)?;
+        let retained = search::partition_point(file, self.written, below)?;
+        self.reset_to(retained, file)?;
         self.load(file)
     }
 
     /// Keeps the valid entries at the beginning of the file. They are in order, and their batches end below
     /// `relative_offset`.
-    pub(crate) fn keep_sound_below(
+    pub(crate) fn retain_valid_below(
         &mut self,
         relative_offset: u32,
         file: &dyn File,
     ) -> io::Result<()> {
         let follows = |last: Option<&[u8; TIME_ENTRY_BYTES]>, next: &[u8; TIME_ENTRY_BYTES]| {
             let next = TimeEntry::from_bytes(next);
-            let is_behind = |last: TimeEntry| {
+            let is_after = |last: TimeEntry| {
                 last.timestamp < next.timestamp && last.relative_offset < next.relative_offset
             };
             let is_zeros = next.timestamp.0 == 0 && next.relative_offset == 0;
             let last = last.map(TimeEntry::from_bytes);
-            next.relative_offset < relative_offset && last.map_or(!is_zeros, is_behind)
+            next.relative_offset < relative_offset && last.map_or(!is_zeros, is_after)
         };
-        let (count, _) = search::sound_prefix(file, follows)?;
+        let (count, _) = search::valid_prefix(file, follows)?;
         self.reset_to(count, file)?;
         self.load(file)
     }
 
     /// Keeps the first `count` entries.
     pub(crate) fn reset_to(&mut self, count: u32, file: &dyn File) -> io::Result<()> {
-        *self = TimeIndex::of_len(u64::from(count) * TIME_ENTRY_BYTES as u64);
+        *self = TimeIndex::with_file_len(u64::from(count) * TIME_ENTRY_BYTES as u64);
         file.set_len(u64::from(count) * TIME_ENTRY_BYTES as u64)
     }
 }

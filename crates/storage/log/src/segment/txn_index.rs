@@ -40,8 +40,8 @@ impl AbortedTxn {
             self.last_offset.0,
             self.last_stable_offset.0,
         ];
-        for (field, place) in fields.iter().zip(bytes[2..].as_chunks_mut::<8>().0) {
-            *place = field.to_be_bytes();
+        for (field, chunk) in fields.iter().zip(bytes[2..].as_chunks_mut::<8>().0) {
+            *chunk = field.to_be_bytes();
         }
         bytes
     }
@@ -54,8 +54,8 @@ impl AbortedTxn {
             )));
         }
         let mut fields = [0; 4];
-        for (field, place) in fields.iter_mut().zip(bytes[2..].as_chunks::<8>().0) {
-            *field = i64::from_be_bytes(*place);
+        for (field, chunk) in fields.iter_mut().zip(bytes[2..].as_chunks::<8>().0) {
+            *field = i64::from_be_bytes(*chunk);
         }
         let [producer_id, first_offset, last_offset, last_stable_offset] = fields;
         Ok(AbortedTxn {
@@ -74,10 +74,10 @@ pub fn parse_txn_index(bytes: &[u8]) -> Result<Vec<AbortedTxn>, Malformed> {
 }
 
 /// Number of valid entries at the beginning: they are in order, and their markers are below `offset`.
-pub(crate) fn sound_txns_below(offset: Offset, bytes: &[u8]) -> usize {
+pub(crate) fn valid_txns_below(offset: Offset, bytes: &[u8]) -> usize {
     let (chunks, _) = bytes.as_chunks::<TXN_ENTRY_BYTES>();
     let mut last = Offset::NONE;
-    let sound = chunks.iter().take_while(|entry| {
+    let valid = chunks.iter().take_while(|entry| {
         let Ok(txn) = AbortedTxn::from_bytes(entry) else {
             return false;
         };
@@ -85,7 +85,7 @@ pub(crate) fn sound_txns_below(offset: Offset, bytes: &[u8]) -> usize {
         last = txn.last_offset;
         follows && txn.last_offset < offset
     });
-    sound.count()
+    valid.count()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::options::LogOptions;
 use crate::segment::offset_index::{OffsetEntry, OffsetIndex};
 use crate::segment::scan::{BatchView, Scan, Step};
 use crate::segment::time_index::TimeEntry;
-use crate::segment::txn_index::{AbortedTxn, TXN_ENTRY_BYTES, sound_txns_below};
+use crate::segment::txn_index::{AbortedTxn, TXN_ENTRY_BYTES, valid_txns_below};
 use crate::segment::{OFFSET_ENTRY_BYTES, Segment, TIME_ENTRY_BYTES};
 use milena_disk::OpenMode;
 use tracing::info;
@@ -73,7 +73,7 @@ impl Appender {
     }
 
     /// Records that the segment is empty at this time, so that its first batch cannot have arrived earlier.
-    pub(crate) fn note_empty(&mut self, now: Timestamp) {
+    pub(crate) fn mark_empty(&mut self, now: Timestamp) {
         self.first_arrival = Some(now);
     }
 
@@ -100,7 +100,7 @@ impl Appender {
     ) -> io::Result<bool> {
         let size = segment.size();
         if size == 0 {
-            self.note_empty(now);
+            self.mark_empty(now);
             return Ok(segment.relative(batch.last_offset).is_none());
         }
         let too_long = u64::from(size) + u64::from(batch.size) > u64::from(options.segment_bytes);
@@ -154,7 +154,7 @@ impl Segment {
         let (_, position) = self.end();
         let file = self.log_file()?;
         let written = file.write_all_at(parts, u64::from(position));
-        self.log.note_written();
+        self.log.mark_written();
         if let Err(error) = written {
             reached("a failed write is truncated");
             // The next process must not read the incomplete write as a batch.
@@ -171,7 +171,7 @@ impl Segment {
         }
         let size: u32 = batches.iter().map(|batch| batch.size).sum();
         let (next, end) = (last.last_offset + 1, position + size);
-        self.set_grown(next, end, last.base_offset, end - last.size);
+        self.set_appended(next, end, last.base_offset, end - last.size);
         Ok(())
     }
 
@@ -246,13 +246,13 @@ impl Segment {
         if self.is_preallocated.swap(false, Ordering::AcqRel) {
             let file = self.log_file()?;
             file.set_len(self.size().into())?;
-            self.log.note_written();
+            self.log.mark_written();
         }
         self.loaded_times()?.append_largest();
         self.write_indexes()?;
         // Short segments have no index entries, and their empty files need no sync.
         if self.offsets.count() > 0 || self.times().count() > 0 {
-            self.note_indexes_written();
+            self.mark_indexes_written();
         }
         Ok(())
     }
@@ -263,19 +263,19 @@ impl Segment {
         let _ = self.env.disk.set_modified(&self.path(FileKind::Log), time);
     }
 
-    fn note_indexes_written(&self) {
-        self.offsets_file.note_written();
-        self.times_file.note_written();
+    fn mark_indexes_written(&self) {
+        self.offsets_file.mark_written();
+        self.times_file.mark_written();
     }
 
     /// Adds an aborted transaction whose marker is in this segment.
     pub(crate) fn append_aborted(&self, txn: AbortedTxn) -> io::Result<()> {
         let path = self.path(FileKind::TxnIndex);
         let open = || self.env.disk.open(&path, OpenMode::Create);
-        let file = self.keep(FileKind::TxnIndex, open)?;
+        let file = self.get_or_open(FileKind::TxnIndex, open)?;
         let length = self.txns_len.load(Ordering::Relaxed);
         let written = file.write_all_at(&[&txn.to_bytes()], u64::from(length));
-        self.txns_file.note_written();
+        self.txns_file.mark_written();
         written?;
         self.txns_len
             .store(length + TXN_ENTRY_BYTES as u32, Ordering::Release);
@@ -293,27 +293,27 @@ impl Segment {
         self.set_end(next.min(offset), position);
         let file = self.log_file()?;
         file.set_len(u64::from(position))?;
-        self.log.note_written();
+        self.log.mark_written();
         self.offsets.truncate(relative, &*self.offsets_file()?)?;
         self.times().truncate(relative, &*self.times_file()?)?;
-        self.note_indexes_written();
+        self.mark_indexes_written();
         self.truncate_txns(offset)?;
         self.reload_largest_timestamp(position)
     }
 
     /// Removes the aborted transactions whose marker is at or after `offset`.
     pub(crate) fn truncate_txns(&self, offset: Offset) -> io::Result<()> {
-        let kept = self
+        let retained_bytes = self
             .aborted_txns()?
             .iter()
             .take_while(|txn| txn.last_offset < offset)
             .count()
             * TXN_ENTRY_BYTES;
-        if kept < self.txns_len.load(Ordering::Relaxed) as usize {
-            self.txns_len.store(kept as u32, Ordering::Release);
+        if retained_bytes < self.txns_len.load(Ordering::Relaxed) as usize {
+            self.txns_len.store(retained_bytes as u32, Ordering::Release);
             let file = self.txns_file()?;
-            file.set_len(kept as u64)?;
-            self.txns_file.note_written();
+            file.set_len(retained_bytes as u64)?;
+            self.txns_file.mark_written();
         }
         Ok(())
     }
@@ -350,7 +350,7 @@ impl Segment {
     ) -> io::Result<Recovered> {
         let file = self.log_file()?;
         // An earlier process wrote the file, and may not have synced it.
-        self.log.note_written();
+        self.log.mark_written();
         let length = file.len()?;
         let scanned = length.min(i32::MAX as u64) as u32;
         let start = self.keep_indexes_below(from, scanned)?;
@@ -389,8 +389,8 @@ impl Segment {
             end = batch.end();
             if end - logged_at >= PROGRESS_BYTES {
                 logged_at = end;
-                let (at, of) = (end >> 20, length >> 20);
-                info!(log = %self.path(FileKind::Log).display(), "checked {at} of {of} MiB");
+                let (checked, total) = (end >> 20, length >> 20);
+                info!(log = %self.path(FileKind::Log).display(), "checked {checked} of {total} MiB");
             }
         }
         self.set_end(next, end);
@@ -398,7 +398,7 @@ impl Segment {
             file.set_len(u64::from(end))?;
         }
         unless_full(self.seal())?;
-        self.note_indexes_written();
+        self.mark_indexes_written();
         Ok(Recovered {
             checked: length - u64::from(start.position),
             cut_off: length - u64::from(end),
@@ -412,7 +412,7 @@ impl Segment {
     fn keep_indexes_below(&self, from: Offset, end: u32) -> io::Result<RecoveryStart> {
         self.keep_txns_below(from)?;
         let (offsets, times) = (self.offsets_file()?, self.times_file()?);
-        let Some((kept, batch)) = self.last_indexed_below(from, end)? else {
+        let Some((retained_count, batch)) = self.last_indexed_below(from, end)? else {
             self.offsets.reset_to(0, &*offsets)?;
             self.times().reset_to(0, &*times)?;
             return Ok(RecoveryStart {
@@ -421,10 +421,10 @@ impl Segment {
                 indexed_at: 0,
             });
         };
-        self.offsets.reset_to(kept, &*offsets)?;
+        self.offsets.reset_to(retained_count, &*offsets)?;
         let next = batch.last_offset + 1;
-        let behind = self.relative(next).unwrap_or(u32::MAX);
-        self.times().keep_sound_below(behind, &*times)?;
+        let relative_end = self.relative(next).unwrap_or(u32::MAX);
+        self.times().retain_valid_below(relative_end, &*times)?;
         Ok(RecoveryStart {
             position: batch.end(),
             next,
@@ -437,7 +437,7 @@ impl Segment {
         let Some(relative) = self.relative(from).filter(|relative| *relative > 0) else {
             return Ok(None);
         };
-        let (count, last) = OffsetIndex::sound_below(relative, &*self.offsets_file()?)?;
+        let (count, last) = OffsetIndex::valid_entries_below(relative, &*self.offsets_file()?)?;
         let Some(entry) = last.filter(|entry| entry.position < end) else {
             return Ok(None);
         };
@@ -455,11 +455,11 @@ impl Segment {
             return Ok(());
         }
         let file = self.txns_file()?;
-        self.txns_file.note_written();
+        self.txns_file.mark_written();
         let mut bytes = vec![0; length];
         file.read_exact_at(&mut bytes, 0)?;
-        let kept = sound_txns_below(from, &bytes) * TXN_ENTRY_BYTES;
-        self.txns_len.store(kept as u32, Ordering::Release);
-        file.set_len(kept as u64)
+        let retained_bytes = valid_txns_below(from, &bytes) * TXN_ENTRY_BYTES;
+        self.txns_len.store(retained_bytes as u32, Ordering::Release);
+        file.set_len(retained_bytes as u64)
     }
 }

@@ -9,7 +9,7 @@ use crate::harness::*;
 
 #[test]
 fn appended_records_can_be_read_and_survive_a_clean_stop() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for index in 0..50 {
         let appended = append(&mut log, batch(3, 100, 1_000 + index));
@@ -36,7 +36,7 @@ fn appended_records_can_be_read_and_survive_a_clean_stop() {
 #[test]
 fn a_new_leader_epoch_is_written_only_with_its_first_record() {
     for records in [0, 1] {
-        let fixture = LogFixture::new(small());
+        let fixture = LogFixture::new(small_options());
         let mut log = fixture.open_new();
         log.assign_epoch_start(Epoch(0), Offset(0));
         (0..records).for_each(|_| drop(append(&mut log, batch(1, 10, 500))));
@@ -59,7 +59,7 @@ fn a_new_leader_epoch_is_written_only_with_its_first_record() {
 
 #[test]
 fn a_log_has_no_segment_files_until_its_first_record() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     log.assign_epoch_start(Epoch(0), Offset(0));
     assert_eq!(read(&log.reader(), 0, 100, log.log_end()), []);
@@ -76,7 +76,7 @@ fn a_log_has_no_segment_files_until_its_first_record() {
 
 #[test]
 fn a_read_stops_at_its_bound_and_returns_at_least_one_whole_batch() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for _ in 0..10 {
         append(&mut log, batch(2, 300, 1_000));
@@ -100,7 +100,7 @@ fn a_read_stops_at_its_bound_and_returns_at_least_one_whole_batch() {
 
 #[test]
 fn a_repeated_batch_is_not_appended_and_a_sequence_gap_is_refused() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     append(&mut log, producer_batch(9, 0, 0, 5, false));
     append(&mut log, producer_batch(9, 0, 5, 5, false));
@@ -134,7 +134,7 @@ fn a_repeated_batch_is_not_appended_and_a_sequence_gap_is_refused() {
 
 #[test]
 fn an_aborted_transaction_is_found_even_after_a_crash() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     append(&mut log, producer_batch(1, 0, 0, 4, true));
     append(&mut log, producer_batch(2, 0, 0, 2, true));
@@ -177,7 +177,7 @@ fn an_aborted_transaction_is_found_even_after_a_crash() {
 
 #[test]
 fn an_incomplete_last_batch_is_removed_after_a_crash() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for _ in 0..5 {
         append(&mut log, batch(1, 50, 1_000));
@@ -199,7 +199,7 @@ fn an_incomplete_last_batch_is_removed_after_a_crash() {
 
 #[test]
 fn a_damaged_batch_above_the_recovery_point_ends_the_log() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for _ in 0..4 {
         append(&mut log, batch(1, 50, 1_000));
@@ -217,7 +217,7 @@ fn a_damaged_batch_above_the_recovery_point_ends_the_log() {
 
 #[test]
 fn a_lost_index_is_rebuilt_with_the_same_bytes() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for index in 0..200 {
         append(&mut log, batch(1, 100, 1_000 + index));
@@ -237,7 +237,7 @@ fn a_lost_index_is_rebuilt_with_the_same_bytes() {
 
 #[test]
 fn a_timestamp_finds_the_first_record_that_is_not_older() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for index in 0..100 {
         append(&mut log, batch(3, 200, index * 10));
@@ -268,7 +268,7 @@ fn a_timestamp_finds_the_first_record_that_is_not_older() {
 fn retention_deletes_the_oldest_segments_as_a_whole() {
     let fixture = LogFixture::new(LogOptions {
         retention_bytes: Some(40_000),
-        ..small()
+        ..small_options()
     });
     let mut log = fixture.open_new();
     for _ in 0..100 {
@@ -277,11 +277,11 @@ fn retention_deletes_the_oldest_segments_as_a_whole() {
     let before = log.size_bytes();
     let nothing = log.retention(at(1_000), Offset(0)).expect("retention runs");
     assert_eq!(nothing.segments, 0, "nothing is below the high watermark");
-    let done = log
+    let result = log
         .retention(at(1_000), log.log_end())
         .expect("retention runs");
-    assert!(done.segments > 0);
-    assert_eq!(log.size_bytes(), before - done.bytes);
+    assert!(result.segments > 0);
+    assert_eq!(log.size_bytes(), before - result.bytes);
     assert!(log.size_bytes() >= 40_000);
     assert_eq!(log.log_start(), log.first_segment_base());
     assert!(
@@ -291,21 +291,21 @@ fn retention_deletes_the_oldest_segments_as_a_whole() {
     );
     assert!(log.take_due_deletions(at(1_000).mono).is_empty());
     let due = log.take_due_deletions(at(61_000).mono);
-    assert!(due.len() >= done.segments * 3);
+    assert!(due.len() >= result.segments * 3);
 }
 
 #[test]
 fn retention_by_age_also_closes_an_old_active_segment() {
     let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),
-        ..small()
+        ..small_options()
     });
     let mut log = fixture.open_new();
     append(&mut log, batch(1, 10, 500));
     assert_eq!(log.retention(at(600), Offset(1)).expect("runs").segments, 0);
-    let done = log.retention(at(601), Offset(1)).expect("retention runs");
-    assert_eq!(done.segments, 1);
-    assert!(done.rolled.is_some());
+    let result = log.retention(at(601), Offset(1)).expect("retention runs");
+    assert_eq!(result.segments, 1);
+    assert!(result.rolled.is_some());
     assert_eq!((log.log_start(), log.log_end()), (Offset(1), Offset(1)));
     assert_eq!(log.retention(at(900), Offset(1)).expect("runs").segments, 0);
 }
@@ -314,7 +314,7 @@ fn retention_by_age_also_closes_an_old_active_segment() {
 fn timestamps_in_the_future_do_not_stop_retention() {
     let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),
-        ..small()
+        ..small_options()
     });
     let mut log = fixture.open_new();
     let (written, future) = (1_000_000, 5_000_000);
@@ -325,30 +325,30 @@ fn timestamps_in_the_future_do_not_stop_retention() {
     let set = file.and_then(|file| file.set_modified(modified));
     set.expect("the file has another time");
     let retain = |log: &mut Log, ms| log.retention(at(ms), Offset(1)).expect("retention runs");
-    let kept = retain(&mut log, 1_000_100);
-    let reported = kept.from_future;
-    assert_eq!((kept.segments, reported), (0, Some(Timestamp(future))));
-    assert_eq!(retain(&mut log, 1_000_100).from_future, None, "told once");
-    let done = retain(&mut log, 1_000_101);
-    assert_eq!(done.segments, 1, "the file's time counts");
-    assert_eq!(done.reasons, ["retention.ms is 100"]);
+    let unchanged = retain(&mut log, 1_000_100);
+    let reported = unchanged.future_timestamp;
+    assert_eq!((unchanged.segments, reported), (0, Some(Timestamp(future))));
+    assert_eq!(retain(&mut log, 1_000_100).future_timestamp, None, "told once");
+    let result = retain(&mut log, 1_000_101);
+    assert_eq!(result.segments, 1, "the file's time counts");
+    assert_eq!(result.reasons, ["retention.ms is 100"]);
 }
 
 #[test]
 fn a_record_that_arrives_during_a_retention_check_is_not_reported() {
     let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),
-        ..small()
+        ..small_options()
     });
     let mut log = fixture.open_new();
     append(&mut log, batch(1, 10, 1_000_300));
-    let kept = log.retention(at(1_000_000), Offset(1));
-    assert_eq!(kept.expect("retention runs").from_future, None);
+    let unchanged = log.retention(at(1_000_000), Offset(1));
+    assert_eq!(unchanged.expect("retention runs").future_timestamp, None);
 }
 
 #[test]
 fn truncation_makes_slices_invalid_and_forgets_removed_batches() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for sequence in 0..100 {
         append(&mut log, producer_batch(3, 0, sequence, 1, false));
@@ -376,7 +376,7 @@ fn truncation_makes_slices_invalid_and_forgets_removed_batches() {
 /// Only snapshots above the log start offset stay, as in `ProducerStateManager.truncateAndReload`.
 #[test]
 fn truncation_forgets_producers_below_the_log_start_offset() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     append(&mut log, producer_batch(3, 0, 0, 1, true));
     log.roll(at(1_000)).expect("it rolls");
@@ -386,11 +386,11 @@ fn truncation_forgets_producers_below_the_log_start_offset() {
     log.advance_log_start(&DeletionRequest(Offset(2)));
     assert_eq!(log.active_producers().len(), 4);
     assert!(log.truncate_to(Offset(3), at(1_000)).expect("it truncates"));
-    let left: Vec<i64> = log
+    let remaining: Vec<i64> = log
         .active_producers()
         .map(|entry| entry.producer_id)
         .collect();
-    assert_eq!(left, [5]);
+    assert_eq!(remaining, [5]);
     assert_eq!(log.reader().last_stable_offset(Offset(3)), Offset(3));
 }
 
@@ -398,7 +398,7 @@ fn truncation_forgets_producers_below_the_log_start_offset() {
 fn a_flush_raises_the_recovery_point_unless_the_log_was_truncated_meanwhile() {
     let fixture = LogFixture::new(LogOptions {
         flush_messages: 1,
-        ..small()
+        ..small_options()
     });
     let mut log = fixture.open_new();
     assert!(append(&mut log, batch(1, 10, 500)).flush_due);
@@ -426,7 +426,7 @@ fn a_flush_raises_the_recovery_point_unless_the_log_was_truncated_meanwhile() {
 fn log_append_time_replaces_the_timestamps_of_the_records() {
     let fixture = LogFixture::new(LogOptions {
         log_append_time: true,
-        ..small()
+        ..small_options()
     });
     let mut log = fixture.open_new();
     let appended = append(&mut log, batch(2, 10, 5));
@@ -448,7 +448,7 @@ fn log_append_time_replaces_the_timestamps_of_the_records() {
 fn a_preallocated_segment_is_full_of_zeros_until_it_is_closed() {
     let fixture = LogFixture::new(LogOptions {
         preallocate: true,
-        ..small()
+        ..small_options()
     });
     let lens = |fixture: &LogFixture| {
         let logs = fixture

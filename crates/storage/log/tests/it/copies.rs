@@ -29,10 +29,10 @@ fn copy_rest(log: &Log, copy: &mut Log) {
 
 #[test]
 fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let log = with_start_within(&fixture);
-    let copied = LogFixture::new(small());
-    let mut copy = copied.open_new();
+    let copy_fixture = LogFixture::new(small_options());
+    let mut copy = copy_fixture.open_new();
     copy.truncate_fully_and_start_at(Offset(8), at(1_000))
         .expect("the log restarts at the offset");
     copy_rest(&log, &mut copy);
@@ -43,12 +43,12 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
     assert_eq!(epoch_end(&copy), epoch_end(&log));
     let name = "00000000000000000006.log";
     assert!(
-        copied.bytes(name) == fixture.bytes("00000000000000000000.log")[batch(6, 10, 500).len()..]
+        copy_fixture.bytes(name) == fixture.bytes("00000000000000000000.log")[batch(6, 10, 500).len()..]
     );
     drop(copy);
     // The checkpoints may be from before the first batch, or from before the copy began.
     for (recovery_point, log_start) in [(8, 8), (0, 0)] {
-        let (copy, _) = copied.open_after_crash(Offset(recovery_point), Offset(log_start));
+        let (copy, _) = copy_fixture.open_after_crash(Offset(recovery_point), Offset(log_start));
         let start = Offset(log_start.max(6));
         assert_eq!(bounds(&copy), (start, Offset(12)));
         assert_eq!(copy.active_producers().len(), 1);
@@ -57,17 +57,17 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
 
 #[test]
 fn a_copy_that_crashed_before_its_first_batch_keeps_its_log_start_offset() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let log = with_start_within(&fixture);
-    let copied = LogFixture::new(small());
-    let mut copy = copied.open_new();
+    let copy_fixture = LogFixture::new(small_options());
+    let mut copy = copy_fixture.open_new();
     copy.truncate_fully_and_start_at(Offset(8), at(1_000))
         .expect("the log restarts at the offset");
     copy_rest(&log, &mut copy);
     drop(copy);
-    let path = copied.dir().join("00000000000000000006.log");
+    let path = copy_fixture.dir().join("00000000000000000006.log");
     std::fs::write(path, []).expect("it is emptied");
-    let (mut copy, _) = copied.open_after_crash(Offset(8), Offset(8));
+    let (mut copy, _) = copy_fixture.open_after_crash(Offset(8), Offset(8));
     assert_eq!((copy.log_start(), copy.log_end()), (Offset(8), Offset(8)));
     copy_rest(&log, &mut copy);
     assert_eq!(copy.log_end(), Offset(12));

@@ -42,7 +42,7 @@ fn a_log_is_recovered_flushed_and_closed_as_often_as_necessary() {
         let disk = SimDisk::new(1);
         let options = LogOptions {
             segment_bytes,
-            ..small()
+            ..small_options()
         };
         let fixture = LogFixture::simulated(&disk, options);
         fixture.disk.sync_dir("/".as_ref()).unwrap();
@@ -75,7 +75,7 @@ fn a_log_is_recovered_flushed_and_closed_as_often_as_necessary() {
 #[test]
 fn a_producer_is_known_although_its_snapshot_did_not_fit() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     append(&mut log, producer_batch(1, 0, 0, 3, true));
     disk.fail(Op::Write, ".snapshot", ErrorKind::StorageFull, u32::MAX);
@@ -90,7 +90,7 @@ fn a_producer_is_known_although_its_snapshot_did_not_fit() {
 #[test]
 fn retention_empties_a_log() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     append_up_to(&mut log, 30);
     fill_disk(&disk);
@@ -109,7 +109,7 @@ fn retention_empties_a_log() {
 fn a_truncated_log_gets_no_record_before_its_leader_epochs_are_written() {
     for end in [1, 5, 15, 19] {
         let disk = SimDisk::new(1);
-        let fixture = LogFixture::simulated(&disk, small());
+        let fixture = LogFixture::simulated(&disk, small_options());
         let mut log = fixture.open_new();
         append_up_to(&mut log, 8);
         log.flush(at(0).mono).unwrap();
@@ -128,7 +128,7 @@ fn a_truncated_log_gets_no_record_before_its_leader_epochs_are_written() {
 #[test]
 fn an_index_below_the_recovery_point_is_rebuilt_completely_or_not_at_all() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     append_up_to(&mut log, 40);
     log.close_cleanly(at(0)).unwrap();
@@ -153,7 +153,7 @@ fn an_index_below_the_recovery_point_is_rebuilt_completely_or_not_at_all() {
 fn the_snapshot_that_retention_skips_makes_no_difference_after_a_restart() {
     for is_full in [false, true] {
         let disk = SimDisk::new(1);
-        let home = LogFixture::simulated(&disk, small());
+        let home = LogFixture::simulated(&disk, small_options());
         let mut log = home.open_new();
         append(&mut log, producer_batch(1, 0, 0, 3, false));
         if is_full {

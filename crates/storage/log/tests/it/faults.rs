@@ -14,7 +14,7 @@ fn is_full(error: &AppendError) -> bool {
 }
 
 /// Checks that all records of the log can be read, and that its files hold nothing else.
-fn check_whole(fixture: &LogFixture, log: &Log) {
+fn check_intact(fixture: &LogFixture, log: &Log) {
     let reader = log.reader();
     for offset in log.log_start().0..log.log_end().0 {
         let found = read(&reader, offset, 0, log.log_end());
@@ -39,7 +39,7 @@ fn a_full_disk_refuses_appends_until_there_is_space() {
             &disk,
             LogOptions {
                 segment_bytes: 2_000,
-                ..small()
+                ..small_options()
             },
         );
         let mut log = fixture.open_new();
@@ -59,19 +59,19 @@ fn a_full_disk_refuses_appends_until_there_is_space() {
         };
         assert!(is_full(&error), "{error}");
         assert_eq!(log.log_end(), Offset(appended));
-        check_whole(&fixture, &log);
+        check_intact(&fixture, &log);
         let again = try_append(&mut log, batch(1, 60, 500), 30, AppendOrigin::Client);
         assert!(is_full(&again.expect_err("still full")));
         disk.set_quota(None);
         let next = try_append(&mut log, batch(1, 60, 500), 31, AppendOrigin::Client);
         assert_eq!(next.expect("there is room").first, Offset(appended));
-        check_whole(&fixture, &log);
+        check_intact(&fixture, &log);
         let end = log.log_end();
         drop(log);
         disk.kill();
         let (log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
         assert_eq!((log.log_end(), opened.truncated_bytes), (end, 0));
-        check_whole(&fixture, &log);
+        check_intact(&fixture, &log);
     }
 }
 
@@ -79,7 +79,7 @@ fn a_full_disk_refuses_appends_until_there_is_space() {
 fn an_abort_marker_that_does_not_fit_leaves_no_index_entry() {
     for op in [Op::Write, Op::Open] {
         let disk = SimDisk::new(1);
-        let fixture = LogFixture::simulated(&disk, small());
+        let fixture = LogFixture::simulated(&disk, small_options());
         let mut log = fixture.open_new();
         append(&mut log, producer_batch(1, 0, 0, 2, true));
         disk.fail(op, ".txnindex", ErrorKind::StorageFull, 1);
@@ -95,18 +95,18 @@ fn an_abort_marker_that_does_not_fit_leaves_no_index_entry() {
             .expect("readable");
         assert_eq!(none, []);
         try_append(&mut log, marker(1, 0, false), 0, AppendOrigin::Coordinator).expect("it fits");
-        let one = log
+        let aborted = log
             .reader()
             .aborted_transactions(Offset(0), Offset(9))
             .expect("readable");
-        assert_eq!(one.len(), 1);
+        assert_eq!(aborted.len(), 1);
     }
 }
 
 #[test]
 fn a_log_accepts_no_records_after_a_failed_write() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     disk.fail(Op::Write, ".log", ErrorKind::Other, 1);
@@ -130,7 +130,7 @@ fn a_log_accepts_no_records_after_a_failed_write() {
 #[test]
 fn a_failed_sync_never_raises_the_recovery_point() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     let flush = log
@@ -150,7 +150,7 @@ fn a_failure_while_a_segment_is_opened_leaves_the_old_log_or_the_new_one() {
     for op in [Op::Open, Op::Write, Op::SetLen, Op::Stat, Op::RemoveFile] {
         for kind in [ErrorKind::StorageFull, ErrorKind::Other] {
             let disk = SimDisk::new(1);
-            let fixture = LogFixture::simulated(&disk, small());
+            let fixture = LogFixture::simulated(&disk, small_options());
             let mut log = fixture.open_new();
             append(&mut log, producer_batch(1, 0, 0, 3, false));
             disk.fail_next(op, kind);
@@ -170,7 +170,7 @@ fn a_failure_while_a_segment_is_opened_leaves_the_old_log_or_the_new_one() {
             disk.kill();
             let (log, _) = fixture.open_after_crash(Offset(0), Offset(0));
             assert_eq!(log.log_end(), end, "{op:?} {kind:?}");
-            check_whole(&fixture, &log);
+            check_intact(&fixture, &log);
         }
     }
 }
@@ -178,7 +178,7 @@ fn a_failure_while_a_segment_is_opened_leaves_the_old_log_or_the_new_one() {
 #[test]
 fn a_flush_of_a_deleted_partition_succeeds() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     log.assign_epoch_start(Epoch(3), Offset(1));
@@ -187,15 +187,15 @@ fn a_flush_of_a_deleted_partition_succeeds() {
         .expect("it starts")
         .expect("there is something");
     drop(log);
-    let away = fixture.dir().with_file_name("t-0.0123-delete");
-    fixture.disk.rename(&fixture.dir(), &away).expect("it is renamed");
+    let deleted_dir = fixture.dir().with_file_name("t-0.0123-delete");
+    fixture.disk.rename(&fixture.dir(), &deleted_dir).expect("it is renamed");
     flush.run().expect("nothing of it need last");
 }
 
 #[test]
 fn an_emptied_log_keeps_its_last_epoch_after_a_crash() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     try_append(&mut log, batch(3, 60, 500), 4, AppendOrigin::Client).expect("it is appended");
     log.roll(at(1_000)).expect("it rolls");

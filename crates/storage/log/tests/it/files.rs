@@ -16,7 +16,7 @@ fn open(disk: &SimDisk, partition: i32, hints: OpenHints) -> Log {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let path = format!("/data/t-{partition}");
     let name = TopicPartition::new("t", partition);
-    let opened = Log::open(disk, Path::new(&path), name, small(), hints, at(1_000));
+    let opened = Log::open(disk, Path::new(&path), name, small_options(), hints, at(1_000));
     opened.expect("the log opens").0
 }
 
@@ -63,7 +63,7 @@ fn a_file_is_synced_before_it_is_closed_to_open_another() {
 fn each_closed_segment_is_synced_once_even_with_many_waiting_flushes() {
     let syncs = |segments: u64| {
         let disk = SimDisk::new(1);
-        let fixture = LogFixture::simulated(&disk, small());
+        let fixture = LogFixture::simulated(&disk, small_options());
         let mut log = fixture.open_new();
         let mut waiting = Vec::new();
         for _ in 0..segments {
@@ -86,7 +86,7 @@ fn each_closed_segment_is_synced_once_even_with_many_waiting_flushes() {
 #[test]
 fn a_log_survives_a_lack_of_files_or_memory() {
     let disk = SimDisk::new(1);
-    let fixture = LogFixture::simulated(&disk, small());
+    let fixture = LogFixture::simulated(&disk, small_options());
     let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     log.close_idle_files();
@@ -94,10 +94,10 @@ fn a_log_survives_a_lack_of_files_or_memory() {
         for _ in 0..2 {
             disk.fail_next(op, std::io::ErrorKind::OutOfMemory);
             drop(log.roll(at(1_000)));
-            let tried =
+            let result =
                 log.append_as_leader(batch(1, 60, 500), Epoch(0), AppendOrigin::Client, at(1_000));
             disk.heal();
-            drop(tried);
+            drop(result);
             append(&mut log, batch(1, 60, 500));
         }
     }

@@ -55,9 +55,9 @@ fn recovery_keeps_all_segments_that_apache_kafka_has_compacted() {
         let base = name.strip_suffix(".txnindex");
         base.is_some_and(|base| !names.contains(&format!("{base}.log")))
     };
-    let notes = names.iter().filter(is_orphan);
+    let markers = names.iter().filter(is_orphan);
     // Apache Kafka removes an index without a log file when it opens the directory.
-    notes.for_each(|name| std::fs::remove_file(fixture.dir().join(name)).expect("it goes"));
+    markers.for_each(|name| std::fs::remove_file(fixture.dir().join(name)).expect("it goes"));
     let (mut log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
     assert_eq!((log.log_end(), opened.dropped_segments), (end, 0));
     // From the next segment on, a missing batch is noticed again.
@@ -76,8 +76,8 @@ fn recovery_keeps_all_segments_in_a_copy_of_a_compacted_log() {
         cleanup: DELETE,
         ..compacted()
     };
-    let copied = LogFixture::new(options);
-    let mut copy = copied.open_new();
+    let copy_fixture = LogFixture::new(options);
+    let mut copy = copy_fixture.open_new();
     let end = log.log_end();
     while copy.log_end() < end {
         let slice = log.reader().read(copy.log_end(), 1, end, true);
@@ -88,7 +88,7 @@ fn recovery_keeps_all_segments_in_a_copy_of_a_compacted_log() {
     }
     assert!(copy.reader().segment_count() > 5);
     drop(copy);
-    let (copy, opened) = copied.open_after_crash(Offset(0), Offset(0));
+    let (copy, opened) = copy_fixture.open_after_crash(Offset(0), Offset(0));
     assert_eq!((copy.log_end(), opened.dropped_segments), (end, 0));
 }
 

@@ -15,7 +15,7 @@ pub fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
 
-pub fn small() -> LogOptions {
+pub fn small_options() -> LogOptions {
     LogOptions {
         segment_bytes: 16 * 1024,
         index_interval_bytes: 512,

@@ -42,7 +42,7 @@ fn checkpointed_offsets(dir: &LogDir, topic: &str) -> [Offset; 4] {
 }
 
 /// The checkpoints that have a line for a topic.
-fn named_in(disk: &Arc<dyn Disk>, topic: &str) -> Vec<&'static str> {
+fn checkpoints_naming(disk: &Arc<dyn Disk>, topic: &str) -> Vec<&'static str> {
     let mut files = FILES.to_vec();
     files.retain(|file| {
         let path = Path::new("/data").join(file);
@@ -54,10 +54,10 @@ fn named_in(disk: &Arc<dyn Disk>, topic: &str) -> Vec<&'static str> {
     files
 }
 
-/// A directory with partition 0 of the topics in `there`, and checkpoints with the offset 5 for the topics in `all`.
-fn filled(there: &[&str], all: &[&str]) -> Arc<dyn Disk> {
+/// A directory with partition 0 of the topics in `existing`, and checkpoints with the offset 5 for the topics in `all`.
+fn disk_with_checkpoints(existing: &[&str], all: &[&str]) -> Arc<dyn Disk> {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-    for topic in there {
+    for topic in existing {
         let path = Path::new("/data").join(format!("{topic}-0"));
         disk.create_dir_all(&path).unwrap();
     }
@@ -76,7 +76,7 @@ const FIVE: [Offset; 4] = [Offset(5); 4];
 
 #[test]
 fn checkpoints_of_a_deleted_topic_do_not_count_for_a_new_one_with_its_name() {
-    let disk = filled(&["old", "kept"], &["old", "kept"]);
+    let disk = disk_with_checkpoints(&["old", "kept"], &["old", "kept"]);
     let dir = load(&disk);
     assert_eq!(checkpointed_offsets(&dir, "old"), FIVE);
     dir.rename(&partition("old"), DirectoryKind::Deleted, Uuid::ONE)
@@ -84,8 +84,8 @@ fn checkpoints_of_a_deleted_topic_do_not_count_for_a_new_one_with_its_name() {
     assert_eq!(checkpointed_offsets(&dir, "old"), NOTHING);
     // If the process is killed from now on, no checkpoint has a line for the new log.
     dir.remove_stale_lines(&partition("old")).unwrap();
-    assert_eq!(named_in(&disk, "old"), [""; 0]);
-    assert_eq!(named_in(&disk, "kept"), FILES);
+    assert_eq!(checkpoints_naming(&disk, "old"), [""; 0]);
+    assert_eq!(checkpoints_naming(&disk, "kept"), FILES);
     disk.create_dir_all(&dir.partition_path(&partition("old")))
         .unwrap();
     drop(dir);
@@ -95,17 +95,17 @@ fn checkpoints_of_a_deleted_topic_do_not_count_for_a_new_one_with_its_name() {
 
 #[test]
 fn a_checkpoint_line_without_a_directory_applies_to_no_log() {
-    let disk = filled(&["kept"], &["old", "kept"]);
+    let disk = disk_with_checkpoints(&["kept"], &["old", "kept"]);
     let dir = load(&disk);
     assert_eq!((checkpointed_offsets(&dir, "old"), checkpointed_offsets(&dir, "kept")), (NOTHING, FIVE));
     dir.remove_stale_lines(&partition("old")).unwrap();
-    assert_eq!(named_in(&disk, "old"), [""; 0]);
+    assert_eq!(checkpoints_naming(&disk, "old"), [""; 0]);
 }
 
 /// If a log cannot be opened because the disk is full, it is opened later, maybe after a restart.
 #[test]
 fn checkpoints_keep_the_lines_of_logs_that_are_not_open_yet() {
-    let disk = filled(&["late", "open"], &["late", "open"]);
+    let disk = disk_with_checkpoints(&["late", "open"], &["late", "open"]);
     let dir = load(&disk);
     dir.log_opened(&partition("open"));
     dir.write_log_starts(std::iter::empty()).unwrap();

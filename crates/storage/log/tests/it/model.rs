@@ -34,7 +34,7 @@ struct Model {
     start: i64,
     epoch: i32,
     /// Producers that the log may have forgotten, since their batches were deleted.
-    vague: Vec<i64>,
+    maybe_dropped: Vec<i64>,
     clock: i64,
 }
 
@@ -59,10 +59,10 @@ impl Model {
     }
 
     fn last_of(&self, producer: i64) -> Option<&Stored> {
-        let of = |batch: &&Stored| {
+        let is_from_producer = |batch: &&Stored| {
             batch.aborts.is_none() && batch.producer.is_some_and(|found| found.0 == producer)
         };
-        self.batches.iter().rev().find(of)
+        self.batches.iter().rev().find(is_from_producer)
     }
 
     fn txns(&self) -> Vec<Txn> {
@@ -214,13 +214,13 @@ impl LogAndModel {
     fn append_idempotent(&mut self) {
         let id = self.prng.below(PRODUCERS as u64) as i64;
         if !self.is_open(id) {
-            self.append_of(id, false);
+            self.append_for_producer(id, false);
         }
     }
 
     fn append_transactional(&mut self) {
         let id = 100 + self.prng.below(PRODUCERS as u64) as i64;
-        self.append_of(id, true);
+        self.append_for_producer(id, true);
     }
 
     fn is_open(&self, id: i64) -> bool {
@@ -230,7 +230,7 @@ impl LogAndModel {
             .any(|txn| txn.producer == id && txn.marker.is_none())
     }
 
-    fn append_of(&mut self, id: i64, txn: bool) {
+    fn append_for_producer(&mut self, id: i64, txn: bool) {
         let (mut epoch, mut sequence) = (0, 0);
         if let Some(Stored {
             producer: Some((_, last_epoch, _, last, _)),
@@ -238,8 +238,8 @@ impl LogAndModel {
         }) = self.model.last_of(id)
         {
             (epoch, sequence) = (*last_epoch, last + 1);
-            let vague = self.model.vague.contains(&id);
-            if vague || self.prng.chance(1, 8) && !self.is_open(id) {
+            let maybe_dropped = self.model.maybe_dropped.contains(&id);
+            if maybe_dropped || self.prng.chance(1, 8) && !self.is_open(id) {
                 (epoch, sequence) = (epoch + 1, 0);
             } else if self.prng.chance(1, 4) {
                 return self.refuse_gap(id, epoch, sequence + 1);
@@ -250,7 +250,7 @@ impl LogAndModel {
             .transactional(txn);
         let (batch, mut stored) = self.build(builder);
         stored.producer = Some((id, epoch, sequence, batch.header().last_sequence(), txn));
-        self.model.vague.retain(|vague| *vague != id);
+        self.model.maybe_dropped.retain(|maybe_dropped| *maybe_dropped != id);
         self.store(batch, stored, AppendOrigin::Client);
     }
 
@@ -269,7 +269,7 @@ impl LogAndModel {
         let Some(last) = self
             .model
             .last_of(id)
-            .filter(|_| !self.model.vague.contains(&id))
+            .filter(|_| !self.model.maybe_dropped.contains(&id))
         else {
             return;
         };
@@ -326,7 +326,7 @@ impl LogAndModel {
             .expect("it truncates");
         assert_eq!(changed, target < end);
         self.model.batches.retain(|batch| batch.last < target);
-        self.reopened();
+        self.on_reopened();
     }
 
     fn advance_start(&mut self) {
@@ -339,25 +339,25 @@ impl LogAndModel {
 
     fn retain(&mut self) {
         let end = Offset(self.model.end());
-        let done = self
+        let result = self
             .log()
             .retention(at(1_000), end)
             .expect("retention runs");
-        drop(done);
+        drop(result);
         self.model.start = self.log().log_start().0;
         let due = self.log().take_due_deletions(at(100_000).mono);
         remove_files(&*self.fixture.disk, &due).expect("they are removed");
     }
 
     /// The log may forget producers below the log start offset when it is opened again.
-    fn forget_dropped(&mut self) {
+    fn mark_dropped_producers(&mut self) {
         for id in (0..PRODUCERS).chain(100..100 + PRODUCERS) {
             let below = self
                 .model
                 .last_of(id)
                 .is_some_and(|batch| batch.base < self.model.start);
-            if below && !self.model.vague.contains(&id) {
-                self.model.vague.push(id);
+            if below && !self.model.maybe_dropped.contains(&id) {
+                self.model.maybe_dropped.push(id);
             }
         }
     }
@@ -372,7 +372,7 @@ impl LogAndModel {
         });
         assert_eq!(opened.recovered_segments, 0);
         self.log = Some(log);
-        self.reopened();
+        self.on_reopened();
     }
 
     fn crash(&mut self) {
@@ -384,11 +384,11 @@ impl LogAndModel {
             .open_after_crash(Offset(point), Offset(self.model.start));
         assert_eq!(opened.truncated_bytes, 0);
         self.log = Some(log);
-        self.reopened();
+        self.on_reopened();
     }
 
-    fn reopened(&mut self) {
-        self.forget_dropped();
+    fn on_reopened(&mut self) {
+        self.mark_dropped_producers();
         let end = Offset(self.model.end());
         self.log().on_high_watermark(end);
     }

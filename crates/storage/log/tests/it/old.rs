@@ -35,7 +35,7 @@ fn copy(log: &mut Log, bytes: Bytes) {
 }
 
 /// Wrappers and plain messages of both formats, and then batches of format 2.
-fn mixed(log: &mut Log) {
+fn append_mixed_formats(log: &mut Log) {
     for first in (0..400).step_by(20) {
         let magic = i8::from(first >= 200);
         let compression = match first % 40 {
@@ -71,9 +71,9 @@ fn offsets(log: &Log) -> Vec<i64> {
 
 #[test]
 fn a_log_of_all_formats_is_read_found_by_time_cut_and_recovered() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
-    mixed(&mut log);
+    append_mixed_formats(&mut log);
     assert_eq!(offsets(&log), Vec::from_iter(0..500));
     let reader = log.reader();
     for (time, offset) in [(10_205, 205), (10_399, 399), (10_400, 400), (1, 200)] {
@@ -93,7 +93,7 @@ fn a_log_of_all_formats_is_read_found_by_time_cut_and_recovered() {
 
 #[test]
 fn a_damaged_old_message_ends_the_log_after_a_crash() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     copy(&mut log, messages(1, Compression::Snappy, 0..20));
     copy(&mut log, messages(1, Compression::Snappy, 20..40));
@@ -110,7 +110,7 @@ fn a_damaged_old_message_ends_the_log_after_a_crash() {
 
 #[test]
 fn an_old_message_truncated_after_its_magic_byte_ends_the_log() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     copy(&mut log, messages(1, Compression::Gzip, 0..20));
     let whole = log.reader().size_bytes() as usize;
@@ -126,9 +126,9 @@ fn an_old_message_truncated_after_its_magic_byte_ends_the_log() {
 
 #[test]
 fn indexes_of_older_brokers_are_used_without_a_recovery() {
-    let fixture = LogFixture::new(small());
+    let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
-    mixed(&mut log);
+    append_mixed_formats(&mut log);
     log.close_cleanly(at(2_000)).expect("it closes");
     // Kafka 1.0 noted the first offset of a batch, and followers the last one of several batches.
     for file in fixture.file_names().iter().filter(|n| n.ends_with(".index")) {
@@ -163,7 +163,7 @@ fn indexes_of_older_brokers_are_used_without_a_recovery() {
 fn a_segment_begins_no_later_than_the_first_record_of_a_compressed_message() {
     let fixture = LogFixture::new(LogOptions {
         segment_bytes: 100,
-        ..small()
+        ..small_options()
     });
     let mut log = fixture.open_new();
     for first in [0, 20, 40] {

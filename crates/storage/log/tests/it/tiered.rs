@@ -12,7 +12,7 @@ use milena_log::{
     parse_txn_index,
 };
 
-use crate::harness::{LogFixture, append, at, batch, marker, producer_batch, small, try_append};
+use crate::harness::{LogFixture, append, at, batch, marker, producer_batch, small_options, try_append};
 
 const LATER: i64 = 1 << 42;
 
@@ -35,12 +35,12 @@ fn tiered() -> LogOptions {
             local_retention_ms: Some(1),
             ..Tiering::default()
         }),
-        ..small()
+        ..small_options()
     }
 }
 
 /// Three closed segments of ten records, each in its own leader epoch. Producer 7 has a transaction open from offset 0.
-fn filled(fixture: &LogFixture) -> Log {
+fn filled_log(fixture: &LogFixture) -> Log {
     let mut log = fixture.open_new();
     append(&mut log, producer_batch(7, 0, 0, 1, true));
     for epoch in 0..3 {
@@ -75,7 +75,7 @@ fn state_after(log: &mut Log, base: i64) -> RemoteState {
 
 #[test]
 fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
-    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     for (highest_remote, local_start) in [(None, 0), (Some(8), 0), (Some(9), 10), (Some(28), 20)] {
         expire(&mut log, highest_remote);
         assert_eq!(offsets(&log), [0, local_start, 30]);
@@ -99,7 +99,7 @@ fn on_a_full_disk_local_retention_frees_space_and_keeps_the_producers() {
         let disk = SimDisk::new(1);
         let home = LogFixture::simulated(&disk, tiered());
         home.disk.sync_dir("/".as_ref()).unwrap();
-        let mut log = filled(&home);
+        let mut log = filled_log(&home);
         try_append(
             &mut log,
             producer_batch(8, 0, 0, 2, false),
@@ -154,7 +154,7 @@ fn the_age_of_the_active_segment_counts_from_arrival() {
 
 #[test]
 fn a_full_disk_drops_only_local_copies() {
-    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     log.set_uploaded(Some(&Uploaded(9)));
     let mut drop_oldest = || log.drop_oldest_segment(at(1_000), Offset(30)).unwrap();
     assert!(drop_oldest().unwrap().is_uploaded);
@@ -168,7 +168,7 @@ fn the_state_of_the_remote_part_survives_a_power_cut() {
         let disk = SimDisk::new(seed);
         let fixture = LogFixture::simulated(&disk, tiered());
         fixture.disk.sync_dir(Path::new("/")).unwrap();
-        let mut log = filled(&fixture);
+        let mut log = filled_log(&fixture);
         log.flush(at(0).mono).unwrap();
         log.advance_log_start(&DeletionRequest(Offset(4)));
         expire(&mut log, Some(19));
@@ -185,13 +185,13 @@ fn the_state_of_the_remote_part_survives_a_power_cut() {
 fn disabling_raises_the_log_start_and_enabling_does_not_lower_it() {
     let disk = SimDisk::new(1);
     let fixture = LogFixture::simulated(&disk, tiered());
-    let mut log = filled(&fixture);
+    let mut log = filled_log(&fixture);
     expire(&mut log, Some(9));
-    log.set_options(small());
+    log.set_options(small_options());
     assert_eq!(offsets(&log), [0, 10, 30], "there is no proof yet");
     assert!(log.reader().is_tiered());
     log.disable_tiering(&Configured);
-    log.set_options(small());
+    log.set_options(small_options());
     assert!(!log.reader().is_tiered());
     assert_eq!(
         (offsets(&log), log.reader().highest_remote()),
@@ -204,7 +204,7 @@ fn disabling_raises_the_log_start_and_enabling_does_not_lower_it() {
 
 #[test]
 fn retention_without_uploads_raises_the_log_start_only_with_a_permit() {
-    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     expire(&mut log, Some(9));
     let permit = RetentionPermit::new(&Configured);
     for (retention_permit, expected) in [(None, [0, 10, 30]), (Some(permit), [30, 30, 30])] {
@@ -215,7 +215,7 @@ fn retention_without_uploads_raises_the_log_start_only_with_a_permit() {
             }),
             retention_ms: Some(1),
             retention_permit,
-            ..small()
+            ..small_options()
         });
         expire(&mut log, Some(9));
         assert_eq!(offsets(&log), expected);
@@ -225,7 +225,7 @@ fn retention_without_uploads_raises_the_log_start_only_with_a_permit() {
 #[test]
 fn a_closed_segment_has_its_indexes_epochs_and_a_rebuilt_snapshot() {
     let fixture = LogFixture::simulated(&SimDisk::new(1), tiered());
-    let mut log = filled(&fixture);
+    let mut log = filled_log(&fixture);
     try_append(&mut log, marker(7, 0, false), 2, AppendOrigin::Coordinator).unwrap();
     drop(log.roll(at(1_000)).unwrap());
     for offset in [10, 20] {
@@ -265,7 +265,7 @@ fn a_closed_segment_has_its_indexes_epochs_and_a_rebuilt_snapshot() {
 
 #[test]
 fn a_truncation_lowers_the_highest_remote_offset_or_empties_the_log() {
-    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     expire(&mut log, Some(9));
     log.set_uploaded(Some(&Uploaded(29)));
     log.truncate_to(Offset(15), at(0)).unwrap();
@@ -284,7 +284,7 @@ fn a_truncation_lowers_the_highest_remote_offset_or_empties_the_log() {
 #[test]
 fn a_log_that_started_after_a_diverged_segment_keeps_its_remote_part() {
     let state = state_after(
-        &mut filled(&LogFixture::simulated(&SimDisk::new(1), tiered())),
+        &mut filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered())),
         20,
     );
     let mut log = LogFixture::simulated(&SimDisk::new(2), tiered()).open_new();
@@ -299,7 +299,7 @@ fn a_log_that_started_after_a_diverged_segment_keeps_its_remote_part() {
 #[test]
 fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log() {
     let state = state_after(
-        &mut filled(&LogFixture::simulated(&SimDisk::new(1), tiered())),
+        &mut filled_log(&LogFixture::simulated(&SimDisk::new(1), tiered())),
         10,
     );
     for step in 0..200 {
@@ -333,7 +333,7 @@ fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log()
 #[test]
 fn a_lost_epoch_checkpoint_does_not_raise_the_log_start_at_any_later_start() {
     let fixture = LogFixture::simulated(&SimDisk::new(1), tiered());
-    let mut log = filled(&fixture);
+    let mut log = filled_log(&fixture);
     expire(&mut log, Some(19));
     log.close_cleanly(at(0)).unwrap();
     let checkpoint = fixture.dir().join("leader-epoch-checkpoint");
@@ -341,7 +341,7 @@ fn a_lost_epoch_checkpoint_does_not_raise_the_log_start_at_any_later_start() {
     for _ in 0..2 {
         let log = fixture.open_new();
         assert_eq!(offsets(&log), [0, 20, 30]);
-        assert!(log.reader().lacks_remote_epochs());
+        assert!(log.reader().is_missing_remote_epochs());
         assert_eq!(log.reader().remote_state().unwrap(), None);
         log.close_cleanly(at(0)).unwrap();
     }
@@ -354,6 +354,6 @@ fn a_lost_epoch_checkpoint_does_not_raise_the_log_start_at_any_later_start() {
     }
     log.close_cleanly(at(0)).unwrap();
     let reader = fixture.open_new().reader();
-    assert!(!reader.lacks_remote_epochs());
+    assert!(!reader.is_missing_remote_epochs());
     assert_eq!(reader.epoch_for(Offset(15)), Some(Epoch(1)));
 }

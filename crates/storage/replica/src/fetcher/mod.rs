@@ -4,7 +4,7 @@
 //! The owner calls these functions in order:
 //! 1. [`Fetcher::follow`] for each partition that this broker follows.
 //! 2. [`Fetcher::next`], and sends the returned [`NextRequest`]. At most one request is in flight.
-//! 3. [`Fetcher::fetched`] once per response.
+//! 3. [`Fetcher::on_fetch_done`] once per response.
 //! 4. [`Fetcher::on_partition_result`] for each partition in the response. It returns a [`FollowerAction`]: append or
 //!    truncate.
 //! 5. [`Fetcher::on_action_done`] after performing the action.
@@ -47,7 +47,7 @@ pub struct FetchPosition {
 
 impl FetchPosition {
     /// The position from which a follower with this log fetches.
-    pub fn of(log: &LogReader, leader_epoch: Epoch) -> FetchPosition {
+    pub fn from_log(log: &LogReader, leader_epoch: Epoch) -> FetchPosition {
         FetchPosition {
             offset: log.log_end(),
             log_start: log.log_start(),
@@ -281,25 +281,25 @@ impl Fetcher {
             .out_of_range
             .iter()
             .any(|id| self.needed_offset(*id).is_some());
-        let ready = out_of_range || !self.dirty.is_empty() || self.session.wants_any();
+        let ready = out_of_range || !self.dirty.is_empty() || self.session.has_partitions();
         let first = if ready { Instant::ZERO } else { delayed };
         first.min(self.throttled_until).max(self.not_before)
     }
 
-    /// The next request, if there is one. `look` returns the state of a partition's log; `None` if this broker has no
+    /// The next request, if there is one. `log_state` returns the state of a partition's log; `None` if this broker has no
     /// such log.
     pub fn next(
         &mut self,
         now: Instant,
-        look: impl Fn(TopicIdPartition) -> Option<LogState>,
+        log_state: impl Fn(TopicIdPartition) -> Option<LogState>,
     ) -> Option<NextRequest> {
         if self.in_flight || now < self.not_before {
             return None;
         }
         self.end_pauses(now);
-        if let Some(order) = self.leader_offsets_request() {
+        if let Some(request) = self.leader_offsets_request() {
             self.in_flight = true;
-            return Some(order);
+            return Some(request);
         }
         if now >= self.throttled_until {
             self.dirty.append(&mut self.throttled);
@@ -307,17 +307,17 @@ impl Fetcher {
         }
         let was_throttled = self.throttled_until != Instant::NEVER;
         for id in std::mem::take(&mut self.dirty) {
-            self.update_session(id, now, &look);
+            self.update_session(id, now, &log_state);
         }
         if !was_throttled && !self.throttled.is_empty() {
             // The quota is shared. Each partition that stayed in the session would exceed it by one more response.
             for id in self.session.partitions() {
-                self.update_session(id, now, &look);
+                self.update_session(id, now, &log_state);
             }
         }
-        let order = self.session.next_fetch()?;
+        let request = self.session.next_fetch()?;
         self.in_flight = true;
-        Some(NextRequest::Fetch(order))
+        Some(NextRequest::Fetch(request))
     }
 
     fn end_pauses(&mut self, now: Instant) {
@@ -345,9 +345,9 @@ impl Fetcher {
         id: TopicIdPartition,
     ) -> Option<(TopicIdPartition, Epoch, LeaderOffset)> {
         let progress = self.partitions.get(&id)?;
-        let waits = self.delayed.contains(&(progress.until, id));
+        let is_paused = self.delayed.contains(&(progress.until, id));
         match progress.state {
-            FetchState::OutOfRange(which, _) if !waits => Some((id, progress.leader_epoch, which)),
+            FetchState::OutOfRange(kind, _) if !is_paused => Some((id, progress.leader_epoch, kind)),
             _ => None,
         }
     }
@@ -356,23 +356,23 @@ impl Fetcher {
         &mut self,
         id: TopicIdPartition,
         now: Instant,
-        look: &impl Fn(TopicIdPartition) -> Option<LogState>,
+        log_state: &impl Fn(TopicIdPartition) -> Option<LogState>,
     ) {
         self.under_quota.remove(&id);
         let fetchable = |p: &&Progress| p.state == FetchState::Fetching && p.until <= now;
         let Some(progress) = self.partitions.get(&id).filter(fetchable) else {
-            self.session.forget(id);
+            self.session.remove(id);
             return;
         };
-        let Some(log) = look(id) else {
-            self.session.forget(id);
+        let Some(log) = log_state(id) else {
+            self.session.remove(id);
             return;
         };
         // A replica that has caught up is never throttled, because it would fall out of the ISR.
         if log.throttled && progress.lag.is_none_or(|lag| lag > 0) {
             self.throttled.insert(id);
             self.throttled_until = self.throttled_until.min(now + THROTTLE_RECHECK_INTERVAL);
-            self.session.forget(id);
+            self.session.remove(id);
             return;
         }
         if log.has_quota {
@@ -388,13 +388,13 @@ impl Fetcher {
     }
 
     /// Reports that a fetch request has completed.
-    pub fn fetched(&mut self, end: RequestOutcome, now: Instant) {
+    pub fn on_fetch_done(&mut self, outcome: RequestOutcome, now: Instant) {
         self.in_flight = false;
-        match end {
+        match outcome {
             RequestOutcome::Responded { session_id } => self.session.on_response(session_id),
-            RequestOutcome::Rejected(code) if is_session_error(code) => self.session.refused(code),
+            RequestOutcome::Rejected(code) if is_session_error(code) => self.session.on_error(code),
             RequestOutcome::Rejected(_) | RequestOutcome::Lost => {
-                self.session.lost();
+                self.session.on_lost();
                 self.not_before = now + self.backoff;
             }
         }
@@ -473,13 +473,13 @@ impl Fetcher {
         let Some(progress) = self.partitions.get_mut(&id) else {
             return OutOfRangeAction::Nothing;
         };
-        let FetchState::OutOfRange(which, position) = progress.state else {
+        let FetchState::OutOfRange(kind, position) = progress.state else {
             return OutOfRangeAction::Nothing;
         };
-        if requested != (progress.leader_epoch, which) {
+        if requested != (progress.leader_epoch, kind) {
             return OutOfRangeAction::Nothing;
         }
-        match (result, which) {
+        match (result, kind) {
             (Ok(end), LeaderOffset::End) if end < position.offset => OutOfRangeAction::TruncateTo {
                 position,
                 offset: end,

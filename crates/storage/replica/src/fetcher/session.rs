@@ -27,7 +27,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub fn wants_any(&self) -> bool {
+    pub fn has_partitions(&self) -> bool {
         !self.positions.is_empty()
     }
 
@@ -52,7 +52,7 @@ impl Session {
         self.forgotten.remove(&id);
     }
 
-    pub fn forget(&mut self, id: TopicIdPartition) {
+    pub fn remove(&mut self, id: TopicIdPartition) {
         self.changed.remove(&id);
         if self.positions.remove(&id).is_some() {
             self.forgotten.insert(id);
@@ -112,7 +112,7 @@ impl Session {
     }
 
     /// Handles a session error. The next request closes the session and creates a new one.
-    pub fn refused(&mut self, code: ErrorCode) {
+    pub fn on_error(&mut self, code: ErrorCode) {
         self.epoch = 0;
         if code == ErrorCode::FetchSessionIdNotFound {
             self.id = 0;
@@ -120,7 +120,7 @@ impl Session {
     }
 
     /// Handles a lost response. The leader may or may not have received the last request.
-    pub fn lost(&mut self) {
+    pub fn on_lost(&mut self) {
         self.epoch = 0;
     }
 }

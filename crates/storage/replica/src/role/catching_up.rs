@@ -37,7 +37,7 @@ impl ReplicaProgress {
     }
 
     fn wait_max(&self, lag_max: Duration) -> Duration {
-        let some_fetches = self.fetch_every * WAIT_FETCHES;
+        let some_fetches = self.fetch_interval * WAIT_FETCHES;
         some_fetches.max(WAIT_MIN).min(lag_max / LAG_DIVISOR)
     }
 }
@@ -59,7 +59,7 @@ impl Leader {
         eligible: impl Fn(BrokerId, i64) -> bool,
         now: Now,
     ) {
-        if let Some(wait) = self.waits {
+        if let Some(wait) = self.follower_wait {
             let peer = self.peers.get_mut(&wait.follower);
             if now.mono < wait.until
                 && let Some(peer) = &peer
@@ -67,19 +67,19 @@ impl Leader {
             {
                 return;
             }
-            self.waits = None;
+            self.follower_wait = None;
             if let Some(peer) = peer {
                 reached("a follower does not catch up while the high watermark waits for it");
                 peer.wait_not_before = now.mono + peer.wait_max(lag_max) * BACKOFF_FACTOR;
             }
         }
-        let close = self.peers.iter().find(|(id, peer)| {
+        let candidate = self.peers.iter().find(|(id, peer)| {
             let wait_max = peer.wait_max(lag_max);
             self.has_nearly_caught_up(**id, now)
-                && now.mono.since(peer.last_seen.1) < wait_max
+                && now.mono.since(peer.last_fetch.1) < wait_max
                 && eligible(**id, peer.broker_epoch)
         });
-        self.waits = close.map(|(id, peer)| {
+        self.follower_wait = candidate.map(|(id, peer)| {
             reached("the high watermark waits for a follower that has nearly caught up");
             Wait {
                 follower: *id,

@@ -10,13 +10,13 @@ use milena_replica::{AppendFailure, Assignment, Partition};
 
 use crate::machine::{partition_on, records};
 
-fn leading(disk: &SimDisk) -> Partition {
+fn leader_partition(disk: &SimDisk) -> Partition {
     let options = LogOptions {
         flush_messages: 1,
         ..Default::default()
     };
     let partition = partition_on(disk, options);
-    let alone = Assignment {
+    let sole_replica = Assignment {
         leader: BrokerId(1),
         leader_epoch: Epoch(0),
         partition_epoch: 0,
@@ -24,7 +24,7 @@ fn leading(disk: &SimDisk) -> Partition {
         isr: vec![BrokerId(1)],
         recovering: false,
     };
-    partition.lead(&alone, now());
+    partition.lead(&sole_replica, now());
     partition
 }
 
@@ -42,7 +42,7 @@ fn append(partition: &Partition) -> Result<bool, AppendFailure> {
 #[test]
 fn an_append_is_committed_once_it_is_flushed() {
     let disk = SimDisk::new(2);
-    let partition = leading(&disk);
+    let partition = leader_partition(&disk);
     assert!(append(&partition).unwrap());
     assert_eq!(partition.reader().recovery_point(), Offset(2));
     assert_eq!(partition.high_watermark(), Offset(2));
@@ -59,7 +59,7 @@ fn an_append_is_committed_once_it_is_flushed() {
 #[test]
 fn no_record_is_committed_or_accepted_after_a_failed_fsync() {
     let disk = SimDisk::new(3);
-    let partition = leading(&disk);
+    let partition = leader_partition(&disk);
     append(&partition).unwrap();
     disk.fail(Op::Sync, ".log", ErrorKind::Other, 1);
     assert!(matches!(append(&partition), Err(AppendFailure::Fault(_))));

@@ -56,23 +56,23 @@ impl Machine {
             "answered" => {
                 let session_id = command.get("session");
                 self.fetcher
-                    .fetched(RequestOutcome::Responded { session_id }, now);
+                    .on_fetch_done(RequestOutcome::Responded { session_id }, now);
             }
             "refused" => {
                 let code = ErrorCode::from_code(command.word(0)).unwrap();
-                self.fetcher.fetched(RequestOutcome::Rejected(code), now);
+                self.fetcher.on_fetch_done(RequestOutcome::Rejected(code), now);
             }
-            "lost" => self.fetcher.fetched(RequestOutcome::Lost, now),
+            "lost" => self.fetcher.on_fetch_done(RequestOutcome::Lost, now),
             "told" => return self.partition_result(&command, now),
-            "done" => self.settled(
+            "done" => self.action_done(
                 &command,
                 ActionOutcome::Done {
                     lag: command.get("lag"),
                 },
                 now,
             ),
-            "again" => self.settled(&command, ActionOutcome::Retry, now),
-            "failed" => self.settled(&command, ActionOutcome::Failed, now),
+            "again" => self.action_done(&command, ActionOutcome::Retry, now),
+            "failed" => self.action_done(&command, ActionOutcome::Failed, now),
             "offset" => return self.offset(&command, now),
             "offsets_lost" => self.fetcher.on_offsets_done(false, now),
             other => panic!("no command {other:?}"),
@@ -99,8 +99,8 @@ impl Machine {
             .next(now, |id| logs.get(&id.partition).copied())
         {
             None => "nothing".into(),
-            Some(NextRequest::Fetch(order)) => {
-                let partitions = order.partitions.iter().map(|(id, position)| {
+            Some(NextRequest::Fetch(request)) => {
+                let partitions = request.partitions.iter().map(|(id, position)| {
                     let epoch = position.last_epoch.map_or(-1, |epoch| epoch.0);
                     let (at, start) = (position.offset, position.log_start);
                     format!(
@@ -108,18 +108,18 @@ impl Machine {
                         id.partition, position.leader_epoch
                     )
                 });
-                let forgotten = order.forgotten.iter();
+                let forgotten = request.forgotten.iter();
                 let forgotten = forgotten.map(|id| format!(" forget {}", id.partition));
                 let rest: String = partitions.chain(forgotten).collect();
                 format!(
                     "fetch session={}/{}{rest}",
-                    order.session_id, order.session_epoch
+                    request.session_id, request.session_epoch
                 )
             }
             Some(NextRequest::Offsets(requested)) => {
                 let text = requested
                     .iter()
-                    .map(|(id, _, which)| format!(" {}:{which:?}", id.partition));
+                    .map(|(id, _, kind)| format!(" {}:{kind:?}", id.partition));
                 let text = format!("offsets{}", text.collect::<String>());
                 self.requested = requested;
                 text
@@ -158,16 +158,16 @@ impl Machine {
         }
     }
 
-    fn settled(&mut self, command: &Command, settled: ActionOutcome, now: Instant) {
+    fn action_done(&mut self, command: &Command, outcome: ActionOutcome, now: Instant) {
         let epoch = Epoch(command.get("epoch"));
         self.fetcher
-            .on_action_done(id(command.word(0)), epoch, settled, now);
+            .on_action_done(id(command.word(0)), epoch, outcome, now);
     }
 
     fn offset(&mut self, command: &Command, now: Instant) -> String {
         self.fetcher.on_offsets_done(true, now);
         let partition: i32 = command.word(0);
-        let (id, epoch, which) = *self
+        let (id, epoch, kind) = *self
             .requested
             .iter()
             .find(|(id, ..)| id.partition == partition)
@@ -178,7 +178,7 @@ impl Machine {
         };
         match self
             .fetcher
-            .on_leader_offset(id, (epoch, which), result, now)
+            .on_leader_offset(id, (epoch, kind), result, now)
         {
             OutOfRangeAction::Nothing => String::new(),
             OutOfRangeAction::TruncateTo { offset, .. } => format!("truncate to {offset}"),

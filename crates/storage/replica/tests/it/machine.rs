@@ -55,7 +55,7 @@ pub struct Machine {
     partition: Partition,
     mono: u64,
     proposal: Option<IsrProposal>,
-    shown: Option<Offsets>,
+    last_offsets: Option<Offsets>,
     fenced: Vec<i32>,
 }
 
@@ -65,7 +65,7 @@ impl Machine {
             partition: partition(LogOptions::default()),
             mono: 0,
             proposal: None,
-            shown: None,
+            last_offsets: None,
             fenced: Vec::new(),
         }
     }
@@ -82,7 +82,7 @@ impl Machine {
         assert!(offsets.log_start <= offsets.last_stable, "{offsets:?}");
         assert!(offsets.last_stable <= offsets.high_watermark, "{offsets:?}");
         assert!(offsets.high_watermark <= offsets.log_end, "{offsets:?}");
-        if self.shown != Some(offsets) {
+        if self.last_offsets != Some(offsets) {
             let Offsets {
                 log_start,
                 last_stable,
@@ -93,7 +93,7 @@ impl Machine {
                 out,
                 "\nstart={log_start} stable={last_stable} high_watermark={high_watermark} end={log_end}"
             );
-            self.shown = Some(offsets);
+            self.last_offsets = Some(offsets);
         }
         out
     }
@@ -138,7 +138,7 @@ impl Machine {
             "restart" => {
                 let position = self.position(command, "epoch");
                 let at = Offset(command.get("at"));
-                done(self.partition.restart_at(position, at, self.now()))
+                format_result(self.partition.restart_at(position, at, self.now()))
             }
             "read" => self.read(command),
             "list" => self.list(command),
@@ -147,7 +147,7 @@ impl Machine {
                 let before = Offset(command.get("before"));
                 match self.partition.delete_records(before) {
                     Ok(start) => format!("low={start}"),
-                    Err(refused) => code_of(refused),
+                    Err(error) => code_of(error),
                 }
             }
             "low_watermark" => {
@@ -189,22 +189,22 @@ impl Machine {
                 .producer(producer, 0, command.find("sequence").unwrap_or(0))
                 .transactional(command.find("transactional").unwrap_or(false));
         }
-        let all = command
+        let acks_all = command
             .find::<String>("acks")
             .is_some_and(|acks| acks == "all");
-        self.appended(builder.build(), all, AppendOrigin::Client)
+        self.appended(builder.build(), acks_all, AppendOrigin::Client)
     }
 
-    fn appended(&mut self, batch: ValidBatch, all: bool, origin: AppendOrigin) -> String {
+    fn appended(&mut self, batch: ValidBatch, acks_all: bool, origin: AppendOrigin) -> String {
         let appended = self
             .partition
-            .append_as_leader(batch, all, origin, self.now());
+            .append_as_leader(batch, acks_all, origin, self.now());
         match appended {
-            Ok(done) => format!(
+            Ok(result) => format!(
                 "appended {}..{} epoch={}",
-                done.first, done.end, done.leader_epoch
+                result.first, result.end, result.leader_epoch
             ),
-            Err(refused) => code_of(refused),
+            Err(error) => code_of(error),
         }
     }
 
@@ -231,14 +231,14 @@ impl Machine {
     }
 
     fn fetch(&mut self, command: &Command) -> String {
-        let note = FollowerFetch {
+        let fetch = FollowerFetch {
             follower: BrokerId(command.get("from")),
             offset: Offset(command.get("offset")),
             log_start: Offset(command.find("log_start").unwrap_or(0)),
             broker_epoch: command.find("broker_epoch").unwrap_or(-1),
         };
-        match self.partition.on_fetch(&note, self.now()) {
-            Ok(noted) => flag("high_watermark_moved", noted.high_watermark_moved),
+        match self.partition.on_fetch(&fetch, self.now()) {
+            Ok(update) => flag("high_watermark_moved", update.high_watermark_moved),
             Err(code) => code.to_string(),
         }
     }
@@ -268,12 +268,12 @@ impl Machine {
     fn wait(&mut self) -> String {
         let now = self.now();
         let eligible = |id: BrokerId, _| !self.fenced.contains(&id.0);
-        let waits = self.partition.wait_for_followers(LAG_MAX, eligible, now);
-        let span = waits.until.map(|until| until.since(now.mono));
+        let wait = self.partition.wait_for_followers(LAG_MAX, eligible, now);
+        let span = wait.until.map(|until| until.since(now.mono));
         let text = span.map_or("for nobody".into(), |span| {
             format!("{}ms", span.as_millis())
         });
-        text + &flag(" high_watermark_moved", waits.high_watermark_moved)
+        text + &flag(" high_watermark_moved", wait.high_watermark_moved)
     }
 
     fn isr_result(&mut self, command: &Command) -> String {
@@ -286,8 +286,8 @@ impl Machine {
                 isr: proposal.isr.iter().map(|(id, _)| *id).collect(),
             },
         };
-        let (moved, again) = self.partition.on_isr_result(&proposal, &result);
-        flag("high_watermark_moved", moved) + &flag(" send_again", again)
+        let (moved, should_resend) = self.partition.on_isr_result(&proposal, &result);
+        flag("high_watermark_moved", moved) + &flag(" send_again", should_resend)
     }
 
     fn replicate(&mut self, command: &Command) -> String {
@@ -302,7 +302,7 @@ impl Machine {
             bytes.extend_from_slice(&batch.to_bytes());
         }
         let valid = milena_records::check_replicated(bytes.into()).unwrap();
-        let done = self.partition.append_as_follower(
+        let result = self.partition.append_as_follower(
             Epoch(command.get("epoch")),
             from,
             &valid,
@@ -310,9 +310,9 @@ impl Machine {
             Offset(command.find("log_start").unwrap_or(0)),
             self.now(),
         );
-        match done {
-            Ok(done) => flag("high_watermark_moved", done.high_watermark_moved),
-            Err(refused) => code_of(refused),
+        match result {
+            Ok(result) => flag("high_watermark_moved", result.high_watermark_moved),
+            Err(error) => code_of(error),
         }
     }
 
@@ -326,24 +326,24 @@ impl Machine {
             .partition
             .truncate_to_divergence(position, divergence, self.now())
         {
-            Ok(done) => flag(&format!("end={} complete", done.log_end), done.complete),
-            Err(refused) => code_of(refused),
+            Ok(result) => flag(&format!("end={} complete", result.log_end), result.complete),
+            Err(error) => code_of(error),
         }
     }
 
     fn truncate(&mut self, command: &Command) -> String {
         let to = Offset(command.get("to"));
         let position = self.position(command, "epoch");
-        done(self.partition.truncate_to(position, to, self.now()))
+        format_result(self.partition.truncate_to(position, to, self.now()))
     }
 
     /// The position of a fetch: the log's current one, unless `from` and `last` override it.
     fn position(&self, command: &Command, leader_epoch: &str) -> FetchPosition {
-        let is = FetchPosition::of(&self.partition.reader(), Epoch(command.get(leader_epoch)));
+        let current = FetchPosition::from_log(&self.partition.reader(), Epoch(command.get(leader_epoch)));
         FetchPosition {
-            offset: command.find("from").map_or(is.offset, Offset),
-            last_epoch: command.find("last").map(Epoch).or(is.last_epoch),
-            ..is
+            offset: command.find("from").map_or(current.offset, Offset),
+            last_epoch: command.find("last").map(Epoch).or(current.last_epoch),
+            ..current
         }
     }
 
@@ -364,7 +364,7 @@ impl Machine {
         });
         let result = match read {
             Ok(result) => result,
-            Err(refused) => return read_code(refused),
+            Err(error) => return read_code(error),
         };
         if let Some(divergence) = result.divergence {
             return format!("diverges epoch={} end={}", divergence.epoch, divergence.end_offset);
@@ -412,7 +412,7 @@ impl Machine {
                 "offset={} timestamp={} epoch={}",
                 found.offset, found.timestamp.0, found.epoch
             ),
-            Err(refused) => read_code(refused),
+            Err(error) => read_code(error),
         }
     }
 
@@ -427,23 +427,23 @@ impl Machine {
     }
 }
 
-fn flag(what: &str, so: bool) -> String {
-    if so { what.to_string() } else { String::new() }
+fn flag(label: &str, is_set: bool) -> String {
+    if is_set { label.to_string() } else { String::new() }
 }
 
-fn done(result: Result<(), AppendFailure>) -> String {
+fn format_result(result: Result<(), AppendFailure>) -> String {
     result.map_or_else(code_of, |()| String::new())
 }
 
-fn code_of(refused: AppendFailure) -> String {
-    match refused {
+fn code_of(error: AppendFailure) -> String {
+    match error {
         AppendFailure::Rejected(code, _) => code.to_string(),
         AppendFailure::Fault(fault) => unexpected(fault),
     }
 }
 
-fn read_code(refused: ReadFailure) -> String {
-    match refused {
+fn read_code(error: ReadFailure) -> String {
+    match error {
         ReadFailure::Code(code) => code.to_string(),
         ReadFailure::Fault(fault) => unexpected(fault),
     }

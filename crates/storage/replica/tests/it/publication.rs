@@ -20,7 +20,7 @@ fn readers_see_offsets_in_order_while_a_writer_works() {
         ..Default::default()
     };
     let partition = partition(options);
-    let alone = Assignment {
+    let sole_replica = Assignment {
         leader: BrokerId(1),
         leader_epoch: Epoch(0),
         partition_epoch: 0,
@@ -28,7 +28,7 @@ fn readers_see_offsets_in_order_while_a_writer_works() {
         isr: vec![BrokerId(1)],
         recovering: false,
     };
-    partition.lead(&alone, Now::from_millis(0, 0));
+    partition.lead(&sole_replica, Now::from_millis(0, 0));
     let finished = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let readers: Vec<_> = (0..2)
@@ -53,10 +53,10 @@ fn write(partition: &Partition) {
             2 => (marker(step - 2), AppendOrigin::Coordinator),
             _ => (records(1, step).build(), AppendOrigin::Client),
         };
-        let done = partition
+        let result = partition
             .append_as_leader(batch, true, origin, now)
             .unwrap();
-        assert!(done.high_watermark_moved);
+        assert!(result.high_watermark_moved);
         if step % 97 == 0 {
             partition.delete_records(Offset(step / 2)).unwrap();
         }

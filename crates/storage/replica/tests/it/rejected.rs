@@ -11,7 +11,7 @@ use crate::machine::{partition_on, records};
 
 const FULL: Result<i64, ErrorCode> = Err(ErrorCode::KafkaStorageError);
 
-fn leading(disk: &SimDisk, options: LogOptions) -> Partition {
+fn leader_partition(disk: &SimDisk, options: LogOptions) -> Partition {
     let partition = partition_on(disk, options);
     let assignment = Assignment {
         leader: BrokerId(1),
@@ -39,7 +39,7 @@ fn send(partition: &Partition, epoch: i16, sequence: i32, seconds: u64) -> Resul
 #[test]
 fn no_batch_overtakes_one_that_did_not_fit() {
     let disk = SimDisk::new(1);
-    let partition = leading(&disk, LogOptions::default());
+    let partition = leader_partition(&disk, LogOptions::default());
     // The log has no state of the producer in the first round.
     for first in [0, 4] {
         disk.fail(Op::Write, ".log", ErrorKind::StorageFull, 1);
@@ -52,7 +52,7 @@ fn no_batch_overtakes_one_that_did_not_fit() {
 
 #[test]
 fn no_batch_overtakes_one_that_lacked_replicas() {
-    let partition = leading(&SimDisk::new(1), LogOptions::default());
+    let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
     partition.set_min_insync(2);
     assert_eq!(send(&partition, 0, 0, 0), Err(ErrorCode::NotEnoughReplicas));
     partition.set_min_insync(1);
@@ -63,7 +63,7 @@ fn no_batch_overtakes_one_that_lacked_replicas() {
 #[test]
 fn an_abandoned_batch_does_not_block_its_producer() {
     let disk = SimDisk::new(1);
-    let partition = leading(&disk, LogOptions::default());
+    let partition = leader_partition(&disk, LogOptions::default());
     assert_eq!(send(&partition, 0, 0, 0), Ok(0));
     disk.fail(Op::Write, ".log", ErrorKind::StorageFull, 2);
     assert_eq!(send(&partition, 0, 2, 0), FULL);
@@ -83,7 +83,7 @@ fn an_appended_batch_is_acknowledged_without_space_for_its_indexes_and_epochs() 
         index_interval_bytes: 1,
         ..LogOptions::default()
     };
-    let partition = leading(&disk, options);
+    let partition = leader_partition(&disk, options);
     for file in ["index", "leader-epoch-checkpoint"] {
         disk.fail(Op::Write, file, ErrorKind::StorageFull, u32::MAX);
     }

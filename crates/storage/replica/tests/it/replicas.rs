@@ -40,10 +40,10 @@ enum Reply {
 struct Node {
     partition: Partition,
     /// The newest metadata that this broker has.
-    known: usize,
+    metadata_version: usize,
     alive: bool,
     fetcher: Option<(BrokerId, Fetcher)>,
-    order: Option<NextRequest>,
+    request: Option<NextRequest>,
     reply: Option<Reply>,
 }
 
@@ -75,23 +75,23 @@ fn node(broker: i32, seed: u64) -> Node {
     partition.set_min_insync(MIN_INSYNC);
     Node {
         partition,
-        known: 0,
+        metadata_version: 0,
         alive: true,
         fetcher: None,
-        order: None,
+        request: None,
         reply: None,
     }
 }
 
 impl World {
     fn new(seed: u64) -> World {
-        let all: Vec<BrokerId> = BROKERS.map(BrokerId).to_vec();
+        let replicas: Vec<BrokerId> = BROKERS.map(BrokerId).to_vec();
         let first = Assignment {
             leader: BrokerId(1),
             leader_epoch: Epoch(0),
             partition_epoch: 0,
-            replicas: all.clone(),
-            isr: all,
+            replicas: replicas.clone(),
+            isr: replicas,
             recovering: false,
         };
         let mut world = World {
@@ -126,7 +126,7 @@ impl World {
         let assignment = self.metadata[version].clone();
         let now = self.now();
         let node = self.nodes.get_mut(&broker).unwrap();
-        node.known = version;
+        node.metadata_version = version;
         if assignment.leader.0 == broker {
             node.partition.lead(&assignment, now);
             node.fetcher = None;
@@ -137,7 +137,7 @@ impl World {
         if !same {
             let fetcher = Fetcher::new(Duration::from_millis(50));
             node.fetcher = Some((assignment.leader, fetcher));
-            (node.order, node.reply) = (None, None);
+            (node.request, node.reply) = (None, None);
         }
         if let Some((_, fetcher)) = &mut node.fetcher {
             fetcher.follow(id(), assignment.leader_epoch);
@@ -151,7 +151,7 @@ impl World {
             0..30 => self.produce(broker),
             30..155 => self.fetch(broker),
             155..175 => self.propose(broker),
-            175..197 => self.learn(broker),
+            175..197 => self.catch_up_metadata(broker),
             197..198 => self.toggle(broker),
             _ => self.elect(),
         }
@@ -172,13 +172,13 @@ impl World {
                 ..Default::default()
             })
             .unwrap();
-        let all = self.prng.chance(3, 4);
+        let acks_all = self.prng.chance(3, 4);
         let batch = builder.build();
         let origin = AppendOrigin::Client;
-        if let Ok(done) = node.partition.append_as_leader(batch, all, origin, now) {
+        if let Ok(result) = node.partition.append_as_leader(batch, acks_all, origin, now) {
             self.next_value += 1;
-            if all {
-                let pending = (value, broker, done.leader_epoch, done.end);
+            if acks_all {
+                let pending = (value, broker, result.leader_epoch, result.end);
                 self.pending.push(pending);
             }
         }
@@ -209,7 +209,7 @@ impl World {
         if !node.alive {
             return;
         }
-        if node.order.is_none() {
+        if node.request.is_none() {
             let reader = node.partition.reader();
             let log_state = LogState {
                 log_end: reader.log_end(),
@@ -219,12 +219,12 @@ impl World {
                 throttled: false,
             };
             let (_, fetcher) = node.fetcher.as_mut().unwrap();
-            node.order = fetcher.next(now.mono, |_| Some(log_state));
+            node.request = fetcher.next(now.mono, |_| Some(log_state));
         } else if node.reply.is_none() {
-            let order = node.order.clone().unwrap();
-            let there = self.nodes.get(&leader.0).filter(|n| n.alive && !lost);
-            let reply = match there {
-                Some(leader) => serve(&leader.partition, broker, &order, now),
+            let request = node.request.clone().unwrap();
+            let reachable = self.nodes.get(&leader.0).filter(|n| n.alive && !lost);
+            let reply = match reachable {
+                Some(leader) => serve(&leader.partition, broker, &request, now),
                 None => Reply::Lost,
             };
             self.nodes.get_mut(&broker).unwrap().reply = Some(reply);
@@ -235,25 +235,25 @@ impl World {
                 node.reply.take().unwrap()
             };
             node.reply = None;
-            let order = node.order.take().unwrap();
-            self.take(broker, &order, reply);
+            let request = node.request.take().unwrap();
+            self.handle_reply(broker, &request, reply);
         }
     }
 
-    fn take(&mut self, broker: i32, order: &NextRequest, reply: Reply) {
+    fn handle_reply(&mut self, broker: i32, request: &NextRequest, reply: Reply) {
         let now = self.now();
         let node = self.nodes.get_mut(&broker).unwrap();
         let (partition, (_, fetcher)) = (&node.partition, node.fetcher.as_mut().unwrap());
-        match (order, reply) {
+        match (request, reply) {
             (NextRequest::Fetch(_), Reply::Fetch(result)) => {
-                fetcher.fetched(RequestOutcome::Responded { session_id: 0 }, now.mono);
-                self.truncations += take_fetch(partition, fetcher, result, now);
+                fetcher.on_fetch_done(RequestOutcome::Responded { session_id: 0 }, now.mono);
+                self.truncations += handle_fetch(partition, fetcher, result, now);
             }
             (NextRequest::Offsets(requested), Reply::Offsets(results)) => {
                 fetcher.on_offsets_done(true, now.mono);
-                for ((id, epoch, which), result) in requested.iter().zip(results) {
-                    let requested = (*epoch, *which);
-                    let done = match fetcher.on_leader_offset(*id, requested, result, now.mono) {
+                for ((id, epoch, kind), result) in requested.iter().zip(results) {
+                    let requested = (*epoch, *kind);
+                    let applied = match fetcher.on_leader_offset(*id, requested, result, now.mono) {
                         OutOfRangeAction::Nothing => continue,
                         OutOfRangeAction::TruncateTo { position, offset } => {
                             partition.truncate_to(position, offset, now)
@@ -262,14 +262,14 @@ impl World {
                             partition.restart_at(position, offset, now)
                         }
                     };
-                    let settled = match done {
+                    let outcome = match applied {
                         Ok(()) => ActionOutcome::Done { lag: 1 },
                         Err(_) => ActionOutcome::Retry,
                     };
-                    fetcher.on_action_done(*id, *epoch, settled, now.mono);
+                    fetcher.on_action_done(*id, *epoch, outcome, now.mono);
                 }
             }
-            (NextRequest::Fetch(_), _) => fetcher.fetched(RequestOutcome::Lost, now.mono),
+            (NextRequest::Fetch(_), _) => fetcher.on_fetch_done(RequestOutcome::Lost, now.mono),
             (NextRequest::Offsets(_), _) => fetcher.on_offsets_done(false, now.mono),
         }
     }
@@ -304,11 +304,11 @@ impl World {
     }
 
     fn decide(&mut self, leader: i32, proposal: &IsrProposal) -> IsrResult {
-        let now = self.current();
-        if now.leader.0 != leader || now.leader_epoch != proposal.leader_epoch {
+        let current = self.current();
+        if current.leader.0 != leader || current.leader_epoch != proposal.leader_epoch {
             return IsrResult::Failed(ErrorCode::FencedLeaderEpoch);
         }
-        if now.partition_epoch != proposal.partition_epoch {
+        if current.partition_epoch != proposal.partition_epoch {
             return IsrResult::Failed(ErrorCode::InvalidUpdateVersion);
         }
         let alive = self.alive();
@@ -317,10 +317,10 @@ impl World {
             return IsrResult::Failed(ErrorCode::IneligibleReplica);
         }
         let next = Assignment {
-            partition_epoch: now.partition_epoch + 1,
+            partition_epoch: current.partition_epoch + 1,
             isr: isr.clone(),
             recovering: false,
-            ..now.clone()
+            ..current.clone()
         };
         let result = IsrResult::Committed {
             leader_epoch: next.leader_epoch,
@@ -337,11 +337,11 @@ impl World {
     }
 
     /// Delivers more of the metadata to a broker.
-    fn learn(&mut self, broker: i32) {
-        let known = self.nodes[&broker].known;
-        if self.nodes[&broker].alive && known + 1 < self.metadata.len() {
-            let more = 1 + self.prng.below((self.metadata.len() - known - 1) as u64) as usize;
-            self.publish(broker, known + more);
+    fn catch_up_metadata(&mut self, broker: i32) {
+        let metadata_version = self.nodes[&broker].metadata_version;
+        if self.nodes[&broker].alive && metadata_version + 1 < self.metadata.len() {
+            let more = 1 + self.prng.below((self.metadata.len() - metadata_version - 1) as u64) as usize;
+            self.publish(broker, metadata_version + more);
         }
     }
 
@@ -350,11 +350,11 @@ impl World {
         let node = self.nodes.get_mut(&broker).unwrap();
         node.alive = !node.alive;
         if !node.alive {
-            (node.order, node.reply) = (None, None);
+            (node.request, node.reply) = (None, None);
             let leader = node.fetcher.take().map(|(leader, _)| leader);
             if let Some(leader) = leader {
                 let mut fetcher = Fetcher::new(Duration::from_millis(50));
-                let epoch = self.metadata[node.known].leader_epoch;
+                let epoch = self.metadata[node.metadata_version].leader_epoch;
                 fetcher.follow(id(), epoch);
                 node.fetcher = Some((leader, fetcher));
             }
@@ -364,33 +364,33 @@ impl World {
     /// The controller elects another leader: an in-sync replica, unless the election is unclean.
     fn elect(&mut self) {
         let alive = self.alive();
-        let now = self.current().clone();
-        let in_sync = now.isr.iter().filter(|id| alive.contains(&id.0));
-        let mut fit: Vec<BrokerId> = in_sync.copied().collect();
-        let unclean = fit.is_empty() && self.unclean;
+        let current = self.current().clone();
+        let in_sync = current.isr.iter().filter(|id| alive.contains(&id.0));
+        let mut candidates: Vec<BrokerId> = in_sync.copied().collect();
+        let unclean = candidates.is_empty() && self.unclean;
         if unclean {
-            fit = alive.iter().map(|id| BrokerId(*id)).collect();
+            candidates = alive.iter().map(|id| BrokerId(*id)).collect();
         }
-        if fit.is_empty() {
+        if candidates.is_empty() {
             return;
         }
-        let leader = fit[self.prng.below(fit.len() as u64) as usize];
-        if leader == now.leader {
+        let leader = candidates[self.prng.below(candidates.len() as u64) as usize];
+        if leader == current.leader {
             return;
         }
         let isr = match unclean {
             true => vec![leader],
-            false if self.prng.chance(1, 2) => fit,
-            false => now.isr.clone(),
+            false if self.prng.chance(1, 2) => candidates,
+            false => current.isr.clone(),
         };
         self.elections += 1;
         self.metadata.push(Assignment {
             leader,
-            leader_epoch: Epoch(now.leader_epoch.0 + 1),
-            partition_epoch: now.partition_epoch + 1,
+            leader_epoch: Epoch(current.leader_epoch.0 + 1),
+            partition_epoch: current.partition_epoch + 1,
             isr,
             recovering: unclean,
-            ..now
+            ..current
         });
     }
 
@@ -405,7 +405,7 @@ impl World {
             self.mono += 10;
             for broker in BROKERS {
                 self.fetch(broker);
-                self.learn(broker);
+                self.catch_up_metadata(broker);
             }
             let leader = self.current().leader.0;
             self.propose(leader);
@@ -432,20 +432,20 @@ impl World {
         if self.unclean {
             return;
         }
-        let mut there = BTreeMap::new();
+        let mut stored = BTreeMap::new();
         for batch in batches(logs[0].clone().into()) {
             let batch = batch.unwrap();
             for record in batch.records(Default::default()) {
                 let record = record.unwrap();
                 let value = record.value.unwrap();
-                there.insert(
+                stored.insert(
                     record.offset,
                     u64::from_be_bytes(value[..].try_into().unwrap()),
                 );
             }
         }
         for (offset, value) in &self.acked {
-            assert_eq!(there.get(offset), Some(value), "acknowledged at {offset}");
+            assert_eq!(stored.get(offset), Some(value), "acknowledged at {offset}");
         }
     }
 }
@@ -480,10 +480,10 @@ fn bytes(partition: &Partition) -> Vec<u8> {
 }
 
 /// The leader's response to a request.
-fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Reply {
-    match order {
-        NextRequest::Fetch(order) => {
-            let (_, position) = order.partitions[0];
+fn serve(leader: &Partition, follower: i32, request: &NextRequest, now: Now) -> Reply {
+    match request {
+        NextRequest::Fetch(request) => {
+            let (_, position) = request.partitions[0];
             let read = PartitionRead {
                 offset: position.offset,
                 bytes_max: 200,
@@ -492,13 +492,13 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
                 last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
                 from: ReadFrom::Replica,
             };
-            let note = FollowerFetch {
+            let fetch = FollowerFetch {
                 follower: BrokerId(follower),
                 offset: position.offset,
                 log_start: position.log_start,
                 broker_epoch: -1,
             };
-            Reply::Fetch(match leader.read_as_follower(read, &note, now) {
+            Reply::Fetch(match leader.read_as_follower(read, &fetch, now) {
                 Ok((result, _)) => {
                     let slice = result.slice.as_ref();
                     let bytes = slice.map(|slice| slice.read().unwrap());
@@ -510,8 +510,8 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
         }
         NextRequest::Offsets(requested) => {
             use milena_replica::{LookupRequester, Lookup, fetcher::LeaderOffset};
-            let results = requested.iter().map(|(_, epoch, which)| {
-                let lookup = match which {
+            let results = requested.iter().map(|(_, epoch, kind)| {
+                let lookup = match kind {
                     LeaderOffset::End => Lookup::Latest,
                     LeaderOffset::Start => Lookup::Earliest,
                 };
@@ -528,7 +528,7 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
 }
 
 /// Handles a fetch response. Returns whether the log was truncated.
-fn take_fetch(
+fn handle_fetch(
     partition: &Partition,
     fetcher: &mut Fetcher,
     result: Result<(ReadResult, Vec<u8>), ErrorCode>,
@@ -538,18 +538,18 @@ fn take_fetch(
         error: result.as_ref().err().copied().unwrap_or(ErrorCode::None),
         divergence: result.as_ref().ok().and_then(|(a, _)| a.divergence),
     };
-    let (epoch, done, cut) = match fetcher.on_partition_result(id(), response, now.mono) {
+    let (epoch, is_done, truncations) = match fetcher.on_partition_result(id(), response, now.mono) {
         FollowerAction::Nothing => return 0,
         FollowerAction::Truncate {
             position,
             divergence,
         } => {
-            let done = partition.truncate_to_divergence(position, divergence, now);
-            (position.leader_epoch, done.is_ok(), 1)
+            let is_done = partition.truncate_to_divergence(position, divergence, now);
+            (position.leader_epoch, is_done.is_ok(), 1)
         }
         FollowerAction::TruncateToHighWatermark { position } => {
-            let done = partition.truncate_to_high_watermark(position, now);
-            (position.leader_epoch, done.is_ok(), 1)
+            let is_done = partition.truncate_to_high_watermark(position, now);
+            (position.leader_epoch, is_done.is_ok(), 1)
         }
         FollowerAction::Append {
             leader_epoch,
@@ -558,7 +558,7 @@ fn take_fetch(
             let (result, bytes) = result.unwrap();
             let batches = check_replicated(bytes.into()).unwrap();
             let (high, start) = (result.high_watermark, result.log_start);
-            let done = partition.append_as_follower(
+            let is_done = partition.append_as_follower(
                 leader_epoch,
                 fetched_from,
                 &batches,
@@ -566,16 +566,16 @@ fn take_fetch(
                 start,
                 now,
             );
-            (leader_epoch, done.is_ok(), 0)
+            (leader_epoch, is_done.is_ok(), 0)
         }
     };
-    let settled = if done {
+    let outcome = if is_done {
         ActionOutcome::Done { lag: 1 }
     } else {
         ActionOutcome::Retry
     };
-    fetcher.on_action_done(id(), epoch, settled, now.mono);
-    cut
+    fetcher.on_action_done(id(), epoch, outcome, now.mono);
+    truncations
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::machine::{partition_on, records};
 
 const START: i64 = 1_000_000;
 
-fn alone() -> Assignment {
+fn sole_replica() -> Assignment {
     Assignment {
         leader: BrokerId(1),
         leader_epoch: Epoch(0),
@@ -45,10 +45,10 @@ fn commit(producer_id: i64) -> ValidBatch {
 fn ended_transactions_do_not_hold_back_the_last_stable_offset_after_a_crash() {
     let disk = SimDisk::new(2);
     let partition = partition_on(&disk, LogOptions::default());
-    partition.lead(&alone(), now());
+    partition.lead(&sole_replica(), now());
     let append = |batch, origin| {
-        let done = partition.append_as_leader(batch, true, origin, now());
-        done.unwrap().end
+        let result = partition.append_as_leader(batch, true, origin, now());
+        result.unwrap().end
     };
     for producer in [1, 2] {
         let batch = records(2, START)
@@ -73,9 +73,9 @@ fn ended_transactions_do_not_hold_back_the_last_stable_offset_after_a_crash() {
         let dir = Path::new("/t-0");
         let (log, _) = Log::open(port, dir, name.clone(), options, hints, now()).unwrap();
         let id = TopicIdPartition::new(Uuid([7; 16]), 0);
-        let me = BrokerId(1);
-        let partition = Partition::new(id, name, me, log, Offset(high_watermark));
-        partition.lead(&alone(), now());
+        let local_id = BrokerId(1);
+        let partition = Partition::new(id, name, local_id, log, Offset(high_watermark));
+        partition.lead(&sole_replica(), now());
         assert_eq!(partition.high_watermark(), end);
         assert_eq!(partition.last_stable(), end, "from {high_watermark}");
     }

@@ -38,7 +38,7 @@ fn options() -> LogOptions {
 /// A leader with the offsets 0 to 11, of which 0 to 3 are only remote, and 4 to 7 are in both tiers.
 fn leader(disk: &SimDisk) -> Partition {
     let partition = partition_on(disk, options());
-    let alone = Assignment {
+    let sole_replica = Assignment {
         leader: BrokerId(1),
         leader_epoch: Epoch(3),
         partition_epoch: 0,
@@ -46,7 +46,7 @@ fn leader(disk: &SimDisk) -> Partition {
         isr: vec![BrokerId(1)],
         recovering: false,
     };
-    partition.lead(&alone, now());
+    partition.lead(&sole_replica, now());
     for _ in 0..3 {
         let batch = records(4, 1_000_000).build();
         partition

@@ -19,7 +19,7 @@ impl Entry {
     /// The offset below which this segment agrees with a log: the end of the last epoch that both have.
     fn shared_end(&self, epochs: &LeaderEpochs) -> Option<Offset> {
         let local = epochs.entries();
-        let end_offsets = self.runs().filter_map(|(epoch, _, last)| {
+        let end_offsets = self.epoch_ranges().filter_map(|(epoch, _, last)| {
             let index = local.binary_search_by_key(&epoch, |it| it.epoch).ok()?;
             let next = local.get(index + 1);
             Some(next.map_or(last + 1, |next| next.start_offset.min(last + 1)))
@@ -80,12 +80,12 @@ impl RemoteLog {
             return false;
         }
         // After an unclean election, the new leader has uploaded its own records for these offsets.
-        let doubtful = entry
+        let unconfirmed_from = entry
             .shared_end(epochs)
             .unwrap_or_default()
             .max(entry.start);
-        let mut others = self.finished_in(doubtful..entry.end + 1);
-        !others.any(|other| other.shared_end(epochs) > Some(doubtful.max(other.start)))
+        let mut others = self.finished_in(unconfirmed_from..entry.end + 1);
+        !others.any(|other| other.shared_end(epochs) > Some(unconfirmed_from.max(other.start)))
     }
 
     /// The finished segments that belong to a log and end at or after `from`, in ascending order. They may overlap,
@@ -102,7 +102,7 @@ impl RemoteLog {
 
     /// The segment from which a log reads `offset`, and the offset at which it stops being part of that log. Among
     /// several, that of the latest leader is preferred.
-    pub fn piece_at(&self, epochs: &LeaderEpochs, offset: Offset) -> Option<(&Entry, Offset)> {
+    pub fn readable_segment_at(&self, epochs: &LeaderEpochs, offset: Offset) -> Option<(&Entry, Offset)> {
         epochs.epoch_for(offset)?;
         let candidates = || self.finished_in(offset..offset + 1);
         let shared = candidates().filter_map(|entry| Some((entry, entry.shared_end(epochs)?)));
@@ -118,7 +118,7 @@ impl RemoteLog {
     pub fn first_unknown(&self, epochs: &LeaderEpochs, offsets: Range<Offset>) -> Option<Offset> {
         let mut next = offsets.start;
         while next < offsets.end {
-            match self.piece_at(epochs, next) {
+            match self.readable_segment_at(epochs, next) {
                 Some((_, end)) => next = end,
                 None => return Some(next),
             }

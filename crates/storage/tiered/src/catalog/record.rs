@@ -130,10 +130,10 @@ impl MetadataRecord {
                 MetadataRecord::Update(decode_update(&record)?)
             }
             Wire::RemotePartitionDeleteMetadata(record) => {
-                let of = &record.topic_id_partition;
+                let entry_id = &record.topic_id_partition;
                 MetadataRecord::PartitionDeleted {
-                    topic: of.name.as_str().into(),
-                    partition: TopicIdPartition::new(of.id, of.partition),
+                    topic: entry_id.name.as_str().into(),
+                    partition: TopicIdPartition::new(entry_id.id, entry_id.partition),
                     broker: BrokerId(record.broker_id),
                     event_timestamp: Timestamp(record.event_timestamp_ms),
                 }
@@ -213,7 +213,7 @@ fn encode_add(segment: &SegmentMetadata) -> add::RemoteLogSegmentMetadataRecord 
 fn decode_add(
     record: &add::RemoteLogSegmentMetadataRecord,
 ) -> Result<SegmentMetadata, RecordError> {
-    let of = &record.remote_log_segment_id.topic_id_partition;
+    let entry_id = &record.remote_log_segment_id.topic_id_partition;
     let epochs = record.segment_leader_epochs.iter().map(|entry| EpochEntry {
         epoch: Epoch(entry.leader_epoch),
         start_offset: Offset(entry.offset),
@@ -222,8 +222,8 @@ fn decode_add(
     epochs.sort_by_key(|entry| entry.epoch);
     Ok(SegmentMetadata {
         id: SegmentId {
-            topic: of.name.as_str().into(),
-            partition: TopicIdPartition::new(of.id, of.partition),
+            topic: entry_id.name.as_str().into(),
+            partition: TopicIdPartition::new(entry_id.id, entry_id.partition),
             id: record.remote_log_segment_id.id,
         },
         start_offset: Offset(record.start_offset),
@@ -262,11 +262,11 @@ fn encode_update(change: &SegmentUpdate) -> update::RemoteLogSegmentMetadataUpda
 fn decode_update(
     record: &update::RemoteLogSegmentMetadataUpdateRecord,
 ) -> Result<SegmentUpdate, RecordError> {
-    let of = &record.remote_log_segment_id.topic_id_partition;
+    let entry_id = &record.remote_log_segment_id.topic_id_partition;
     Ok(SegmentUpdate {
         id: SegmentId {
-            topic: of.name.as_str().into(),
-            partition: TopicIdPartition::new(of.id, of.partition),
+            topic: entry_id.name.as_str().into(),
+            partition: TopicIdPartition::new(entry_id.id, entry_id.partition),
             id: record.remote_log_segment_id.id,
         },
         broker: BrokerId(record.broker_id),

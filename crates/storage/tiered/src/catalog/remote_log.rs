@@ -94,23 +94,23 @@ impl Entry {
     }
 
     /// Each epoch that has records in this segment, with its first and last offset.
-    pub(super) fn runs(&self) -> impl Iterator<Item = (Epoch, Offset, Offset)> + '_ {
+    pub(super) fn epoch_ranges(&self) -> impl Iterator<Item = (Epoch, Offset, Offset)> + '_ {
         let last_offsets = self.epochs().skip(1).map(|next| next.start_offset - 1);
-        let runs = self.epochs().zip(last_offsets.chain([self.end]));
+        let epoch_ranges = self.epochs().zip(last_offsets.chain([self.end]));
         // The first records of a segment have no epoch if they have an old message format.
         let first = |index, entry: EpochEntry| match index {
             0 => entry.start_offset.min(self.start),
             _ => entry.start_offset,
         };
-        let runs = runs.enumerate();
-        let runs = runs.map(move |(index, (entry, last))| (entry.epoch, first(index, entry), last));
-        runs.filter(|(_, first, last)| first <= last)
+        let epoch_ranges = epoch_ranges.enumerate();
+        let epoch_ranges = epoch_ranges.map(move |(index, (entry, last))| (entry.epoch, first(index, entry), last));
+        epoch_ranges.filter(|(_, first, last)| first <= last)
     }
 
     /// The epoch of the record at `offset`, with its first offset in this segment.
     pub fn epoch_at(&self, offset: Offset) -> Option<EpochEntry> {
-        let mut runs = self.runs();
-        let (epoch, start_offset, _) = runs.find(|run| (run.1..=run.2).contains(&offset))?;
+        let mut epoch_ranges = self.epoch_ranges();
+        let (epoch, start_offset, _) = epoch_ranges.find(|run| (run.1..=run.2).contains(&offset))?;
         Some(EpochEntry {
             epoch,
             start_offset,
@@ -186,9 +186,9 @@ impl RemoteLog {
 
     /// The finished segment that holds `offset` in `epoch`. Among several, that of the latest leader is preferred.
     pub fn segment_at(&self, epoch: Epoch, offset: Offset) -> Option<SegmentMetadata> {
-        let holds = |(of, first, last)| of == epoch && (first..=last).contains(&offset);
+        let holds = |(run_epoch, first, last)| run_epoch == epoch && (first..=last).contains(&offset);
         let candidates = self.entries(offset).take_while(|e| e.start <= offset);
-        let found = candidates.filter(|entry| entry.is_finished() && entry.runs().any(holds));
+        let found = candidates.filter(|entry| entry.is_finished() && entry.epoch_ranges().any(holds));
         let best = found.max_by_key(|entry| (entry.last_epoch, entry.end))?;
         Some(self.metadata(best))
     }
@@ -212,8 +212,8 @@ impl RemoteLog {
     pub fn merge(&mut self, other: &RemoteLog) {
         self.deleted_below = self.deleted_below.max(other.deleted_below);
         for entry in other.entries(Offset::ZERO) {
-            let own = self.get(entry.start, entry.id);
-            if own.is_none_or(|own| own.state < entry.state) {
+            let existing = self.get(entry.start, entry.id);
+            if existing.is_none_or(|existing| existing.state < entry.state) {
                 self.put(entry.clone());
             }
         }

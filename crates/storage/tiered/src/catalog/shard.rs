@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
     use crate::catalog::record::state_of;
-    use crate::catalog::testing::{PARTITION, log_of, segment, step};
+    use crate::catalog::testing::{PARTITION, log_of, segment, transition};
 
     #[test]
     fn an_entry_is_compact() {
@@ -204,12 +204,12 @@ mod tests {
             let (mut shard, mut model) = (Shard::default(), BTreeMap::new());
             for (id, to) in steps {
                 let start = (id * 7919 % 500) as i64;
-                let of = segment(id, start, start + (id % 40) as i64, &[(0, start)]);
-                shard.apply(&step(&of, state_of(to).unwrap()));
-                let key = (start, of.id.id);
+                let metadata = segment(id, start, start + (id % 40) as i64, &[(0, start)]);
+                shard.apply(&transition(&metadata, state_of(to).unwrap()));
+                let key = (start, metadata.id.id);
                 match (model.get(&key).map(|(state, _)| *state), to) {
                     (Some(2), 3) => _ = model.remove(&key),
-                    (None, 0) | (Some(0), 1 | 2) | (Some(1), 2) => _ = model.insert(key, (to, of.end_offset.0)),
+                    (None, 0) | (Some(0), 1 | 2) | (Some(1), 2) => _ = model.insert(key, (to, metadata.end_offset.0)),
                     _ => {}
                 }
             }

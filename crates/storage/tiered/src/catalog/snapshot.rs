@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
-use milena_disk::{Disk, File, OpenMode, place, stage};
+use milena_disk::{Disk, File, OpenMode, commit_staged, stage};
 use milena_log::EpochEntry;
 use milena_records::crc32c_append;
 
@@ -94,7 +94,7 @@ pub fn write<'a>(
         }
     }
     frames.flush()?;
-    place(disk, path)
+    commit_staged(disk, path)
 }
 
 /// Reads the snapshot, if there is one. This waits for the disk.
@@ -305,7 +305,7 @@ mod tests {
 
     use super::*;
     use crate::catalog::MetadataRecord;
-    use crate::catalog::testing::{PARTITION, log_in, segment, shard_of, step};
+    use crate::catalog::testing::{PARTITION, log_in, segment, shard_of, transition};
 
     const ORIGIN: Origin<'static> = Origin {
         cluster_id: "cluster",
@@ -313,7 +313,7 @@ mod tests {
         shards: 2,
     };
 
-    fn written(count: i64) -> (SimDisk, &'static Path, Shard) {
+    fn write_sample(count: i64) -> (SimDisk, &'static Path, Shard) {
         let plain = |n: i64| segment(n as u64, 10 * n, 10 * n + 9, &[(2, 10 * n)]);
         let mut segments: Vec<_> = (1..count).map(plain).collect();
         segments[0].custom_metadata = Some("prefix".into());
@@ -335,7 +335,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_restores_every_shard() {
-        let (disk, path, shard) = written(600);
+        let (disk, path, shard) = write_sample(600);
         let restored = read(&disk, path, ORIGIN).unwrap().unwrap();
         assert_eq!(restored[0].position, Position::default());
         assert_eq!(restored[1].position, shard.position);
@@ -348,11 +348,11 @@ mod tests {
 
     #[test]
     fn a_finished_deletion_is_remembered() {
-        let (disk, path, _) = written(3);
+        let (disk, path, _) = write_sample(3);
         let deleted = [segment(0, 0, 9, &[(0, 0)])];
         let mut shard = shard_of(&deleted);
-        shard.apply(&step(&deleted[0], crate::SegmentState::DeleteStarted));
-        shard.apply(&step(&deleted[0], crate::SegmentState::DeleteFinished));
+        shard.apply(&transition(&deleted[0], crate::SegmentState::DeleteStarted));
+        shard.apply(&transition(&deleted[0], crate::SegmentState::DeleteFinished));
         write(&disk, path, ORIGIN, [&shard, &shard].into_iter()).unwrap();
         let log = log_in(&read(&disk, path, ORIGIN).unwrap().unwrap()[0]);
         assert_eq!((log.len(), log.deleted_below()), (0, Offset(10)));
@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn version_0_is_read() {
-        let (disk, path, shard) = written(3);
+        let (disk, path, shard) = write_sample(3);
         let mut frames = FrameWriter {
             file: stage(&disk, path, &[]).unwrap(),
             position: 0,
@@ -387,7 +387,7 @@ mod tests {
         let entries = |out: &mut _| log.entries(Offset(0)).for_each(|it| put_entry(out, it));
         frames.add(entries).unwrap();
         frames.flush().unwrap();
-        place(&disk, path).unwrap();
+        commit_staged(&disk, path).unwrap();
         assert_eq!(
             log_in(&read(&disk, path, origin).unwrap().unwrap()[0]).len(),
             3
@@ -396,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_of_another_cluster_or_topic_is_rejected() {
-        let (disk, path, _) = written(3);
+        let (disk, path, _) = write_sample(3);
         let mut others = [ORIGIN; 3];
         others[0].cluster_id = "other";
         others[1].topic_id = Uuid([2; 16]);
@@ -409,7 +409,7 @@ mod tests {
 
     #[test]
     fn every_changed_byte_and_every_truncation_is_detected() {
-        let (disk, path, _) = written(3);
+        let (disk, path, _) = write_sample(3);
         let intact = read_all(&disk, path, 1 << 20).unwrap().unwrap();
         for at in 0..intact.len() {
             let mut changed = intact.clone();

@@ -36,7 +36,7 @@ pub fn segment(id: u64, start: i64, end: i64, epochs: &[(i32, i64)]) -> SegmentM
     }
 }
 
-pub fn step(segment: &SegmentMetadata, state: SegmentState) -> MetadataRecord {
+pub fn transition(segment: &SegmentMetadata, state: SegmentState) -> MetadataRecord {
     MetadataRecord::transition(segment, state, BrokerId(1), Timestamp(5))
 }
 
@@ -44,8 +44,8 @@ pub fn step(segment: &SegmentMetadata, state: SegmentState) -> MetadataRecord {
 pub fn shard_of(finished: &[SegmentMetadata]) -> Shard {
     let mut shard = Shard::default();
     for segment in finished {
-        shard.apply(&step(segment, SegmentState::CopyStarted));
-        shard.apply(&step(segment, SegmentState::CopyFinished));
+        shard.apply(&transition(segment, SegmentState::CopyStarted));
+        shard.apply(&transition(segment, SegmentState::CopyFinished));
     }
     shard
 }

@@ -24,7 +24,7 @@ pub(crate) struct ChunkIndex {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stored {
     Fixed {
-        each: u32,
+        regular: u32,
         last: u32,
     },
     /// The position after each chunk in the object.
@@ -36,11 +36,11 @@ impl ChunkIndex {
     pub fn fixed(chunk_bytes: u32, file_bytes: u32, overhead: u32) -> ChunkIndex {
         let last = file_bytes.checked_sub(1);
         let last = last.map_or(0, |last| last % chunk_bytes + 1 + overhead);
-        let each = chunk_bytes + overhead;
+        let regular = chunk_bytes + overhead;
         ChunkIndex {
             chunk_bytes,
             file_bytes,
-            stored: Stored::Fixed { each, last },
+            stored: Stored::Fixed { regular, last },
         }
     }
 
@@ -81,9 +81,9 @@ impl ChunkIndex {
     pub fn to_json(&self) -> io::Result<String> {
         let (chunk, file) = (self.chunk_bytes, self.file_bytes);
         let original = format!(r#""originalChunkSize":{chunk},"originalFileSize":{file}"#);
-        if let Stored::Fixed { each, last } = self.stored {
+        if let Stored::Fixed { regular, last } = self.stored {
             return Ok(format!(
-                r#"{{"type":"fixed",{original},"transformedChunkSize":{each},"finalTransformedChunkSize":{last}}}"#
+                r#"{{"type":"fixed",{original},"transformedChunkSize":{regular},"finalTransformedChunkSize":{last}}}"#
             ));
         }
         let size = |chunk| (self.stored_start(chunk + 1) - self.stored_start(chunk)) as u32;
@@ -126,9 +126,9 @@ impl ChunkIndex {
             return 0;
         };
         match &self.stored {
-            Stored::Fixed { each, last } => {
-                let size = if chunk == self.count() { last } else { each };
-                u64::from(previous) * u64::from(*each) + u64::from(*size)
+            Stored::Fixed { regular, last } => {
+                let size = if chunk == self.count() { last } else { regular };
+                u64::from(previous) * u64::from(*regular) + u64::from(*size)
             }
             Stored::Variable(end_positions) => end_positions[previous as usize],
         }

@@ -55,12 +55,12 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     pub fn to_json(&self, segment: &SegmentMetadata) -> io::Result<String> {
-        let place = |place: IndexLocation| json!({"position": place.position, "size": place.size});
-        let places = self.indexes.map(|it| it.map_or(Value::Null, place));
+        let location = |location: IndexLocation| json!({"position": location.position, "size": location.size});
+        let locations = self.indexes.map(|it| it.map_or(Value::Null, location));
         let indexes: Map<_, _> = INDEX_NAMES
             .map(String::from)
             .into_iter()
-            .zip(places)
+            .zip(locations)
             .collect();
         let encryption = self.encryption.as_ref();
         let encryption = encryption.map(|key| format!(r#""encryption":{},"#, key.to_json()));
@@ -87,8 +87,8 @@ impl Manifest {
 
     /// The size of the `.indexes` object.
     pub fn indexes_bytes(&self) -> u64 {
-        let places = self.indexes.iter().flatten();
-        places.map(|place| u64::from(place.size)).sum()
+        let locations = self.indexes.iter().flatten();
+        locations.map(|location| u64::from(location.size)).sum()
     }
 
     /// Also returns the finished segment that the manifest describes.
@@ -166,28 +166,28 @@ fn parse_chunks(
 
 fn parse_indexes(json: &Value) -> Result<[Option<IndexLocation>; 5], Invalid> {
     let checksums = &json["remoteLogSegmentMetadata"][CHECKSUMS];
-    let mut places = [None; 5];
+    let mut locations = [None; 5];
     let mut end = 0;
     for (at, name) in INDEX_NAMES.into_iter().enumerate() {
-        let Some(place) = json["segmentIndexes"].get(name) else {
+        let Some(location) = json["segmentIndexes"].get(name) else {
             return invalid(format!("it lacks the {name} index"));
         };
-        if place.is_null() && at == IndexKind::Transaction as usize {
+        if location.is_null() && at == IndexKind::Transaction as usize {
             continue;
         }
-        let (position, size) = (size(place, "position")?, size(place, "size")?);
+        let (position, size) = (size(location, "position")?, size(location, "size")?);
         if position != end || size > INDEX_BYTES_MAX {
             return invalid(format!("the place of its {name} index is wrong"));
         }
         end += size;
         let checksum = checksums[at].as_u64().map(|checksum| checksum as u32);
-        places[at] = Some(IndexLocation {
+        locations[at] = Some(IndexLocation {
             position,
             size,
             checksum,
         });
     }
-    Ok(places)
+    Ok(locations)
 }
 
 fn metadata_to_json(segment: &SegmentMetadata) -> Value {
@@ -242,7 +242,7 @@ fn metadata_from_json(json: &Value, manifest: &Manifest) -> Option<SegmentMetada
         size: manifest.chunks.file_bytes,
         custom_metadata: None,
         state: SegmentState::CopyFinished,
-        is_txn_index_empty: transactions.is_none_or(|place| place.size == 0),
+        is_txn_index_empty: transactions.is_none_or(|location| location.size == 0),
     };
     (0 <= start && start <= end && end < i64::MAX && !segment.epochs.is_empty()).then_some(segment)
 }

@@ -32,7 +32,7 @@ impl CopyLag {
     }
 
     /// Without any limit, or with a timestamp in the future, a segment would wait indefinitely, so it does not wait.
-    fn is_over(self, age_ms: i64, bytes_after: i64) -> bool {
+    fn has_elapsed(self, age_ms: i64, bytes_after: i64) -> bool {
         self == CopyLag::default()
             || self.ms.is_some_and(|ms| age_ms >= ms || age_ms < 0)
             || self.bytes.is_some_and(|bytes| bytes_after >= bytes)
@@ -83,7 +83,7 @@ pub fn next_upload(
     let is_stable = first.next_base? <= local.last_stable || planted(Plant::UploadUnstable);
     let bytes_after = later.iter().map(|segment| i64::from(segment.size)).sum();
     let age_ms = now.0.saturating_sub(first.max_timestamp.0);
-    (is_stable && lag.is_over(age_ms, bytes_after)).then_some(*first)
+    (is_stable && lag.has_elapsed(age_ms, bytes_after)).then_some(*first)
 }
 
 /// The leader epochs of the records from `base` up to `next_base`, each with its first offset in that range.

@@ -57,8 +57,8 @@ pub fn highest_remote(remote: &RemoteLog, local: &LocalLog) -> Option<Offset> {
             break;
         }
         let is_started = entry.state == SegmentState::CopyStarted;
-        let counts = entry.is_finished() || is_started && planted(Plant::DeleteBeforeRecorded);
-        if counts && remote.belongs(entry, &local.epochs, local.log_end) {
+        let is_uploaded = entry.is_finished() || is_started && planted(Plant::DeleteBeforeRecorded);
+        if is_uploaded && remote.belongs(entry, &local.epochs, local.log_end) {
             highest = highest.max(Some(entry.end));
         }
     }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::SegmentMetadata;
 use crate::catalog::MetadataRecord;
-use crate::catalog::testing::{log_in, log_of, segment, shard_of, step};
+use crate::catalog::testing::{log_in, log_of, segment, shard_of, transition};
 
 fn local(log_start: i64, local_start: i64, log_end: i64, starts: &[(i32, i64)]) -> LocalLog {
     let mut epochs = LeaderEpochs::default();
@@ -25,8 +25,8 @@ fn local(log_start: i64, local_start: i64, log_end: i64, starts: &[(i32, i64)]) 
 
 /// Segments of 100 records in epoch 0.
 fn hundreds(count: i64) -> Vec<SegmentMetadata> {
-    let one = |n: i64| segment(n as u64, 100 * n, 100 * n + 99, &[(0, 100 * n)]);
-    (0..count).map(one).collect()
+    let make_segment = |n: i64| segment(n as u64, 100 * n, 100 * n + 99, &[(0, 100 * n)]);
+    (0..count).map(make_segment).collect()
 }
 
 fn starts(expiry: &Expiry<'_>) -> (i64, Vec<i64>) {
@@ -87,7 +87,7 @@ fn the_log_start_passes_deleted_segments_but_not_unknown_ones() {
     for state in [SegmentState::DeleteStarted, SegmentState::DeleteFinished] {
         segments[..2]
             .iter()
-            .for_each(|it| shard.apply(&step(it, state)));
+            .for_each(|it| shard.apply(&transition(it, state)));
     }
     let log = |local_start| local(0, local_start, 500, &[(0, 0)]);
     let start = |remote: &RemoteLog, local_start| after_deletions(remote, &log(local_start)).0.0;
@@ -124,9 +124,9 @@ fn replicas_that_copied_a_compacted_log_find_each_others_segments() {
     // The records from 120 to 309 were compacted before the second replica copied the log.
     let histories: [&[(i32, i64)]; 2] = [&[(0, 0), (1, 120), (2, 290)], &[(0, 0), (2, 310)]];
     for (uploader, reader) in [(0, 1), (1, 0)] {
-        let (mut segments, own) = (hundreds(4), local(0, 0, 450, histories[uploader]));
+        let (mut segments, uploader_log) = (hundreds(4), local(0, 0, 450, histories[uploader]));
         for it in &mut segments {
-            it.epochs = segment_epochs(&own.epochs, it.start_offset, it.end_offset + 1);
+            it.epochs = segment_epochs(&uploader_log.epochs, it.start_offset, it.end_offset + 1);
         }
         let (remote, log) = (log_of(&segments), local(0, 0, 450, histories[reader]));
         assert_eq!(highest_remote(&remote, &log), Some(Offset(399)));
@@ -143,13 +143,13 @@ fn replicas_that_copied_a_compacted_log_find_each_others_segments() {
 
 #[test]
 fn a_segment_is_readable_until_it_diverges_from_the_log() {
-    let end = |own: &[(i32, i64)], theirs: &[(i32, i64)]| {
+    let end = |local_epochs: &[(i32, i64)], segment_epochs_list: &[(i32, i64)]| {
         let (remote, log) = (
-            log_of(&[segment(1, 100, 199, theirs)]),
-            local(0, 0, 400, own),
+            log_of(&[segment(1, 100, 199, segment_epochs_list)]),
+            local(0, 0, 400, local_epochs),
         );
         remote
-            .piece_at(&log.epochs, Offset(110))
+            .readable_segment_at(&log.epochs, Offset(110))
             .map(|(_, end)| end.0)
     };
     assert_eq!(
@@ -170,11 +170,11 @@ fn an_abandoned_upload_is_deleted_only_after_it_was_replaced() {
         local(0, 0, 300, &[(0, 0), (1, 300)]),
     );
     let abandoned = segment(8, 100, 219, &[(0, 100)]);
-    shard.apply(&step(&abandoned, SegmentState::CopyStarted));
+    shard.apply(&transition(&abandoned, SegmentState::CopyStarted));
     for replacement in &hundreds(3)[1..] {
         assert_eq!(unneeded(&log_in(&shard), &log), [0; 0]);
-        shard.apply(&step(replacement, SegmentState::CopyStarted));
-        shard.apply(&step(replacement, SegmentState::CopyFinished));
+        shard.apply(&transition(replacement, SegmentState::CopyStarted));
+        shard.apply(&transition(replacement, SegmentState::CopyFinished));
     }
     assert_eq!(unneeded(&log_in(&shard), &log), [100]);
 }
@@ -236,17 +236,17 @@ const DIVERGED_EPOCHS: [(i32, i64); 3] = [(0, 0), (1, 80), (3, 120)];
 
 /// A remote log with overlaps, gaps, unfinished segments and two histories, and the ranges that really hold the log.
 fn mixed() -> impl Strategy<Value = (RemoteLog, Vec<(u64, i64, i64)>)> {
-    let one = (0..180_i64, 1..60_i64, 0..5_u8, 0..5_u8);
-    prop::collection::vec(one, 0..30).prop_map(|drawn| {
+    let one_segment = (0..180_i64, 1..60_i64, 0..5_u8, 0..5_u8);
+    prop::collection::vec(one_segment, 0..30).prop_map(|drawn| {
         let (mut shard, mut valid) = (shard_of(&[]), Vec::new());
         for (id, (start, len, history, state)) in (0_u64..).zip(drawn) {
             let end = (start + len).min(199);
-            let of = local(0, 0, 200, if history == 0 { &DIVERGED_EPOCHS } else { &LOCAL_EPOCHS });
+            let source = local(0, 0, 200, if history == 0 { &DIVERGED_EPOCHS } else { &LOCAL_EPOCHS });
             let mut new = segment(id, start, end, &[]);
             new.broker.0 = i32::from(history == 0);
-            new.epochs = segment_epochs(&of.epochs, Offset(start), Offset(end + 1));
-            let step = |of: &SegmentMetadata, to| {
-                MetadataRecord::transition(of, to, of.broker, Timestamp(5))
+            new.epochs = segment_epochs(&source.epochs, Offset(start), Offset(end + 1));
+            let step = |source: &SegmentMetadata, to| {
+                MetadataRecord::transition(source, to, source.broker, Timestamp(5))
             };
             shard.apply(&step(&new, SegmentState::CopyStarted));
             match state {

@@ -63,9 +63,9 @@ impl BlobWriter {
             if self.pending.len() == FRAME_BYTES {
                 self.flush(false).await?;
             }
-            let taken;
-            (taken, bytes) = bytes.split_at(bytes.len().min(FRAME_BYTES - self.pending.len()));
-            self.pending.extend_from_slice(taken);
+            let head;
+            (head, bytes) = bytes.split_at(bytes.len().min(FRAME_BYTES - self.pending.len()));
+            self.pending.extend_from_slice(head);
         }
         Ok(())
     }

@@ -339,7 +339,7 @@ impl Cache {
     }
 
     /// Removes the complete entries of a segment.
-    pub fn forget(&mut self, segment: SegmentKey) {
+    pub fn invalidate(&mut self, segment: SegmentKey) {
         let all = (segment, Part::Manifest)..=(segment, Part::Records(u32::MAX));
         let complete = self.entries.range(all).filter(|(_, it)| it.rank.is_some());
         for key in complete.map(|(key, _)| *key).collect::<Vec<_>>() {
@@ -383,11 +383,11 @@ impl Cache {
     /// A chunk or an index that is too large for this cache is downloaded alone, because it could otherwise never be read.
     fn may_exceed(&mut self, cost: usize) -> bool {
         let quarter = self.bytes_max / 4;
-        let may = cost + self.loans.charged() > 3 * quarter
+        let is_allowed = cost + self.loans.charged() > 3 * quarter
             && self.downloads == 0
             && self.bytes[Class::Leased as usize] <= quarter;
-        while may && self.evict() {}
-        may
+        while is_allowed && self.evict() {}
+        is_allowed
     }
 
     /// Evicts entries until `cost` fits. If it cannot fit, nothing is evicted.

@@ -83,9 +83,9 @@ impl Layout {
         let mut rest = stored.as_mut_slice();
         let mut records = Vec::with_capacity(range.len());
         for chunk in chunks.covering(range).map(|chunk| chunk..chunk + 1) {
-            let (place, size) = (chunks.stored(&chunk), chunks.original(&chunk).len());
+            let (location, size) = (chunks.stored(&chunk), chunks.original(&chunk).len());
             let bytes;
-            (bytes, rest) = rest.split_at_mut((place.end - place.start) as usize);
+            (bytes, rest) = rest.split_at_mut((location.end - location.start) as usize);
             let bytes = match &self.key {
                 Some(key) => key.open(bytes, &[])?,
                 None => &*bytes,
@@ -103,8 +103,8 @@ impl Layout {
         Ok(records.into())
     }
 
-    fn decode_index(&self, place: IndexLocation, stored: Bytes) -> Result<Bytes, Invalid> {
-        if place.checksum.is_some_and(|it| it != crc32c(&stored)) {
+    fn decode_index(&self, location: IndexLocation, stored: Bytes) -> Result<Bytes, Invalid> {
+        if location.checksum.is_some_and(|it| it != crc32c(&stored)) {
             return invalid("the checksum of an index is wrong");
         }
         match &self.key {
@@ -136,8 +136,8 @@ impl Job {
     pub fn cost(&self) -> usize {
         match self {
             Job::Manifest(_) => MANIFEST_COST,
-            Job::Index(layout, _, place) => {
-                place.size as usize * (1 + usize::from(layout.key.is_some()))
+            Job::Index(layout, _, location) => {
+                location.size as usize * (1 + usize::from(layout.key.is_some()))
             }
             Job::Records(layout, range) if layout.is_plain() => range.len(),
             Job::Records(layout, range) => {
@@ -210,10 +210,10 @@ impl Shared {
         kind: IndexKind,
     ) -> Result<Option<Bytes>, RemoteError> {
         let layout = self.layout(segment).await?;
-        let Some(place) = layout.manifest.indexes[kind as usize] else {
+        let Some(location) = layout.manifest.indexes[kind as usize] else {
             return Ok(None);
         };
-        let value = self.metadata(Job::Index(layout, kind, place)).await?;
+        let value = self.metadata(Job::Index(layout, kind, location)).await?;
         Ok(Some(value.into_bytes()))
     }
 
@@ -234,7 +234,7 @@ impl Shared {
         self.with_cache(|cache| {
             cache.finish(&download, &outcome);
             if let Err(RemoteError::Corrupt { .. }) = outcome {
-                cache.forget(download.job.key().0);
+                cache.invalidate(download.job.key().0);
             }
         });
         download.signal.set(outcome);
@@ -247,16 +247,16 @@ impl Shared {
                     self.download_layout(segment).await?,
                 )));
             }
-            Job::Index(layout, _, place) => {
-                let (key, start) = (layout.keys.indexes(), u64::from(place.position));
+            Job::Index(layout, _, location) => {
+                let (key, start) = (layout.keys.indexes(), u64::from(location.position));
                 let stored = self
-                    .exactly(&key, start..start + u64::from(place.size))
+                    .get_exact(&key, start..start + u64::from(location.size))
                     .await?;
-                (key, layout.decode_index(*place, stored))
+                (key, layout.decode_index(*location, stored))
             }
             Job::Records(layout, range) => {
                 let key = layout.keys.log();
-                let stored = self.exactly(&key, layout.stored(range)).await?;
+                let stored = self.get_exact(&key, layout.stored(range)).await?;
                 (key, layout.decode_records(range, stored))
             }
         };
@@ -265,7 +265,7 @@ impl Shared {
     }
 
     /// Downloads a range that the object must contain.
-    pub(super) async fn exactly(&self, key: &str, range: Range<u64>) -> Result<Bytes, RemoteError> {
+    pub(super) async fn get_exact(&self, key: &str, range: Range<u64>) -> Result<Bytes, RemoteError> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }

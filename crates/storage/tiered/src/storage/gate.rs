@@ -124,10 +124,10 @@ impl Gate {
 
     /// Whether deletions are expected to pass.
     pub fn may_delete(&self) -> bool {
-        self.is_verified() && self.deletion_refusal().is_none()
+        self.is_verified() && self.deletion_blocker().is_none()
     }
 
-    fn deletion_refusal(&self) -> Option<String> {
+    fn deletion_blocker(&self) -> Option<String> {
         let state = lock(&self.0);
         match (state.access, &state.suspension) {
             (Access::ReadOnly, _) => Some(READ_ONLY.into()),
@@ -185,8 +185,8 @@ impl Shared {
 
     pub(super) async fn permit_deletion(&self) -> Result<(), StoreError> {
         self.verify().await?;
-        let refusal = self.gate.deletion_refusal();
-        refusal.map_or(Ok(()), |reason| Err(StoreError::Refused(reason)))
+        let blocker = self.gate.deletion_blocker();
+        blocker.map_or(Ok(()), |reason| Err(StoreError::Refused(reason)))
     }
 }
 

@@ -387,7 +387,7 @@ impl Shared {
         object: fn(&ObjectKeys) -> String,
         reason: Invalid,
     ) -> RemoteError {
-        self.with_cache(|cache| cache.forget(cache::segment_key(segment)));
+        self.with_cache(|cache| cache.invalidate(cache::segment_key(segment)));
         let keys = ObjectKeys::recorded(&self.settings.key_prefix, segment);
         let keys = keys.unwrap_or_else(|_| ObjectKeys::new(&self.settings.key_prefix, segment));
         self.corrupt(&object(&keys), reason)

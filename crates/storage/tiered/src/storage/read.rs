@@ -35,12 +35,12 @@ struct Read<'a> {
     shared: &'a Arc<Shared>,
     scan: Scan<'a>,
     key: SegmentKey,
-    place: BatchLocation,
+    location: BatchLocation,
     /// The bytes of the segment from the place on.
-    held: Bytes,
-    /// The size of the allocation that `held` keeps alive.
+    buffered: Bytes,
+    /// The size of the allocation that `buffered` keeps alive.
     pinned: usize,
-    streak: u64,
+    sequential_bytes: u64,
 }
 
 pub(super) async fn read(
@@ -49,10 +49,10 @@ pub(super) async fn read(
     next: Option<&SegmentMetadata>,
     range: RecordRange,
 ) -> Result<RemoteRecords, RemoteError> {
-    let (mut read, is_placed) = Read::begin(shared, segment, range);
-    if !is_placed {
-        let index = hint(shared.index(segment, IndexKind::Offset).await)?;
-        read.place = BatchLocation::from_index(segment, &index, range.offset);
+    let (mut read, is_located) = Read::begin(shared, segment, range);
+    if !is_located {
+        let index = index_or_empty(shared.index(segment, IndexKind::Offset).await)?;
+        read.location = BatchLocation::from_index(segment, &index, range.offset);
     }
     // Every round adds bytes or moves the place forward, except for the one return to the start.
     loop {
@@ -61,10 +61,10 @@ pub(super) async fn read(
             Ok(Step::Need(bytes)) => read.download(bytes).await?,
             Err(reason) => {
                 let error = shared.reject(segment, ObjectKeys::log, reason);
-                if !read.place.is_hint() {
+                if !read.location.is_hint() {
                     return Err(error);
                 }
-                (read.place, read.held) = (BatchLocation::start(segment), Bytes::new());
+                (read.location, read.buffered) = (BatchLocation::start(segment), Bytes::new());
             }
         }
     }
@@ -76,13 +76,13 @@ pub(super) fn read_cached(
     next: Option<&SegmentMetadata>,
     range: RecordRange,
 ) -> Option<RemoteRecords> {
-    let (mut read, is_placed) = Read::begin(shared, segment, range);
-    if !is_placed {
+    let (mut read, is_located) = Read::begin(shared, segment, range);
+    if !is_located {
         let key = (read.key, Part::Index(IndexKind::Offset));
         let Lookup::Ready(index) = shared.with_cache(|cache| cache.metadata(key))? else {
             return None;
         };
-        read.place = BatchLocation::from_index(segment, &index.into_bytes(), range.offset);
+        read.location = BatchLocation::from_index(segment, &index.into_bytes(), range.offset);
     }
     let mut needed = 0;
     // A few rounds cover a skipped batch and a large first one, and limit the time on a network thread.
@@ -97,7 +97,7 @@ pub(super) fn read_cached(
 }
 
 /// An offset or time index only speeds up a search, so a damaged one is treated as empty.
-fn hint(index: Result<Option<Bytes>, RemoteError>) -> Result<Bytes, RemoteError> {
+fn index_or_empty(index: Result<Option<Bytes>, RemoteError>) -> Result<Bytes, RemoteError> {
     match index {
         Err(RemoteError::Corrupt { .. } | RemoteError::Store(StoreError::NotFound(_))) => {
             Ok(Bytes::new())
@@ -121,7 +121,7 @@ impl<'a> Read<'a> {
         {
             shared.with_cache(|cache| cache.release(segment, returned, Duration::ZERO));
         }
-        let place = match &cursor {
+        let location = match &cursor {
             Some(cursor) if cursor.segment == key => {
                 Some(BatchLocation::at(cursor.returned.end, cursor.offset))
             }
@@ -136,16 +136,16 @@ impl<'a> Read<'a> {
                 batch_bytes_max,
             },
             key,
-            place: place.unwrap_or(BatchLocation::start(segment)),
-            held: Bytes::new(),
+            location: location.unwrap_or(BatchLocation::start(segment)),
+            buffered: Bytes::new(),
             pinned: 0,
-            streak: cursor.map_or(0, |cursor| cursor.streak),
+            sequential_bytes: cursor.map_or(0, |cursor| cursor.sequential_bytes),
         };
-        (read, place.is_some())
+        (read, location.is_some())
     }
 
-    fn held_end(&self) -> u32 {
-        self.place.position + self.held.len() as u32
+    fn buffered_end(&self) -> u32 {
+        self.location.position + self.buffered.len() as u32
     }
 
     fn response_bytes(&self) -> usize {
@@ -153,13 +153,13 @@ impl<'a> Read<'a> {
     }
 
     /// The part of the cache for one partition. Half of the cache is divided among those that are being read.
-    fn share(&self) -> usize {
+    fn cache_share(&self) -> usize {
         self.shared.settings.cache_bytes / 2 / lock(&self.shared.streams).active()
     }
 
     fn download_bytes(&self) -> usize {
         self.response_bytes()
-            .min(self.share())
+            .min(self.cache_share())
             .max(DOWNLOAD_BYTES_MIN)
     }
 
@@ -169,16 +169,16 @@ impl<'a> Read<'a> {
             let available = lock(&self.shared.cache).loans.available().max(SMALL_READ_BYTES);
             self.scan.range.bytes_max = available.min(self.scan.range.bytes_max as usize) as u32;
         }
-        let goal = needed.max(self.response_bytes()) + LOG_OVERHEAD_BYTES;
+        let target_bytes = needed.max(self.response_bytes()) + LOG_OVERHEAD_BYTES;
         // A single extent is shared instead of copied, which is worth a somewhat shorter response.
-        let enough = needed.max(self.response_bytes() / 4 * 3) + LOG_OVERHEAD_BYTES;
-        let is_shared = |parts: usize, length: usize| parts == 1 && length >= enough;
-        let held_parts = usize::from(!self.held.is_empty());
-        let (key, mut position, mut length) = (self.key, self.held_end(), self.held.len());
+        let sufficient_bytes = needed.max(self.response_bytes() / 4 * 3) + LOG_OVERHEAD_BYTES;
+        let is_shared = |parts: usize, length: usize| parts == 1 && length >= sufficient_bytes;
+        let buffered_parts = usize::from(!self.buffered.is_empty());
+        let (key, mut position, mut length) = (self.key, self.buffered_end(), self.buffered.len());
         let mut extents = Vec::new();
         self.shared.with_cache(|cache| {
-            while length < goal
-                && !is_shared(held_parts + extents.len(), length)
+            while length < target_bytes
+                && !is_shared(buffered_parts + extents.len(), length)
                 && let Some((start, Lookup::Ready(value))) = cache.extent(key, position)
             {
                 let bytes = value.into_bytes();
@@ -188,52 +188,52 @@ impl<'a> Read<'a> {
                 extents.push((bytes, skip));
             }
         });
-        self.append(&extents, goal);
-        let before = self.place.position;
-        let step = self.scan.select(&mut self.place, &self.held);
-        self.held = self.held.slice((self.place.position - before) as usize..);
-        if self.place.position > before {
-            let skipped = before..self.place.position;
+        self.append(&extents, target_bytes);
+        let before = self.location.position;
+        let step = self.scan.select(&mut self.location, &self.buffered);
+        self.buffered = self.buffered.slice((self.location.position - before) as usize..);
+        if self.location.position > before {
+            let skipped = before..self.location.position;
             self.shared
                 .with_cache(|cache| cache.release(key, skipped, DELIVERED_LEASE));
         }
         step
     }
 
-    /// Appends extents, each without its first bytes, up to a length of `goal`. One extent alone is not copied.
-    fn append(&mut self, extents: &[(Bytes, usize)], goal: usize) {
+    /// Appends extents, each without its first bytes, up to a length of `target_bytes`. One extent alone is not copied.
+    fn append(&mut self, extents: &[(Bytes, usize)], target_bytes: usize) {
         match extents {
             [] => {}
-            [(bytes, skip)] if self.held.is_empty() => {
-                self.held = bytes.slice(*skip..bytes.len().min(skip + goal));
+            [(bytes, skip)] if self.buffered.is_empty() => {
+                self.buffered = bytes.slice(*skip..bytes.len().min(skip + target_bytes));
                 self.pinned = bytes.len();
             }
             _ => {
                 let added: usize = extents.iter().map(|(bytes, skip)| bytes.len() - skip).sum();
-                let length = goal.min(self.held.len() + added);
+                let length = target_bytes.min(self.buffered.len() + added);
                 let mut joined = Vec::with_capacity(length);
-                joined.extend_from_slice(&self.held);
+                joined.extend_from_slice(&self.buffered);
                 for (bytes, skip) in extents {
                     let end = bytes.len().min(skip + length - joined.len());
                     joined.extend_from_slice(&bytes[*skip..end]);
                 }
-                (self.held, self.pinned) = (joined.into(), length);
+                (self.buffered, self.pinned) = (joined.into(), length);
             }
         }
     }
 
     /// Waits for the bytes after those that are held, of which `needed` in all are required.
     async fn download(&mut self, needed: usize) -> Result<(), RemoteError> {
-        let (shared, key, position) = (self.shared, self.key, self.held_end());
+        let (shared, key, position) = (self.shared, self.key, self.buffered_end());
         // The next batch's size comes along, so that each of a series of large batches takes one request.
         let needed = needed + LOG_OVERHEAD_BYTES;
         let mut extent = shared.with_cache(|cache| cache.extent(key, position));
         if !matches!(extent, Some((_, Lookup::Ready(_)))) {
-            self.release_held();
+            self.release_buffered();
         }
         if extent.is_none() {
             let layout = shared.layout(self.scan.segment).await?;
-            let missing = needed.max(self.download_bytes()) - self.held.len();
+            let missing = needed.max(self.download_bytes()) - self.buffered.len();
             let missing = missing
                 .min(DOWNLOAD_BYTES_MAX)
                 .min(shared.settings.cache_bytes / 4);
@@ -242,23 +242,23 @@ impl<'a> Read<'a> {
         }
         if let Some((start, found)) = extent {
             let bytes = found.wait().await?.into_bytes();
-            let goal = needed.max(self.response_bytes() + LOG_OVERHEAD_BYTES);
-            self.append(&[(bytes, (position - start) as usize)], goal);
+            let target_bytes = needed.max(self.response_bytes() + LOG_OVERHEAD_BYTES);
+            self.append(&[(bytes, (position - start) as usize)], target_bytes);
         }
         Ok(())
     }
 
     /// Keeps only a copy of an incomplete batch while waiting, so that the cache can reuse the memory of its extents.
-    fn release_held(&mut self) {
-        if self.held.is_empty() {
-            self.held = Bytes::new();
+    fn release_buffered(&mut self) {
+        if self.buffered.is_empty() {
+            self.buffered = Bytes::new();
             return;
         }
-        self.held = unpinned(self.held.clone(), self.pinned);
-        let (key, held) = (self.key, self.place.position..self.held_end());
+        self.buffered = unpinned(self.buffered.clone(), self.pinned);
+        let (key, buffered) = (self.key, self.location.position..self.buffered_end());
         self.shared.with_cache(|cache| {
-            cache.release(key, held.clone(), DELIVERED_LEASE);
-            cache.split_tail(key, held.start);
+            cache.release(key, buffered.clone(), DELIVERED_LEASE);
+            cache.split_tail(key, buffered.start);
         });
     }
 
@@ -267,17 +267,17 @@ impl<'a> Read<'a> {
         let Some(offset) = selected.next_offset else {
             return RemoteRecords::default();
         };
-        let streak = self.streak + returned.len() as u64;
+        let sequential_bytes = self.sequential_bytes + returned.len() as u64;
         lock(&self.shared.streams).add(Cursor {
             segment: key,
             offset,
             returned: returned.clone(),
-            streak,
+            sequential_bytes,
         });
-        let window = ((streak / AHEAD_DIVISOR) as usize)
-            .min(self.share())
+        let window = ((sequential_bytes / AHEAD_DIVISOR) as usize)
+            .min(self.cache_share())
             .min(AHEAD_BYTES_MAX);
-        let ahead = ReadAhead {
+        let read_ahead = ReadAhead {
             download_bytes_min: self
                 .download_bytes()
                 .max(window / 4)
@@ -288,7 +288,7 @@ impl<'a> Read<'a> {
         self.shared.with_cache(|cache| {
             cache.release(key, returned.clone(), DELIVERED_LEASE);
             cache.split_tail(key, returned.end);
-            ahead.start(cache, self.scan.segment, returned.end, next);
+            read_ahead.start(cache, self.scan.segment, returned.end, next);
         });
         RemoteRecords {
             batches,
@@ -298,7 +298,7 @@ impl<'a> Read<'a> {
 
     /// The held bytes that are returned. They count against the cache's limit until the reader drops them.
     fn lend(&self, returned: &Range<u32>) -> Bytes {
-        let bytes = self.held.slice(..returned.len());
+        let bytes = self.buffered.slice(..returned.len());
         let mut cache = lock(&self.shared.cache);
         let loans = cache.loans.clone();
         let may_pin = bytes.len() >= self.pinned / 8 && self.pinned <= loans.available();
@@ -405,7 +405,7 @@ pub(super) async fn find_timestamp(
     timestamp: Timestamp,
     from: Offset,
 ) -> Result<Option<FoundOffset>, RemoteError> {
-    let index = hint(shared.index(segment, IndexKind::Timestamp).await)?;
+    let index = index_or_empty(shared.index(segment, IndexKind::Timestamp).await)?;
     let entries = parse_time_index(&index).unwrap_or_default();
     let earlier = entries
         .into_iter()

@@ -89,13 +89,13 @@ enum Next {
 }
 
 impl Scan<'_> {
-    /// Selects batches from `bytes`, which start at `place`. The place moves past the batches that are skipped.
-    pub fn select(&self, place: &mut BatchLocation, bytes: &Bytes) -> Result<Step, Invalid> {
-        let (base, mut at) = (place.position, *place);
+    /// Selects batches from `bytes`, which start at `location`. The place moves past the batches that are skipped.
+    pub fn select(&self, location: &mut BatchLocation, bytes: &Bytes) -> Result<Step, Invalid> {
+        let (base, mut at) = (location.position, *location);
         let mut next_offset = None;
         while at.position < self.segment.size {
             let rest = bytes.slice((at.position - base) as usize..);
-            let selected = (at.position - place.position) as usize;
+            let selected = (at.position - location.position) as usize;
             if next_offset.is_some() && self.exceeds(selected, &rest) {
                 break;
             }
@@ -108,7 +108,7 @@ impl Scan<'_> {
             };
             let after = BatchLocation::at(at.position + size, header.next_offset());
             if header.last_offset() < self.range.offset {
-                *place = after;
+                *location = after;
             } else if header.base_offset() >= self.range.bound
                 || (!self.range.at_least_one && self.exceeds(selected, &rest))
             {
@@ -118,7 +118,7 @@ impl Scan<'_> {
             }
             at = after;
         }
-        let bytes = place.position..at.position;
+        let bytes = location.position..at.position;
         Ok(Step::Done(Selected { bytes, next_offset }))
     }
 
@@ -127,20 +127,20 @@ impl Scan<'_> {
     }
 
     fn next(&self, at: &BatchLocation, bytes: &Bytes) -> Result<Next, Invalid> {
-        let (position, left) = (at.position, (self.segment.size - at.position) as usize);
-        let wrong = |reason: &str| invalid(format!("the batch at position {position} {reason}"));
+        let (position, remaining) = (at.position, (self.segment.size - at.position) as usize);
+        let invalid_batch = |reason: &str| invalid(format!("the batch at position {position} {reason}"));
         let size = prefix(bytes).map_or(LOG_OVERHEAD_BYTES, |(_, size)| size);
-        if size > left.min(self.batch_bytes_max) {
-            return wrong("has an impossible size");
+        if size > remaining.min(self.batch_bytes_max) {
+            return invalid_batch("has an impossible size");
         }
         if bytes.len() < size {
             return Ok(Next::Need(size));
         }
         let Ok(batch) = Batch::parse(bytes.slice(..size)) else {
-            return wrong("is malformed");
+            return invalid_batch("is malformed");
         };
         if !planted(Plant::UncheckedRemoteRead) && batch.check_crc().is_err() {
-            return wrong("has a wrong checksum");
+            return invalid_batch("has a wrong checksum");
         }
         let header = *batch.header();
         let (first, last) = (header.base_offset(), header.last_offset());
@@ -150,12 +150,12 @@ impl Scan<'_> {
             || last > at.hint.unwrap_or(Offset::MAX).min(self.segment.end_offset)
             || latest_epoch.is_some_and(|latest| header.leader_epoch() > latest)
         {
-            return wrong("has offsets or an epoch that do not fit the segment");
+            return invalid_batch("has offsets or an epoch that do not fit the segment");
         }
-        if first > at.expected && !at.is_hint() && size + LOG_OVERHEAD_BYTES <= left {
+        if first > at.expected && !at.is_hint() && size + LOG_OVERHEAD_BYTES <= remaining {
             match prefix(&bytes[size..]) {
                 None => return Ok(Next::Need(size + LOG_OVERHEAD_BYTES)),
-                Some((next, _)) if next <= last => return wrong("overlaps the next one"),
+                Some((next, _)) if next <= last => return invalid_batch("overlaps the next one"),
                 Some(_) => {}
             }
         }

@@ -24,7 +24,7 @@ pub(super) struct Cursor {
     /// The bytes of the segment that the read returned.
     pub returned: Range<u32>,
     /// The bytes that this reader has read in sequence, also in earlier segments.
-    pub streak: u64,
+    pub sequential_bytes: u64,
 }
 
 #[derive(Default)]

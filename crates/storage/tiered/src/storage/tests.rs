@@ -117,7 +117,7 @@ fn settings(mode: usize, chunk_bytes: usize) -> StorageSettings {
     }
 }
 
-fn from(offset: i64, bytes_max: usize) -> RecordRange {
+fn range_from(offset: i64, bytes_max: usize) -> RecordRange {
     RecordRange {
         offset: Offset(offset),
         bound: Offset::MAX,
@@ -180,7 +180,7 @@ impl Fixture {
         ) in samples.iter().enumerate()
         {
             let next = samples.get(at + 1).map(|next| &next.segment);
-            let (mut range, mut position) = (from(segment.start_offset.0, bytes_max), 0);
+            let (mut range, mut position) = (range_from(segment.start_offset.0, bytes_max), 0);
             while position < records.len() && consumed + position < until {
                 let read = match self.storage.read_cached(segment, next, range) {
                     Some(read) => read,
@@ -219,47 +219,47 @@ impl Fixture {
 #[test]
 fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
     for mode in 0..4 {
-        let mut rig = Fixture::new(settings(mode, KIB));
+        let mut fixture = Fixture::new(settings(mode, KIB));
         let sample = sample(0, 100, 20, 700);
-        assert_eq!(rig.upload(&sample), Ok(None));
+        assert_eq!(fixture.upload(&sample), Ok(None));
         let all: Vec<_> = batches(sample.records.clone()).flatten().collect();
         for offset in (100..140).rev() {
             let batch = &all[(offset as usize - 100) / 2];
             assert_eq!(
-                rig.read(&sample, from(offset, 1)).unwrap().batches,
+                fixture.read(&sample, range_from(offset, 1)).unwrap().batches,
                 batch.bytes()
             );
-            let found = rig.storage.find_timestamp(
+            let found = fixture.storage.find_timestamp(
                 &sample.segment,
                 Timestamp(10 * offset - 3),
                 Offset(105),
             );
             assert_eq!(
-                rig.runtime.run(found).unwrap().unwrap().offset,
+                fixture.runtime.run(found).unwrap().unwrap().offset,
                 Offset(offset.max(105))
             );
         }
-        rig.reopen(settings(mode | 2, 4 * KIB));
+        fixture.reopen(settings(mode | 2, 4 * KIB));
         let bounded = RecordRange {
             bound: Offset(106),
-            ..from(0, MIB)
+            ..range_from(0, MIB)
         };
         assert_eq!(
-            rig.read(&sample, bounded).unwrap().next_offset,
+            fixture.read(&sample, bounded).unwrap().next_offset,
             Some(Offset(106))
         );
         let too_small = RecordRange {
             at_least_one: false,
-            ..from(100, 10)
+            ..range_from(100, 10)
         };
-        assert_eq!(rig.read(&sample, too_small), Ok(RemoteRecords::default()));
+        assert_eq!(fixture.read(&sample, too_small), Ok(RemoteRecords::default()));
         assert_eq!(
-            rig.read(&sample, from(140, MIB)),
+            fixture.read(&sample, range_from(140, MIB)),
             Ok(RemoteRecords::default())
         );
         let index = |kind| {
-            rig.runtime
-                .run(rig.storage.index(&sample.segment, kind))
+            fixture.runtime
+                .run(fixture.storage.index(&sample.segment, kind))
                 .unwrap()
         };
         assert_eq!(
@@ -267,17 +267,17 @@ fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
             Some(sample.files.leader_epochs.clone())
         );
         assert_eq!(index(IndexKind::Transaction), None);
-        let listing = rig
+        let listing = fixture
             .runtime
-            .run(rig.storage.list_segments("t", sample.segment.id.partition));
+            .run(fixture.storage.list_segments("t", sample.segment.id.partition));
         assert_eq!(
             listing.unwrap().segments,
             std::slice::from_ref(&sample.segment)
         );
-        rig.runtime
-            .run(rig.storage.delete(&SegmentDeletion(sample.segment.clone())))
+        fixture.runtime
+            .run(fixture.storage.delete(&SegmentDeletion(sample.segment.clone())))
             .unwrap();
-        assert!(rig.store.objects().is_empty());
+        assert!(fixture.store.objects().is_empty());
     }
 }
 
@@ -287,26 +287,26 @@ fn objects_of_the_real_plugin_are_read() {
         serde_json::from_str(include_str!("../../testdata/plugin-1.0.0.json")).unwrap();
     for mode in 0..4 {
         let key_prefix = format!("m{mode}/");
-        let rig = Fixture::new(StorageSettings {
+        let fixture = Fixture::new(StorageSettings {
             key_prefix,
             ..settings(2, MIB)
         });
         for (key, text) in &objects {
             let bytes = base64::engine::general_purpose::STANDARD.decode(text.as_str().unwrap());
-            rig.store.set_object(key, Some(bytes.unwrap().into()));
+            fixture.store.set_object(key, Some(bytes.unwrap().into()));
         }
-        let listing = rig
+        let listing = fixture
             .storage
             .list_segments("t", metadata(0, 0..1, 0).id.partition);
-        let segment = &rig.runtime.run(listing).unwrap().segments[0];
-        let read = rig
+        let segment = &fixture.runtime.run(listing).unwrap().segments[0];
+        let read = fixture
             .runtime
-            .run(rig.storage.read(segment, None, from(0, MIB)))
+            .run(fixture.storage.read(segment, None, range_from(0, MIB)))
             .unwrap();
         assert_eq!(batches(read.batches).count(), 10);
-        let snapshot = rig
+        let snapshot = fixture
             .runtime
-            .run(rig.storage.index(segment, IndexKind::ProducerSnapshot));
+            .run(fixture.storage.index(segment, IndexKind::ProducerSnapshot));
         assert_eq!(snapshot.unwrap().unwrap(), &b"snapshot"[..]);
     }
 }
@@ -317,8 +317,8 @@ fn a_reader_that_stops_anywhere_downloads_at_most_a_tenth_more() {
         .map(|at| sample(0, at * 1000, 500, 16 * KIB))
         .collect();
     for until in [2 * MIB, 13 * MIB, 23 * MIB, usize::MAX] {
-        let rig = Fixture::new(settings(0, MIB));
-        let ratio = rig.amplification(&[&log], 1, until);
+        let fixture = Fixture::new(settings(0, MIB));
+        let ratio = fixture.amplification(&[&log], 1, until);
         assert!((1.0..=1.1).contains(&ratio), "{until}: {ratio}");
     }
 }
@@ -328,15 +328,15 @@ fn a_long_read_is_served_from_the_cache_across_segments() {
     let log: Vec<_> = (0..5)
         .map(|at| sample(0, at * 1000, 500, 16 * KIB))
         .collect();
-    let rig = Fixture::new(settings(0, MIB));
-    log.iter().for_each(|it| drop(rig.upload(it).unwrap()));
-    rig.runtime
-        .run(rig.consume(&log, MIB, 4 * log[0].records.len()))
+    let fixture = Fixture::new(settings(0, MIB));
+    log.iter().for_each(|it| drop(fixture.upload(it).unwrap()));
+    fixture.runtime
+        .run(fixture.consume(&log, MIB, 4 * log[0].records.len()))
         .unwrap();
-    rig.runtime.advance_by(Duration::from_millis(1));
+    fixture.runtime.advance_by(Duration::from_millis(1));
     assert!(
-        rig.storage
-            .read_cached(&log[4].segment, None, from(4000, MIB))
+        fixture.storage
+            .read_cached(&log[4].segment, None, range_from(4000, MIB))
             .is_some()
     );
 }
@@ -344,19 +344,19 @@ fn a_long_read_is_served_from_the_cache_across_segments() {
 #[test]
 fn a_sequential_reader_leaves_no_leases_behind() {
     let log = [sample(0, 0, 400, 16 * KIB)];
-    let rig = Fixture::new(StorageSettings {
+    let fixture = Fixture::new(StorageSettings {
         cache_bytes: 2 * MIB,
         ..settings(0, MIB)
     });
-    rig.upload(&log[0]).unwrap();
-    rig.runtime
-        .run(rig.consume(&log, 512 * KIB, usize::MAX))
+    fixture.upload(&log[0]).unwrap();
+    fixture.runtime
+        .run(fixture.consume(&log, 512 * KIB, usize::MAX))
         .unwrap();
     // In simulated time, in which only the reader's pauses and waiting for a lease take any.
     assert!(
-        rig.runtime.now().mono.as_millis() < 50,
+        fixture.runtime.now().mono.as_millis() < 50,
         "{:?}",
-        rig.runtime.now()
+        fixture.runtime.now()
     );
 }
 
@@ -375,14 +375,14 @@ fn two_hundred_partitions_are_read_at_once_even_if_the_cache_is_too_small() {
     let logs: Vec<&[Sample]> = logs.iter().map(|log| &log[..]).collect();
     // In the last case, only a few chunks fit into the cache.
     for (mode, cache_bytes) in [(0, 64 * MIB), (0, 2 * MIB), (1, 2 * MIB)] {
-        let rig = Fixture::new(StorageSettings {
+        let fixture = Fixture::new(StorageSettings {
             cache_bytes,
             ..settings(mode, 256 * KIB)
         });
-        let ratio = rig.amplification(&logs, 200, usize::MAX);
-        let objects = rig.store.objects();
+        let ratio = fixture.amplification(&logs, 200, usize::MAX);
+        let objects = fixture.store.objects();
         let stored = objects.values().map(Bytes::len).sum::<usize>() as f64;
-        let downloaded = rig.store.counts().bytes_downloaded as f64;
+        let downloaded = fixture.store.counts().bytes_downloaded as f64;
         assert!(
             downloaded <= 1.1 * stored,
             "{mode} {cache_bytes}: {ratio}, {}",
@@ -393,7 +393,7 @@ fn two_hundred_partitions_are_read_at_once_even_if_the_cache_is_too_small() {
 
 #[test]
 fn readers_take_turns_if_their_chunks_do_not_fit_into_the_cache() {
-    let rig = Fixture::new(StorageSettings {
+    let fixture = Fixture::new(StorageSettings {
         cache_bytes: 2 * MIB,
         ..settings(1, 256 * KIB)
     });
@@ -401,89 +401,89 @@ fn readers_take_turns_if_their_chunks_do_not_fit_into_the_cache() {
         .map(|partition| [sample(partition, 0, 200, 5 * KIB)])
         .collect();
     logs.iter()
-        .for_each(|log| drop(rig.upload(&log[0]).unwrap()));
-    rig.set_latency(50);
+        .for_each(|log| drop(fixture.upload(&log[0]).unwrap()));
+    fixture.set_latency(50);
     let consumers = logs
         .iter()
-        .map(|log| rig.consume(log, 32 * KIB, usize::MAX));
+        .map(|log| fixture.consume(log, 32 * KIB, usize::MAX));
     assert!(
-        rig.runtime
+        fixture.runtime
             .run(join_all(consumers))
             .iter()
             .all(Result::is_ok)
     );
-    let counts = rig.store.counts();
+    let counts = fixture.store.counts();
     assert!(
         counts.bytes_downloaded <= counts.bytes_uploaded / 10 * 11,
         "{counts:?}"
     );
     // In simulated time. Waiting for leases to expire would take minutes.
     assert!(
-        rig.runtime.now().mono.as_millis() < 15_000,
+        fixture.runtime.now().mono.as_millis() < 15_000,
         "{:?}",
-        rig.runtime.now()
+        fixture.runtime.now()
     );
 }
 
 #[test]
 fn batches_and_chunks_larger_than_the_cache_are_read() {
     for mode in [0, 1] {
-        let rig = Fixture::new(StorageSettings {
+        let fixture = Fixture::new(StorageSettings {
             cache_bytes: 256 * KIB,
             ..settings(mode, 512 * KIB)
         });
         let sample = sample(0, 0, 3, 600 * KIB);
-        rig.upload(&sample).unwrap();
+        fixture.upload(&sample).unwrap();
         let batch = sample.records.slice(sample.records.len() / 3 * 2..);
-        assert!(rig.read(&sample, from(4, KIB)).unwrap().batches == batch);
+        assert!(fixture.read(&sample, range_from(4, KIB)).unwrap().batches == batch);
     }
 }
 
 #[test]
 fn a_slow_download_completes_after_its_reader_has_left() {
-    let rig = Fixture::new(settings(0, MIB));
+    let fixture = Fixture::new(settings(0, MIB));
     let sample = sample(0, 0, 10, KIB);
-    rig.upload(&sample).unwrap();
-    rig.set_latency(700);
+    fixture.upload(&sample).unwrap();
+    fixture.set_latency(700);
     let attempts = (0..10).take_while(|_| {
-        let read = rig
+        let read = fixture
             .storage
-            .read(&sample.segment, None, from(10, MIB))
+            .read(&sample.segment, None, range_from(10, MIB))
             .now_or_never();
-        rig.runtime.advance_by(Duration::from_millis(500));
+        fixture.runtime.advance_by(Duration::from_millis(500));
         read.is_none()
     });
     assert!(attempts.count() < 10);
-    assert_eq!(rig.store.counts().gets, 3);
+    assert_eq!(fixture.store.counts().gets, 3);
 }
 
 #[test]
 fn a_damaged_object_gives_an_error_or_the_right_records_and_is_not_cached() {
     for mode in [0, 1] {
-        let mut rig = Fixture::new(settings(mode, KIB));
+        let mut fixture = Fixture::new(settings(mode, KIB));
         let sample = sample(0, 4, 4, 20);
-        rig.upload(&sample).unwrap();
+        fixture.upload(&sample).unwrap();
         let (fresh, last) = (settings(mode, KIB), sample.records.len() / 4 * 3);
-        for (key, bytes) in rig.store.objects() {
+        for (key, bytes) in fixture.store.objects() {
             for (at, mask) in (0..bytes.len()).flat_map(|at| [(at, 1), (at, 2), (at, 0)]) {
                 let mut damaged = bytes.to_vec();
                 damaged[at] ^= mask;
                 damaged.truncate(if mask == 0 { at } else { bytes.len() });
-                rig.store.set_object(&key, Some(damaged.into()));
-                rig.reopen(fresh.clone());
-                let seek = rig.read(&sample, from(10, MIB));
+                fixture.store.set_object(&key, Some(damaged.into()));
+                fixture.reopen(fresh.clone());
+                let seek = fixture.read(&sample, range_from(10, MIB));
                 assert!(
                     seek.is_err() || seek.unwrap().batches == sample.records[last..],
                     "{key} {at}"
                 );
                 // This compares every byte that it receives.
                 let _ =
-                    rig.runtime
-                        .run(rig.consume(std::slice::from_ref(&sample), MIB, usize::MAX));
-                rig.store.set_object(&key, Some(bytes.clone()));
+                    fixture.runtime
+                        .run(fixture.consume(std::slice::from_ref(&sample), MIB, usize::MAX));
+                fixture.store.set_object(&key, Some(bytes.clone()));
                 let consumed =
-                    rig.runtime
-                        .run(rig.consume(std::slice::from_ref(&sample), MIB, usize::MAX));
+                    fixture.runtime
+                        .run(fixture.consume(std::slice::from_ref(&sample), MIB, usize::MAX));
                 assert_eq!(consumed, Ok(sample.records.len()), "{key} {at}");
             }
         }
@@ -492,23 +492,23 @@ fn a_damaged_object_gives_an_error_or_the_right_records_and_is_not_cached() {
 
 #[test]
 fn a_wrong_offset_index_is_only_a_hint() {
-    let rig = Fixture::new(settings(0, MIB));
+    let fixture = Fixture::new(settings(0, MIB));
     let mut sample = sample(0, 0, 4, 100);
     let batch = sample.records.len() / 4;
     sample.files.offset_index = [1, 2 * batch as u32, 3, 7]
         .map(u32::to_be_bytes)
         .concat()
         .into();
-    rig.upload(&sample).unwrap();
+    fixture.upload(&sample).unwrap();
     for offset in [2, 6] {
-        let read = rig.read(&sample, from(offset, MIB)).unwrap();
+        let read = fixture.read(&sample, range_from(offset, MIB)).unwrap();
         assert_eq!(read.batches, sample.records[offset as usize / 2 * batch..]);
     }
 }
 
 #[test]
 fn a_damaged_transaction_index_is_an_error() {
-    let mut rig = Fixture::new(settings(0, MIB));
+    let mut fixture = Fixture::new(settings(0, MIB));
     let mut sample = sample(0, 0, 4, 100);
     sample.segment.is_txn_index_empty = false;
     sample.files.txn_index = Some(
@@ -516,20 +516,20 @@ fn a_damaged_transaction_index_is_an_error() {
             .concat()
             .into(),
     );
-    rig.upload(&sample).unwrap();
+    fixture.upload(&sample).unwrap();
     assert_eq!(
-        rig.runtime
-            .run(rig.storage.aborted(&sample.segment))
+        fixture.runtime
+            .run(fixture.storage.aborted(&sample.segment))
             .unwrap()[0]
             .producer_id,
         9
     );
-    let (key, bytes) = rig.store.objects().pop_first().unwrap();
+    let (key, bytes) = fixture.store.objects().pop_first().unwrap();
     let mut bytes = bytes.to_vec();
     *bytes.iter_mut().nth_back(24).unwrap() = 8;
-    rig.store.set_object(&key, Some(bytes.into()));
-    rig.reopen(settings(0, MIB));
-    let aborted = rig.runtime.run(rig.storage.aborted(&sample.segment));
+    fixture.store.set_object(&key, Some(bytes.into()));
+    fixture.reopen(settings(0, MIB));
+    let aborted = fixture.runtime.run(fixture.storage.aborted(&sample.segment));
     assert!(
         matches!(aborted, Err(RemoteError::Corrupt { .. })),
         "{aborted:?}"
@@ -541,24 +541,24 @@ fn an_interrupted_upload_is_deleted_completely() {
     let mut sample = sample(0, 0, 4, KIB);
     sample.segment.state = SegmentState::DeleteStarted;
     for steps in 0..12 {
-        let rig = Fixture::new(settings(1, KIB));
-        rig.set_latency(10);
-        let mut upload = Box::pin(rig.storage.upload(&sample.segment, sample.files.clone()));
+        let fixture = Fixture::new(settings(1, KIB));
+        fixture.set_latency(10);
+        let mut upload = Box::pin(fixture.storage.upload(&sample.segment, sample.files.clone()));
         for _ in 0..steps {
             assert!(upload.as_mut().now_or_never().is_none());
-            rig.runtime.advance_by(Duration::from_millis(5));
+            fixture.runtime.advance_by(Duration::from_millis(5));
         }
         drop(upload);
-        rig.runtime
-            .run(rig.storage.delete(&SegmentDeletion(sample.segment.clone())))
+        fixture.runtime
+            .run(fixture.storage.delete(&SegmentDeletion(sample.segment.clone())))
             .unwrap();
-        assert!(rig.store.objects().is_empty() && rig.store.incomplete_uploads().is_empty());
+        assert!(fixture.store.objects().is_empty() && fixture.store.incomplete_uploads().is_empty());
     }
 }
 
 #[test]
 fn a_truncated_log_is_not_uploaded() {
-    let rig = Fixture::new(settings(0, MIB));
+    let fixture = Fixture::new(settings(0, MIB));
     let mut sample = sample(0, 0, 4, KIB);
     let records = &sample.files.records;
     let earlier = sample.generation.current().wrapping_sub(1);
@@ -569,44 +569,44 @@ fn a_truncated_log_is_not_uploaded() {
         &sample.generation,
         earlier,
     );
-    assert!(matches!(rig.upload(&sample), Err(RemoteError::Local(_))));
-    assert!(rig.store.objects().is_empty() && rig.store.incomplete_uploads().is_empty());
+    assert!(matches!(fixture.upload(&sample), Err(RemoteError::Local(_))));
+    assert!(fixture.store.objects().is_empty() && fixture.store.incomplete_uploads().is_empty());
 }
 
 #[test]
 fn custom_metadata_is_limited_and_locates_a_segment_after_the_prefix_has_changed() {
-    let with = |prefix: &str, custom_metadata_bytes_max| StorageSettings {
+    let settings_with = |prefix: &str, custom_metadata_bytes_max| StorageSettings {
         key_prefix: prefix.into(),
         custom_fields: [CustomField::ObjectPrefix].into(),
         custom_metadata_bytes_max,
         ..settings(0, MIB)
     };
-    let mut rig = Fixture::new(with("old/", 5));
+    let mut fixture = Fixture::new(settings_with("old/", 5));
     let mut sample = sample(0, 0, 4, KIB);
     assert!(
-        rig.upload(&sample)
+        fixture.upload(&sample)
             .unwrap_err()
             .to_string()
             .contains("max.bytes is 5")
     );
-    assert_eq!(rig.store.counts().puts, 0);
-    rig.reopen(with("old/", 128));
-    sample.segment.custom_metadata = rig.upload(&sample).unwrap();
-    rig.reopen(with("new/", 128));
+    assert_eq!(fixture.store.counts().puts, 0);
+    fixture.reopen(settings_with("old/", 128));
+    sample.segment.custom_metadata = fixture.upload(&sample).unwrap();
+    fixture.reopen(settings_with("new/", 128));
     assert_eq!(
-        rig.read(&sample, from(0, MIB)).unwrap().batches,
+        fixture.read(&sample, range_from(0, MIB)).unwrap().batches,
         sample.records
     );
-    rig.runtime
-        .run(rig.storage.delete(&SegmentDeletion(sample.segment.clone())))
+    fixture.runtime
+        .run(fixture.storage.delete(&SegmentDeletion(sample.segment.clone())))
         .unwrap();
-    assert!(rig.store.objects().is_empty());
+    assert!(fixture.store.objects().is_empty());
 }
 
 #[test]
 fn uploads_share_the_rate_limit() {
     let upload_bytes_per_second = NonZeroU64::new(10 * KIB as u64);
-    let rig = Fixture::new(StorageSettings {
+    let fixture = Fixture::new(StorageSettings {
         upload_bytes_per_second,
         ..settings(0, MIB)
     });
@@ -615,37 +615,37 @@ fn uploads_share_the_rate_limit() {
         .collect();
     let uploads = samples
         .iter()
-        .map(|it| rig.storage.upload(&it.segment, it.files.clone()));
-    assert!(rig.runtime.run(join_all(uploads)).iter().all(Result::is_ok));
-    assert!((49_000..53_000).contains(&rig.runtime.now().mono.as_millis()));
+        .map(|it| fixture.storage.upload(&it.segment, it.files.clone()));
+    assert!(fixture.runtime.run(join_all(uploads)).iter().all(Result::is_ok));
+    assert!((49_000..53_000).contains(&fixture.runtime.now().mono.as_millis()));
 }
 
 #[test]
 fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
-    let rig = Fixture::new(settings(0, MIB));
-    rig.store.set_faults(SimFaults {
+    let fixture = Fixture::new(settings(0, MIB));
+    fixture.store.set_faults(SimFaults {
         is_down: true,
         ..SimFaults::default()
     });
     for _ in 0..2 {
-        assert!(rig.runtime.run(rig.storage.probe("1", true)).is_err());
-        rig.runtime.advance_by(Duration::from_secs(5));
+        assert!(fixture.runtime.run(fixture.storage.probe("1", true)).is_err());
+        fixture.runtime.advance_by(Duration::from_secs(5));
     }
-    let health = rig.storage.health();
+    let health = fixture.storage.health();
     assert_eq!(
         (health.failure().unwrap().since, health.last_success),
         (Timestamp(0), None)
     );
     assert_eq!(health.of(Operation::List).errors, 2);
-    rig.set_latency(0);
-    rig.runtime.run(rig.storage.probe("1", false)).unwrap();
+    fixture.set_latency(0);
+    fixture.runtime.run(fixture.storage.probe("1", false)).unwrap();
     assert_eq!(
-        (rig.store.counts().puts, rig.store.counts().deletes),
+        (fixture.store.counts().puts, fixture.store.counts().deletes),
         (0, 0)
     );
-    assert!(rig.storage.health().failure().is_none());
-    rig.runtime.run(rig.storage.probe("1", true)).unwrap();
-    assert!(rig.store.objects().is_empty());
+    assert!(fixture.storage.health().failure().is_none());
+    fixture.runtime.run(fixture.storage.probe("1", true)).unwrap();
+    assert!(fixture.store.objects().is_empty());
 }
 
 #[test]
@@ -658,20 +658,20 @@ fn a_blob_is_read_back_and_any_damage_is_detected() {
         Ok(bytes)
     }
     for (mode, length) in [(0, 0), (0, 100), (0, 5 * MIB), (2, 2 * MIB + 1)] {
-        let rig = Fixture::new(settings(mode, MIB));
+        let fixture = Fixture::new(settings(mode, MIB));
         let mut bytes = vec![0; length];
-        rig.runtime.fill_random(&mut bytes);
-        let mut writer = rig.runtime.run(rig.storage.write_blob("blob")).unwrap();
-        rig.runtime.run(writer.write(&bytes)).unwrap();
-        rig.runtime.run(writer.finish()).unwrap();
-        assert!(rig.runtime.run(read_all(&rig.storage)).unwrap() == bytes);
-        let stored = rig.store.objects()["blob"].to_vec();
+        fixture.runtime.fill_random(&mut bytes);
+        let mut writer = fixture.runtime.run(fixture.storage.write_blob("blob")).unwrap();
+        fixture.runtime.run(writer.write(&bytes)).unwrap();
+        fixture.runtime.run(writer.finish()).unwrap();
+        assert!(fixture.runtime.run(read_all(&fixture.storage)).unwrap() == bytes);
+        let stored = fixture.store.objects()["blob"].to_vec();
         for at in (0..stored.len()).step_by(1 + length / 3) {
             let mut flipped = stored.clone();
             flipped[at] ^= 0x80;
             for damaged in [flipped, stored[..at].to_vec()] {
-                rig.store.set_object("blob", Some(damaged.into()));
-                assert!(rig.runtime.run(read_all(&rig.storage)).is_err(), "{at}");
+                fixture.store.set_object("blob", Some(damaged.into()));
+                assert!(fixture.runtime.run(read_all(&fixture.storage)).is_err(), "{at}");
             }
         }
     }

@@ -175,7 +175,7 @@ impl Encoder<'_> {
             Some(&files.leader_epochs),
             files.txn_index.as_ref(),
         ];
-        let places = files.map(|file| {
+        let locations = files.map(|file| {
             let stored = self.seal(file?.to_vec());
             let position = joined.len() as u32;
             joined.extend_from_slice(&stored);
@@ -185,7 +185,7 @@ impl Encoder<'_> {
                 checksum: Some(crc32c(&stored)),
             })
         });
-        (joined, places)
+        (joined, locations)
     }
 }
 
@@ -238,7 +238,7 @@ pub(super) async fn delete(
             shared.store.delete(&key).await?;
         }
     }
-    shared.with_cache(|cache| cache.forget(segment_key(segment)));
+    shared.with_cache(|cache| cache.invalidate(segment_key(segment)));
     // Deleting from the wrong store succeeds too.
     Ok(shared.verify().await?)
 }

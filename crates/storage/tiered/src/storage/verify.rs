@@ -17,7 +17,7 @@ enum Checksum {
 
 /// The rest of the batch whose head has been read.
 struct Body {
-    left: usize,
+    remaining: usize,
     expected: u32,
     found: Checksum,
 }
@@ -26,7 +26,7 @@ impl Body {
     /// Returns `None` if the batch's length is impossible.
     fn after(head: &[u8]) -> Option<Body> {
         let word = |at: usize| Some(u32::from_be_bytes(*head[at..].first_chunk()?));
-        let left = (word(8)? as usize + LOG_OVERHEAD_BYTES).checked_sub(HEAD_BYTES)?;
+        let remaining = (word(8)? as usize + LOG_OVERHEAD_BYTES).checked_sub(HEAD_BYTES)?;
         let (expected, found) = if head[MAGIC_AT] < 2 {
             let mut crc = OldCrc::new();
             crc.update(&head[MAGIC_AT..]);
@@ -34,15 +34,15 @@ impl Body {
         } else {
             (word(MAGIC_AT + 1)?, Checksum::Current(0))
         };
-        (left > 0).then_some(Body {
-            left,
+        (remaining > 0).then_some(Body {
+            remaining,
             expected,
             found,
         })
     }
 
     fn add(&mut self, bytes: &[u8]) {
-        self.left -= bytes.len();
+        self.remaining -= bytes.len();
         match &mut self.found {
             Checksum::Current(crc) => *crc = crc32c_append(*crc, bytes),
             Checksum::Old(crc) => crc.update(bytes),
@@ -70,15 +70,15 @@ impl Verifier {
     pub fn add(&mut self, mut bytes: &[u8]) -> Result<(), RemoteError> {
         while !bytes.is_empty() {
             let missing = HEAD_BYTES - self.head.len();
-            let needed = self.body.as_ref().map_or(missing, |body| body.left);
-            let (taken, rest) = bytes.split_at(needed.min(bytes.len()));
+            let needed = self.body.as_ref().map_or(missing, |body| body.remaining);
+            let (piece, rest) = bytes.split_at(needed.min(bytes.len()));
             bytes = rest;
-            self.position += taken.len();
+            self.position += piece.len();
             match &mut self.body {
-                Some(body) => body.add(taken),
-                None => self.head.extend_from_slice(taken),
+                Some(body) => body.add(piece),
+                None => self.head.extend_from_slice(piece),
             }
-            if taken.len() == needed {
+            if piece.len() == needed {
                 self.end_part()?;
             }
         }

@@ -2,7 +2,7 @@
 
 mod sim_runtime;
 mod sim_store;
-mod watched;
+mod instrumented;
 
 use std::fmt;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use milena_disk::FileSlice;
 
 pub use sim_runtime::SimRuntime;
 pub use sim_store::{SimCounts, SimFaults, SimStore};
-pub use watched::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
+pub use instrumented::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
 
 /// The directory of backups, below the key prefix. Its objects contain secrets.
 pub const BACKUP_DIRECTORY: &str = "milena-backup/";

@@ -153,7 +153,7 @@ impl SimStore {
 }
 
 impl Bucket {
-    fn happens(&mut self, percent: u8) -> bool {
+    fn occurs(&mut self, percent: u8) -> bool {
         percent > 0 && self.prng.chance(percent.into(), 100)
     }
 
@@ -169,28 +169,28 @@ impl Bucket {
         if faults.is_refusing {
             return Err(StoreError::Refused("status 403 (AccessDenied)".to_owned()));
         }
-        if self.happens(faults.overloaded_percent) {
+        if self.occurs(faults.overloaded_percent) {
             return unavailable("status 503 (SlowDown)");
         }
-        let exchange = |bucket: &mut Bucket| {
+        let swap_if_unmounted = |bucket: &mut Bucket| {
             if faults.is_unmounted {
                 std::mem::swap(&mut bucket.objects, &mut bucket.strays);
             }
         };
-        exchange(self);
+        swap_if_unmounted(self);
         let result = effect(self);
-        exchange(self);
-        if self.happens(faults.lost_response_percent) {
+        swap_if_unmounted(self);
+        if self.occurs(faults.lost_response_percent) {
             return unavailable("the response was lost");
         }
         result
     }
 
     fn damage(&mut self, mut bytes: Bytes, faults: SimFaults) -> Bytes {
-        if !bytes.is_empty() && self.happens(faults.truncated_percent) {
+        if !bytes.is_empty() && self.occurs(faults.truncated_percent) {
             bytes.truncate(self.prng.below(bytes.len() as u64) as usize);
         }
-        if !bytes.is_empty() && self.happens(faults.corrupt_percent) {
+        if !bytes.is_empty() && self.occurs(faults.corrupt_percent) {
             let mut copy = bytes.to_vec();
             copy[self.prng.below(bytes.len() as u64) as usize] ^= 1 << self.prng.below(8);
             bytes = copy.into();

@@ -18,10 +18,10 @@ fn at(second: u64) -> Instant {
 fn options() -> LinkOptions {
     LinkOptions {
         calls_max: 3,
-        step_max: 10 * SECOND,
-        pause_min: SECOND,
-        pause_max: 4 * SECOND,
-        unused_max: 60 * SECOND,
+        setup_timeout: 10 * SECOND,
+        backoff_min: SECOND,
+        backoff_max: 4 * SECOND,
+        idle_timeout: 60 * SECOND,
         ..LinkOptions::default()
     }
 }
@@ -31,7 +31,7 @@ fn heartbeat(number: u32, deadline: Instant) -> Call<u32> {
         request: Box::new(HeartbeatRequest::default()),
         version_max: i16::MAX,
         deadline,
-        waits: Some(number),
+        waiter: Some(number),
     }
 }
 
@@ -54,28 +54,28 @@ struct Harness(Link<u32>);
 impl Harness {
     /// A connected link whose peer supports these versions.
     fn open(apis: &[(ApiKey, i16)]) -> Harness {
-        let mut talk = Harness(Link::new(options(), None));
-        talk.0.connected(at(0));
-        let header = talk.next_header();
+        let mut harness = Harness(Link::new(options(), None));
+        harness.0.connected(at(0));
+        let header = harness.next_header();
         assert_eq!(header.request_api_key, ApiKey::ApiVersions.code());
-        talk.respond(&header, &versions(apis), at(0));
-        assert_eq!(talk.poll_actions(at(0)), ["opened"]);
-        talk
+        harness.respond(&header, &versions(apis), at(0));
+        assert_eq!(harness.poll_actions(at(0)), ["opened"]);
+        harness
     }
 
     /// The header of the next request that the peer gets.
     fn next_header(&mut self) -> RequestHeader {
-        self.request().expect("a request").0
+        self.next_request().expect("a request").0
     }
 
-    fn request(&mut self) -> Option<(RequestHeader, Bytes)> {
+    fn next_request(&mut self) -> Option<(RequestHeader, Bytes)> {
         let frame = self.0.poll_transmit()?;
         let request = call::request(frame.slice(4..)).expect("a header");
         request.map(|(_, header, body)| (header, body))
     }
 
-    fn respond<M: Message>(&mut self, to: &RequestHeader, body: &M, now: Instant) {
-        let bytes = frame(to, body);
+    fn respond<M: Message>(&mut self, header: &RequestHeader, body: &M, now: Instant) {
+        let bytes = frame(header, body);
         self.0.buffer().extend_from_slice(&bytes);
         self.0.received(now);
     }
@@ -83,18 +83,18 @@ impl Harness {
     /// All pending actions of the link, as text.
     fn poll_actions(&mut self, now: Instant) -> Vec<String> {
         let mut events = Vec::new();
-        while let Some(next) = self.0.poll(now) {
-            events.push(self.describe(next, now));
+        while let Some(action) = self.0.poll(now) {
+            events.push(self.describe(action, now));
         }
         events
     }
 
-    fn describe(&mut self, next: Action<u32>, now: Instant) -> String {
-        match next {
+    fn describe(&mut self, action: Action<u32>, now: Instant) -> String {
+        match action {
             Action::Connect => "connect".to_owned(),
             Action::Opened(_) => "opened".to_owned(),
             Action::LogIn(work) => {
-                self.0.go_on(work.carry_out(), now);
+                self.0.resume_login(work.run(), now);
                 "ran an external login step".to_owned()
             }
             Action::Response(number, Ok(_)) => format!("{number} answered"),
@@ -104,9 +104,9 @@ impl Harness {
     }
 }
 
-fn frame<M: Message>(to: &RequestHeader, body: &M) -> Vec<u8> {
-    let api = ApiKey::from_code(to.request_api_key).expect("it was asked");
-    let (version, id) = (to.request_api_version, to.correlation_id);
+fn frame<M: Message>(header: &RequestHeader, body: &M) -> Vec<u8> {
+    let api = ApiKey::from_code(header.request_api_key).expect("it was asked");
+    let (version, id) = (header.request_api_version, header.correlation_id);
     let frame = Frame::response(api, version, id, body, Vec::new()).expect("it has a form");
     let bytes = frame.parts.into_iter().map(|part| match part {
         Part::Bytes(bytes) => bytes,
@@ -117,25 +117,25 @@ fn frame<M: Message>(to: &RequestHeader, body: &M) -> Vec<u8> {
 
 #[test]
 fn a_call_connects_negotiates_versions_and_gets_its_response() {
-    let mut talk = Harness(Link::new(options(), None));
-    assert_eq!(talk.poll_actions(at(0)), [""; 0]);
-    talk.0.call(heartbeat(1, at(30)), at(0));
-    assert_eq!(talk.poll_actions(at(0)), ["connect"]);
-    talk.0.connected(at(0));
-    let header = talk.next_header();
-    assert!(talk.request().is_none(), "no call before the versions");
-    talk.respond(&header, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
-    let header = talk.next_header();
+    let mut harness = Harness(Link::new(options(), None));
+    assert_eq!(harness.poll_actions(at(0)), [""; 0]);
+    harness.0.call(heartbeat(1, at(30)), at(0));
+    assert_eq!(harness.poll_actions(at(0)), ["connect"]);
+    harness.0.connected(at(0));
+    let header = harness.next_header();
+    assert!(harness.next_request().is_none(), "no call before the versions");
+    harness.respond(&header, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
+    let header = harness.next_header();
     assert_eq!(header.request_api_version, 3, "the highest common version");
-    talk.respond(&header, &HeartbeatResponse::default(), at(0));
-    assert_eq!(talk.poll_actions(at(0)), ["opened", "1 answered"]);
+    harness.respond(&header, &HeartbeatResponse::default(), at(0));
+    assert_eq!(harness.poll_actions(at(0)), ["opened", "1 answered"]);
 }
 
 #[test]
 fn api_versions_is_retried_in_the_version_of_an_older_peer() {
-    let mut talk = Harness(Link::new(options(), None));
-    talk.0.connected(at(0));
-    let mut header = talk.next_header();
+    let mut harness = Harness(Link::new(options(), None));
+    harness.0.connected(at(0));
+    let mut header = harness.next_header();
     assert_eq!(header.request_api_version, 4);
     header.request_api_version = 0; // The version of such a response.
     let unsupported = ApiVersionsResponse {
@@ -147,147 +147,147 @@ fn api_versions_is_retried_in_the_version_of_an_older_peer() {
         }],
         ..ApiVersionsResponse::default()
     };
-    talk.respond(&header, &unsupported, at(0));
-    let header = talk.next_header();
+    harness.respond(&header, &unsupported, at(0));
+    let header = harness.next_header();
     assert_eq!(header.request_api_version, 2);
-    talk.respond(&header, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
-    assert_eq!(talk.poll_actions(at(0)), ["opened"]);
+    harness.respond(&header, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
+    assert_eq!(harness.poll_actions(at(0)), ["opened"]);
 }
 
 #[test]
 fn an_out_of_order_response_closes_the_connection() {
-    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    talk.0.call(heartbeat(1, at(30)), at(0));
-    talk.0.call(heartbeat(2, at(30)), at(0));
-    let (_first, second) = (talk.next_header(), talk.next_header());
-    talk.respond(&second, &HeartbeatResponse::default(), at(1));
+    let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
+    harness.0.call(heartbeat(1, at(30)), at(0));
+    harness.0.call(heartbeat(2, at(30)), at(0));
+    let (_first, second) = (harness.next_header(), harness.next_header());
+    harness.respond(&second, &HeartbeatResponse::default(), at(1));
     let events = [
         "close: it sent correlation id 2, but 1 was expected",
         "1 Unreachable",
         "2 Unreachable",
     ];
-    assert_eq!(talk.poll_actions(at(1)), events);
+    assert_eq!(harness.poll_actions(at(1)), events);
 }
 
 #[test]
 fn a_request_timeout_closes_the_connection() {
-    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    talk.0.call(heartbeat(1, at(5)), at(0));
-    talk.0.call(heartbeat(2, at(30)), at(0));
-    assert_eq!(talk.0.deadline(), at(5));
-    assert_eq!(talk.poll_actions(at(4)), [""; 0]);
+    let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
+    harness.0.call(heartbeat(1, at(5)), at(0));
+    harness.0.call(heartbeat(2, at(30)), at(0));
+    assert_eq!(harness.0.deadline(), at(5));
+    assert_eq!(harness.poll_actions(at(4)), [""; 0]);
     let events = [
         "close: it did not respond in time",
         "1 TimedOut",
         "2 Unreachable",
     ];
-    assert_eq!(talk.poll_actions(at(5)), events);
+    assert_eq!(harness.poll_actions(at(5)), events);
 }
 
 #[test]
 fn an_unsent_call_times_out_without_closing_the_connection() {
-    let mut talk = Harness(Link::new(options(), None));
-    talk.0.call(heartbeat(1, at(7)), at(5));
-    talk.0.call(heartbeat(2, at(9)), at(5));
-    assert_eq!(talk.poll_actions(at(6)), ["connect"]);
-    assert_eq!(talk.poll_actions(at(7)), ["1 TimedOut"]);
-    assert_eq!(talk.0.deadline(), at(9));
+    let mut harness = Harness(Link::new(options(), None));
+    harness.0.call(heartbeat(1, at(7)), at(5));
+    harness.0.call(heartbeat(2, at(9)), at(5));
+    assert_eq!(harness.poll_actions(at(6)), ["connect"]);
+    assert_eq!(harness.poll_actions(at(7)), ["1 TimedOut"]);
+    assert_eq!(harness.0.deadline(), at(9));
 }
 
 #[test]
 fn a_full_queue_rejects_calls() {
-    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
+    let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     for number in 1..=4 {
-        talk.0.call(heartbeat(number, at(30)), at(0));
+        harness.0.call(heartbeat(number, at(30)), at(0));
     }
-    assert_eq!(talk.poll_actions(at(0)), ["4 Overloaded"]);
-    let header = talk.next_header();
-    talk.respond(&header, &HeartbeatResponse::default(), at(0));
-    talk.0.call(heartbeat(5, at(30)), at(0));
-    assert_eq!(talk.poll_actions(at(0)), ["1 answered"]);
+    assert_eq!(harness.poll_actions(at(0)), ["4 Overloaded"]);
+    let header = harness.next_header();
+    harness.respond(&header, &HeartbeatResponse::default(), at(0));
+    harness.0.call(heartbeat(5, at(30)), at(0));
+    assert_eq!(harness.poll_actions(at(0)), ["1 answered"]);
 }
 
 #[test]
 fn a_produce_without_a_response_can_be_between_two_calls() {
-    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4), (ApiKey::Produce, 9)]);
-    talk.0.call(heartbeat(1, at(30)), at(0));
+    let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4), (ApiKey::Produce, 9)]);
+    harness.0.call(heartbeat(1, at(30)), at(0));
     let produce = ProduceRequest::default();
-    let sent = talk.0.send(&produce, i16::MAX, at(30), None, at(0));
+    let sent = harness.0.send(&produce, i16::MAX, at(30), None, at(0));
     assert_eq!(sent.ok(), Some(9));
-    talk.0.call(heartbeat(2, at(30)), at(0));
-    let header = [(); 3].map(|()| talk.next_header());
+    harness.0.call(heartbeat(2, at(30)), at(0));
+    let header = [(); 3].map(|()| harness.next_header());
     for header in [&header[0], &header[2]] {
-        talk.respond(header, &HeartbeatResponse::default(), at(0));
+        harness.respond(header, &HeartbeatResponse::default(), at(0));
     }
-    assert_eq!(talk.poll_actions(at(0)), ["1 answered", "2 answered"]);
+    assert_eq!(harness.poll_actions(at(0)), ["1 answered", "2 answered"]);
 }
 
 #[test]
 fn frames_may_arrive_in_any_fragments() {
-    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    talk.0.call(heartbeat(1, at(30)), at(0));
-    talk.0.call(heartbeat(2, at(30)), at(0));
-    let header = [talk.next_header(), talk.next_header()];
+    let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
+    harness.0.call(heartbeat(1, at(30)), at(0));
+    harness.0.call(heartbeat(2, at(30)), at(0));
+    let header = [harness.next_header(), harness.next_header()];
     let bytes = header.map(|header| frame(&header, &HeartbeatResponse::default()));
     let mut events = Vec::new();
     for byte in bytes.concat() {
-        talk.0.buffer().extend_from_slice(&[byte]);
-        talk.0.received(at(0));
-        events.extend(talk.poll_actions(at(0)));
+        harness.0.buffer().extend_from_slice(&[byte]);
+        harness.0.received(at(0));
+        events.extend(harness.poll_actions(at(0)));
     }
     assert_eq!(events, ["1 answered", "2 answered"]);
 }
 
 #[test]
 fn an_unsupported_request_is_not_sent() {
-    let mut talk = Harness::open(&[(ApiKey::Metadata, 12)]);
-    talk.0.call(heartbeat(1, at(30)), at(0));
-    assert_eq!(talk.poll_actions(at(0)), ["1 UnsupportedVersion"]);
+    let mut harness = Harness::open(&[(ApiKey::Metadata, 12)]);
+    harness.0.call(heartbeat(1, at(30)), at(0));
+    assert_eq!(harness.poll_actions(at(0)), ["1 UnsupportedVersion"]);
     let metadata = MetadataRequest::default();
-    let sent = talk.0.send(&metadata, 11, at(30), Some(2), at(0));
+    let sent = harness.0.send(&metadata, 11, at(30), Some(2), at(0));
     assert!(matches!(sent, Err(SendError::Unsupported)), "12 is too high");
-    assert!(talk.request().is_none());
+    assert!(harness.next_request().is_none());
 }
 
 #[test]
 fn the_backoff_doubles_until_a_connection_is_open() {
-    let mut talk = Harness(Link::new(options(), None));
+    let mut harness = Harness(Link::new(options(), None));
     let mut now = 0;
     for pause in [1, 2, 4, 4] {
-        talk.0.call(heartbeat(1, at(100)), at(now));
-        assert_eq!(talk.poll_actions(at(now)), ["connect"]);
-        talk.0.ended(CallError::Refused, at(now));
-        assert_eq!(talk.poll_actions(at(now)), ["1 Refused"]);
-        talk.0.call(heartbeat(2, at(now)), at(now));
-        assert_eq!(talk.poll_actions(at(now)), ["2 TimedOut"], "it waits for the pause");
+        harness.0.call(heartbeat(1, at(100)), at(now));
+        assert_eq!(harness.poll_actions(at(now)), ["connect"]);
+        harness.0.disconnected(CallError::Refused, at(now));
+        assert_eq!(harness.poll_actions(at(now)), ["1 Refused"]);
+        harness.0.call(heartbeat(2, at(now)), at(now));
+        assert_eq!(harness.poll_actions(at(now)), ["2 TimedOut"], "it waits for the pause");
         now += pause;
     }
-    talk.0.call(heartbeat(3, at(100)), at(now));
-    assert_eq!(talk.poll_actions(at(now)), ["connect"]);
-    talk.0.connected(at(now));
-    let header = talk.next_header();
-    talk.respond(&header, &versions(&[]), at(now));
-    talk.0.ended(CallError::Unreachable, at(now));
-    talk.poll_actions(at(now));
-    talk.0.call(heartbeat(4, at(100)), at(now));
-    assert_eq!(talk.0.deadline(), at(now + 1));
+    harness.0.call(heartbeat(3, at(100)), at(now));
+    assert_eq!(harness.poll_actions(at(now)), ["connect"]);
+    harness.0.connected(at(now));
+    let header = harness.next_header();
+    harness.respond(&header, &versions(&[]), at(now));
+    harness.0.disconnected(CallError::Unreachable, at(now));
+    harness.poll_actions(at(now));
+    harness.0.call(heartbeat(4, at(100)), at(now));
+    assert_eq!(harness.0.deadline(), at(now + 1));
 }
 
 #[test]
 fn an_idle_connection_is_closed() {
-    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
-    talk.0.call(heartbeat(1, at(300)), at(5));
-    let header = talk.next_header();
-    assert_eq!(talk.poll_actions(at(200)), [""; 0], "an answer is awaited");
-    talk.respond(&header, &HeartbeatResponse::default(), at(200));
-    assert_eq!(talk.poll_actions(at(259)), ["1 answered"]);
+    let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
+    harness.0.call(heartbeat(1, at(300)), at(5));
+    let header = harness.next_header();
+    assert_eq!(harness.poll_actions(at(200)), [""; 0], "an answer is awaited");
+    harness.respond(&header, &HeartbeatResponse::default(), at(200));
+    assert_eq!(harness.poll_actions(at(259)), ["1 answered"]);
     assert_eq!(
-        talk.poll_actions(at(260)),
+        harness.poll_actions(at(260)),
         ["close: the connection was idle for too long"]
     );
-    assert_eq!(talk.0.deadline(), Instant::NEVER);
-    talk.0.call(heartbeat(2, at(300)), at(260));
-    assert_eq!(talk.poll_actions(at(260)), ["connect"], "without a pause");
+    assert_eq!(harness.0.deadline(), Instant::NEVER);
+    harness.0.call(heartbeat(2, at(300)), at(260));
+    assert_eq!(harness.poll_actions(at(260)), ["connect"], "without a pause");
 }
 
 /// A toy mechanism in which the server asks for a colour.
@@ -310,14 +310,14 @@ impl Login for Colour {
 
 impl Harness {
     /// The peer's part of the exchange.
-    fn lets_in(&mut self, now: Instant) {
+    fn accept_login(&mut self, now: Instant) {
         let header = self.next_header();
         assert_eq!(header.request_api_key, ApiKey::SaslHandshake.code());
         self.respond(&header, &SaslHandshakeResponse::default(), now);
         for (message, challenge, session_lifetime_ms) in
             [("hello", "which colour?", 0), ("blue", "welcome", 100_000)]
         {
-            let (header, body) = self.request().expect("a message of the mechanism");
+            let (header, body) = self.next_request().expect("a message of the mechanism");
             assert_eq!(header.request_api_key, ApiKey::SaslAuthenticate.code());
             assert!(body.windows(message.len()).any(|w| w == message.as_bytes()));
             let response = SaslAuthenticateResponse {
@@ -330,54 +330,54 @@ impl Harness {
     }
 
     fn with_login() -> Harness {
-        let mut talk = Harness(Link::new(options(), Some(Box::new(Colour))));
-        talk.0.call(heartbeat(1, at(30)), at(0));
-        talk.0.connected(at(0));
-        let header = talk.next_header();
+        let mut harness = Harness(Link::new(options(), Some(Box::new(Colour))));
+        harness.0.call(heartbeat(1, at(30)), at(0));
+        harness.0.connected(at(0));
+        let header = harness.next_header();
         let apis = [(ApiKey::Heartbeat, 4), (ApiKey::SaslAuthenticate, 2)];
-        talk.respond(&header, &versions(&apis), at(0));
-        talk
+        harness.respond(&header, &versions(&apis), at(0));
+        harness
     }
 }
 
 #[test]
 fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
-    let mut talk = Harness::with_login();
-    assert_eq!(talk.poll_actions(at(0)), [""; 0]);
-    talk.lets_in(at(0));
-    assert_eq!(talk.poll_actions(at(0)), ["opened"]);
-    let first = talk.next_header();
+    let mut harness = Harness::with_login();
+    assert_eq!(harness.poll_actions(at(0)), [""; 0]);
+    harness.accept_login(at(0));
+    assert_eq!(harness.poll_actions(at(0)), ["opened"]);
+    let first = harness.next_header();
     assert_eq!(first.request_api_key, ApiKey::Heartbeat.code());
-    talk.respond(&first, &HeartbeatResponse::default(), at(40));
+    harness.respond(&first, &HeartbeatResponse::default(), at(40));
     // One call is in flight and another is queued when re-authentication becomes due.
-    talk.0.call(heartbeat(2, at(99)), at(84));
-    let second = talk.next_header();
-    assert_eq!(talk.poll_actions(at(84)), ["1 answered"]);
-    assert_eq!(talk.0.deadline(), at(85));
-    assert_eq!(talk.poll_actions(at(85)), [""; 0]);
-    talk.0.call(heartbeat(3, at(99)), at(85));
-    talk.respond(&second, &HeartbeatResponse::default(), at(85));
-    talk.lets_in(at(85));
-    let third = talk.next_header();
+    harness.0.call(heartbeat(2, at(99)), at(84));
+    let second = harness.next_header();
+    assert_eq!(harness.poll_actions(at(84)), ["1 answered"]);
+    assert_eq!(harness.0.deadline(), at(85));
+    assert_eq!(harness.poll_actions(at(85)), [""; 0]);
+    harness.0.call(heartbeat(3, at(99)), at(85));
+    harness.respond(&second, &HeartbeatResponse::default(), at(85));
+    harness.accept_login(at(85));
+    let third = harness.next_header();
     assert_eq!(third.request_api_key, ApiKey::Heartbeat.code());
-    talk.respond(&third, &HeartbeatResponse::default(), at(85));
-    assert_eq!(talk.poll_actions(at(85)), ["2 answered", "opened", "3 answered"]);
+    harness.respond(&third, &HeartbeatResponse::default(), at(85));
+    assert_eq!(harness.poll_actions(at(85)), ["2 answered", "opened", "3 answered"]);
 }
 
 #[test]
 fn a_rejected_login_closes_the_connection_with_its_reason() {
-    let mut talk = Harness::with_login();
-    let header = talk.next_header();
-    let refusal = SaslHandshakeResponse {
+    let mut harness = Harness::with_login();
+    let header = harness.next_header();
+    let rejection = SaslHandshakeResponse {
         error_code: ErrorCode::UnsupportedSaslMechanism.code(),
         mechanisms: vec!["PLAIN".into(), "SCRAM-SHA-512".into()],
     };
-    talk.respond(&header, &refusal, at(0));
+    harness.respond(&header, &rejection, at(0));
     let events = [
         "close: it does not support the SASL mechanism COLOUR; enabled mechanisms: PLAIN, SCRAM-SHA-512",
         "1 Unreachable",
     ];
-    assert_eq!(talk.poll_actions(at(0)), events);
+    assert_eq!(harness.poll_actions(at(0)), events);
 }
 
 /// A mechanism whose first message is produced externally.
@@ -398,30 +398,30 @@ impl Login for Ticket {
 
 #[test]
 fn a_login_that_waits_for_external_work_times_out() {
-    let begun = || {
-        let mut talk = Harness(Link::new(options(), Some(Box::new(Ticket))));
-        talk.0.connected(at(0));
-        let header = talk.next_header();
+    let start_login = || {
+        let mut harness = Harness(Link::new(options(), Some(Box::new(Ticket))));
+        harness.0.connected(at(0));
+        let header = harness.next_header();
         let apis = [(ApiKey::SaslAuthenticate, 2)];
-        talk.respond(&header, &versions(&apis), at(0));
-        let header = talk.next_header();
-        talk.respond(&header, &SaslHandshakeResponse::default(), at(0));
-        talk
+        harness.respond(&header, &versions(&apis), at(0));
+        let header = harness.next_header();
+        harness.respond(&header, &SaslHandshakeResponse::default(), at(0));
+        harness
     };
-    let mut talk = begun();
-    assert!(talk.request().is_none(), "the ticket is not there yet");
-    assert_eq!(talk.poll_actions(at(0)), ["ran an external login step"]);
-    let (header, body) = talk.request().expect("the ticket");
+    let mut harness = start_login();
+    assert!(harness.next_request().is_none(), "the ticket is not there yet");
+    assert_eq!(harness.poll_actions(at(0)), ["ran an external login step"]);
+    let (header, body) = harness.next_request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
-    talk.respond(&header, &SaslAuthenticateResponse::default(), at(0));
-    assert_eq!(talk.poll_actions(at(0)), ["opened"]);
+    harness.respond(&header, &SaslAuthenticateResponse::default(), at(0));
+    assert_eq!(harness.poll_actions(at(0)), ["opened"]);
 
-    let mut talk = begun();
-    let Some(Action::LogIn(work)) = talk.0.poll(at(0)) else {
+    let mut harness = start_login();
+    let Some(Action::LogIn(work)) = harness.0.poll(at(0)) else {
         panic!("there is something to wait for");
     };
-    let end = talk.0.deadline();
-    assert_eq!(talk.poll_actions(end), ["close: it did not respond in time"]);
-    talk.0.go_on(work.carry_out(), end);
-    assert!(talk.request().is_none(), "it comes too late");
+    let end = harness.0.deadline();
+    assert_eq!(harness.poll_actions(end), ["close: it did not respond in time"]);
+    harness.0.resume_login(work.run(), end);
+    assert!(harness.next_request().is_none(), "it comes too late");
 }

@@ -105,11 +105,11 @@ fn read_expr(field: &Field, versions: Versions, tag: bool) -> String {
         Type::Array(_) if option => format!("r.nullable_array(version, {flex}, {null})?"),
         Type::Array(_) => format!("r.array(version, {flex})?"),
         Type::String | Type::Bytes | Type::Records => {
-            let what = kind(&field.ty);
+            let method = kind(&field.ty);
             if option {
-                format!("r.nullable_{what}({flex}, {null})?")
+                format!("r.nullable_{method}({flex}, {null})?")
             } else {
-                format!("r.{what}({flex})?")
+                format!("r.{method}({flex})?")
             }
         }
         ty => format!("r.{}()?", kind(ty)),
@@ -189,11 +189,11 @@ fn write_expr(s: &Struct, field: &Field, versions: Versions, tag: bool) -> Strin
         }
         Type::Array(_) => format!("w.array(&self.{name}, version, {flex})?;"),
         Type::String | Type::Bytes | Type::Records => {
-            let what = kind(&field.ty);
+            let method = kind(&field.ty);
             if option {
-                format!("w.nullable_{what}(&self.{name}, {flex}, {null}, {path})?;")
+                format!("w.nullable_{method}(&self.{name}, {flex}, {null}, {path})?;")
             } else {
-                format!("w.{what}(&self.{name}, {flex})?;")
+                format!("w.{method}(&self.{name}, {flex})?;")
             }
         }
         // A response's error codes are counted as they are written.

@@ -47,32 +47,32 @@ pub fn special_default(field: &Field) -> Option<String> {
     }
 }
 
-/// An expression that is true if `place` differs from the field's default.
-pub fn differs(field: &Field, place: &str) -> String {
+/// An expression that is true if `field_expr` differs from the field's default.
+pub fn differs(field: &Field, field_expr: &str) -> String {
     match (&field.ty, field.default) {
-        (_, Default::Null) => format!("{place}.is_some()"),
-        (_, Default::True) => format!("!{place}"),
-        (_, Default::Int(n)) => format!("{place} != {n}"),
-        (ty, Default::Zero) => differs_from_zero(ty, is_option(field), place),
+        (_, Default::Null) => format!("{field_expr}.is_some()"),
+        (_, Default::True) => format!("!{field_expr}"),
+        (_, Default::Int(n)) => format!("{field_expr} != {n}"),
+        (ty, Default::Zero) => differs_from_zero(ty, is_option(field), field_expr),
     }
 }
 
-fn differs_from_zero(ty: &Type, option: bool, place: &str) -> String {
+fn differs_from_zero(ty: &Type, option: bool, field_expr: &str) -> String {
     match ty {
-        Type::Bool => place.to_string(),
-        Type::Float64 => format!("{place} != 0.0"),
-        Type::Uuid => format!("!{place}.is_zero()"),
+        Type::Bool => field_expr.to_string(),
+        Type::Float64 => format!("{field_expr} != 0.0"),
+        Type::Uuid => format!("!{field_expr}.is_zero()"),
         Type::Struct(name) if option => {
-            format!("{place}.as_ref() != Some(&{name}::default())")
+            format!("{field_expr}.as_ref() != Some(&{name}::default())")
         }
-        Type::Struct(name) => format!("{place} != {name}::default()"),
+        Type::Struct(name) => format!("{field_expr} != {name}::default()"),
         Type::String | Type::Bytes | Type::Records | Type::Array(_) if option => {
-            format!("!{place}.as_ref().is_some_and(|v| v.is_empty())")
+            format!("!{field_expr}.as_ref().is_some_and(|v| v.is_empty())")
         }
         Type::String | Type::Bytes | Type::Records | Type::Array(_) => {
-            format!("!{place}.is_empty()")
+            format!("!{field_expr}.is_empty()")
         }
-        _ => format!("{place} != 0"),
+        _ => format!("{field_expr} != 0"),
     }
 }
 
@@ -95,16 +95,16 @@ impl When {
 }
 
 pub fn when(versions: Versions, within: Versions) -> When {
-    let both = versions.intersect(within);
-    if both.is_empty() {
+    let common = versions.intersect(within);
+    if common.is_empty() {
         return When::Never;
     }
-    match (both.low == within.low, both.high == within.high) {
+    match (common.low == within.low, common.high == within.high) {
         (true, true) => When::Always,
-        (true, false) => When::If(format!("version <= {}", both.high)),
-        (false, true) => When::If(format!("version >= {}", both.low)),
-        (false, false) if both.low == both.high => When::If(format!("version == {}", both.low)),
-        (false, false) => When::If(format!("({}..={}).contains(&version)", both.low, both.high)),
+        (true, false) => When::If(format!("version <= {}", common.high)),
+        (false, true) => When::If(format!("version >= {}", common.low)),
+        (false, false) if common.low == common.high => When::If(format!("version == {}", common.low)),
+        (false, false) => When::If(format!("({}..={}).contains(&version)", common.low, common.high)),
     }
 }
 

@@ -31,14 +31,14 @@ pub fn requests(out: &mut String, messages: &[Message]) {
         let api = request.name.strip_suffix("Request");
         let api = api.unwrap_or(&request.name);
         let response = messages.iter().find(|m| m.name == format!("{api}Response"));
-        let response = response.filter(|response| !response.own_refusal);
-        let Some(refusal) = response.and_then(|response| refusal(request, response)) else {
+        let response = response.filter(|response| !response.has_custom_error_response);
+        let Some(expression) = response.and_then(|response| error_response(request, response)) else {
             continue;
         };
         line(
             out,
             format_args!(
-                "#[allow(unused_variables, clippy::all)] impl ErrorResponse for {api}Request {{ fn refusal(&self, error: ErrorCode) -> {api}Response {{ let error_code = error.code(); let q = self; {refusal} }} }}"
+                "#[allow(unused_variables, clippy::all)] impl ErrorResponse for {api}Request {{ fn error_response(&self, error: ErrorCode) -> {api}Response {{ let error_code = error.code(); let q = self; {expression} }} }}"
             ),
         );
         table += &format!("crate::arbitrary::Refusal::of::<{api}Request>(),\n");
@@ -51,19 +51,19 @@ pub fn requests(out: &mut String, messages: &[Message]) {
     );
 }
 
-fn refusal(request: &Message, response: &Message) -> Option<String> {
+fn error_response(request: &Message, response: &Message) -> Option<String> {
     let (q, r) = (&request.structs[0], &response.structs[0]);
     match r.fields.iter().find(|field| field.name == CODE) {
         Some(code) if code.versions != response.versions => None,
         Some(_) => Some(with_code(response, r, "")),
-        None => inside(request, q, response, r, ""),
+        None => with_entries(request, q, response, r, ""),
     }
 }
 
-fn with_code(response: &Message, r: &Struct, named: &str) -> String {
+fn with_code(response: &Message, r: &Struct, identifiers: &str) -> String {
     let module = names::snake(&response.name);
-    let refusal = format!(
-        "{module}::{} {{ {named}error_code, ..Default::default() }}",
+    let expression = format!(
+        "{module}::{} {{ {identifiers}error_code, ..Default::default() }}",
         r.name
     );
     // An error message that some versions cannot represent is left unchanged.
@@ -72,16 +72,16 @@ fn with_code(response: &Message, r: &Struct, named: &str) -> String {
     };
     if r.fields.iter().any(is_message) {
         format!(
-            "{{ let mut r = {refusal}; if let Some(text) = denial(error) {{ r.error_message = Some(Str::from_static(text)); }} r }}"
+            "{{ let mut r = {expression}; if let Some(text) = authorization_message(error) {{ r.error_message = Some(Str::from_static(text)); }} r }}"
         )
     } else {
-        refusal
+        expression
     }
 }
 
 /// The response entry for the request entry `q`.
 fn entry(request: &Message, q: &Type, response: &Message, r: &Struct) -> Option<String> {
-    let mut named = String::new();
+    let mut identifiers = String::new();
     let scalar = q;
     let q = match q {
         Type::Struct(name) => Some(request.find(name)),
@@ -89,36 +89,36 @@ fn entry(request: &Message, q: &Type, response: &Message, r: &Struct) -> Option<
     };
     let fits = |f: &&Field| IDENTIFYING_FIELDS.contains(&&*f.name) && (q.is_some() || f.ty == *scalar);
     for field in r.fields.iter().filter(fits) {
-        let of = match q {
+        let source = match q {
             Some(q) => {
                 q.fields
                     .iter()
-                    .find(|of| of.name == field.name && of.ty == field.ty)?;
+                    .find(|source| source.name == field.name && source.ty == field.ty)?;
                 format!("q.{}", names::field(&field.name))
             }
             None => "q".to_string(),
         };
-        named += &format!("{}: {of}.clone(), ", names::field(&field.name));
+        identifiers += &format!("{}: {source}.clone(), ", names::field(&field.name));
     }
     if r.fields.iter().any(|field| field.name == CODE) {
         // An entry without a name may be identified by a nested list.
         let lists = |q: &Struct| {
-            let same = |f: &Field| q.fields.iter().any(|of| of.name == f.name);
+            let same = |f: &Field| q.fields.iter().any(|source| source.name == f.name);
             r.fields.iter().any(|f| element(f).is_some() && same(f))
         };
-        let unnamed = named.is_empty() && q.is_some_and(lists);
-        return (!unnamed).then(|| with_code(response, r, &named));
+        let unnamed = identifiers.is_empty() && q.is_some_and(lists);
+        return (!unnamed).then(|| with_code(response, r, &identifiers));
     }
-    inside(request, q?, response, r, &named)
+    with_entries(request, q?, response, r, &identifiers)
 }
 
 /// The error response of a structure whose error codes are in a list of entries.
-fn inside(
+fn with_entries(
     request: &Message,
     q: &Struct,
     response: &Message,
     r: &Struct,
-    named: &str,
+    identifiers: &str,
 ) -> Option<String> {
     let (request_list, response_list) = (only_list(q)?, only_list(r)?);
     let Type::Struct(name) = element(response_list)? else {
@@ -127,10 +127,10 @@ fn inside(
     let always = request_list.versions == request.versions && request_list.nullable.is_empty();
     let entry = entry(request, element(request_list)?, response, response.find(name))?;
     let (module, list) = (names::snake(&response.name), names::field(&response_list.name));
-    let of = names::field(&request_list.name);
+    let request_field = names::field(&request_list.name);
     always.then(|| {
         format!(
-            "{module}::{} {{ {named}{list}: q.{of}.iter().map(|q| {entry}).collect(), ..Default::default() }}",
+            "{module}::{} {{ {identifiers}{list}: q.{request_field}.iter().map(|q| {entry}).collect(), ..Default::default() }}",
             r.name
         )
     })
@@ -155,18 +155,18 @@ pub fn emit_failable(out: &mut String, message: &Message, s: &Struct) {
         return;
     }
     let body = if s.fields.iter().any(|field| field.name == CODE) {
-        let naming = s.fields.iter().filter(|f| IDENTIFYING_FIELDS.contains(&&*f.name));
-        let kept = naming.map(|f| format!("{0}: self.{0}, ", names::field(&f.name)));
-        let kept: String = kept.collect();
-        format!("Self {{ {kept}error_code: error.code(), ..Default::default() }}")
+        let identifying = s.fields.iter().filter(|f| IDENTIFYING_FIELDS.contains(&&*f.name));
+        let copied = identifying.map(|f| format!("{0}: self.{0}, ", names::field(&f.name)));
+        let copied: String = copied.collect();
+        format!("Self {{ {copied}error_code: error.code(), ..Default::default() }}")
     } else {
         let lists = s.fields.iter().filter(|f| has_code(message, f));
-        let each = lists.map(|f| {
+        let statements = lists.map(|f| {
             let list = names::field(&f.name);
             format!("s.{list} = s.{list}.into_iter().map(|e| e.failed(error)).collect(); ")
         });
-        let each: String = each.collect();
-        format!("let mut s = self; {each}s")
+        let statements: String = statements.collect();
+        format!("let mut s = self; {statements}s")
     };
     line(
         out,

@@ -1,4 +1,4 @@
 //! Integration tests of `protocol`: tables, known encodings, and every message in every version.
 
-mod every;
-mod known;
+mod all_messages;
+mod known_bytes;

@@ -10,7 +10,7 @@ use super::Framing;
 pub(super) struct Gunzip<'a> {
     member: Option<GzDecoder<&'a [u8]>>,
     /// Whether a complete member was read. Only then the rest can be ignored.
-    any_whole: bool,
+    has_complete_member: bool,
     /// Whether a member after the first one had data.
     is_concatenated: bool,
 }
@@ -19,7 +19,7 @@ impl<'a> Gunzip<'a> {
     pub(super) fn new(compressed: &'a [u8]) -> Gunzip<'a> {
         Gunzip {
             member: Some(GzDecoder::new(compressed)),
-            any_whole: false,
+            has_complete_member: false,
             is_concatenated: false,
         }
     }
@@ -41,16 +41,16 @@ impl Read for Gunzip<'_> {
         while let Some(mut member) = self.member.take() {
             match member.read(buf) {
                 Ok(0) => {
-                    self.any_whole = true;
+                    self.has_complete_member = true;
                     let rest = member.into_inner();
                     self.member = (!rest.is_empty()).then(|| GzDecoder::new(rest));
                 }
                 Ok(count) => {
                     self.member = Some(member);
-                    self.is_concatenated = self.any_whole;
+                    self.is_concatenated = self.has_complete_member;
                     return Ok(count);
                 }
-                Err(_) if self.any_whole && member.header().is_none() => {}
+                Err(_) if self.has_complete_member && member.header().is_none() => {}
                 Err(error) => return Err(error),
             }
         }

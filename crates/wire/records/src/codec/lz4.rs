@@ -46,7 +46,7 @@ impl<'a> Lz4Decoder<'a> {
     }
 
     /// Opens a frame without verifying the header checksum.
-    pub(super) fn with_any_head(compressed: &'a [u8]) -> io::Result<Lz4Decoder<'a>> {
+    pub(super) fn without_header_check(compressed: &'a [u8]) -> io::Result<Lz4Decoder<'a>> {
         Lz4Decoder::open(compressed).map(|(reader, _)| reader)
     }
 
@@ -61,7 +61,7 @@ impl<'a> Lz4Decoder<'a> {
             checksum: None,
             end_mark: None,
         };
-        let is_intact = reader.read_head()?;
+        let is_intact = reader.read_header()?;
         Ok((reader, is_intact))
     }
 
@@ -99,9 +99,9 @@ impl<'a> Lz4Decoder<'a> {
         if self.rest.len() < count {
             return Err(corrupt("LZ4 stream cut short"));
         }
-        let (taken, rest) = self.rest.split_at(count);
+        let (bytes, rest) = self.rest.split_at(count);
         self.rest = rest;
-        Ok(taken)
+        Ok(bytes)
     }
 
     fn take_u32(&mut self) -> io::Result<u32> {
@@ -110,7 +110,7 @@ impl<'a> Lz4Decoder<'a> {
     }
 
     /// Returns whether the checksum of the head is right.
-    fn read_head(&mut self) -> io::Result<bool> {
+    fn read_header(&mut self) -> io::Result<bool> {
         if self.take_u32()? != MAGIC {
             return Err(corrupt("not an LZ4 frame"));
         }

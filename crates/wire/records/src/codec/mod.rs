@@ -167,14 +167,14 @@ impl<'a> Decoder<'a> {
     }
 
     /// Decodes a message of format 0 or 1. In format 0, the header checksum of an LZ4 frame is wrong and is ignored.
-    pub(crate) fn of_message(
+    pub(crate) fn for_message(
         compression: Compression,
         magic: i8,
         compressed: &'a [u8],
     ) -> io::Result<Decoder<'a>> {
         match (compression, magic) {
             (Compression::Lz4, 0) => Ok(Decoder::of_kind(DecoderKind::Lz4(
-                lz4::Lz4Decoder::with_any_head(compressed)?,
+                lz4::Lz4Decoder::without_header_check(compressed)?,
             ))),
             _ => Decoder::new(compression, compressed),
         }
@@ -330,8 +330,8 @@ impl Encoder {
     }
 }
 
-pub(crate) fn corrupt(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+pub(crate) fn corrupt(reason: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 #[cfg(test)]
@@ -351,8 +351,8 @@ mod tests {
             for length in [0, 1, 5, 1000, 32 * 1024, 64 * 1024, 64 * 1024 + 1, 300_000] {
                 let bytes = sample(length);
                 let packed = compress(compression.into(), &bytes).unwrap();
-                let back = decompress(compression, &packed, length).unwrap();
-                assert!(back == bytes, "{compression} of {length}");
+                let unpacked = decompress(compression, &packed, length).unwrap();
+                assert!(unpacked == bytes, "{compression} of {length}");
             }
         }
     }

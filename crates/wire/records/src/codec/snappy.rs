@@ -160,17 +160,17 @@ mod tests {
             decompress(Compression::Snappy, &raw, 100).unwrap(),
             b"a raw block"
         );
-        let mut two = compress(Compression::Snappy.into(), b"one ").unwrap();
-        two.extend(compress(Compression::Snappy.into(), b"two").unwrap());
+        let mut concatenated = compress(Compression::Snappy.into(), b"one ").unwrap();
+        concatenated.extend(compress(Compression::Snappy.into(), b"two").unwrap());
         assert_eq!(
-            decompress(Compression::Snappy, &two, 100).unwrap(),
+            decompress(Compression::Snappy, &concatenated, 100).unwrap(),
             b"one two"
         );
     }
 
     #[test]
     fn a_snappy_block_that_states_too_large_a_size_is_refused_without_using_memory() {
-        let lie = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
-        assert!(decompress(Compression::Snappy, &lie, usize::MAX - 1).is_err());
+        let block = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
+        assert!(decompress(Compression::Snappy, &block, usize::MAX - 1).is_err());
     }
 }

@@ -184,7 +184,7 @@ pub(crate) fn open_stream<'a>(
 ) -> Result<OldStream<'a>, RecordError> {
     let codec = header.compression().map_err(RecordError::UnknownCodec)?;
     let open = |bytes: &'a [u8]| -> Result<StreamSource<'a>, RecordError> {
-        let decoder = Decoder::of_message(codec, header.magic(), bytes)?;
+        let decoder = Decoder::for_message(codec, header.magic(), bytes)?;
         Ok(StreamSource::new(decoder, limits.batch_bytes_max))
     };
     let (bytes, base, count) = match codec {
@@ -257,13 +257,13 @@ pub(crate) fn read_prefix(
     let end = stream.position() + length as u64;
     let [.., magic, attributes] = stream.array::<6>()?;
     check_inner(magic as i8, attributes)?;
-    let own = match magic {
+    let stored_timestamp = match magic {
         0 => Timestamp::NONE,
         _ => Timestamp(i64::from_be_bytes(stream.array()?)),
     };
     let timestamp = match wrapper.timestamp_type() {
         TimestampType::LogAppendTime if magic > 0 => wrapper.max_timestamp(),
-        _ => own,
+        _ => stored_timestamp,
     };
     Ok(Prefix {
         offset,

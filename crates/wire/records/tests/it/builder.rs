@@ -74,9 +74,9 @@ fn setting_the_offsets_of_a_batch_keeps_its_crc_valid() {
     for compression in Compression::ALL {
         let mut valid = sample(compression, 20, &mut prng);
         valid.stamp(Offset(1000), Epoch(9), None);
-        let placed = Batch::parse(valid.to_bytes()).unwrap();
-        placed.check_crc().unwrap();
-        assert_eq!(placed.header().next_offset(), Offset(1020));
+        let stamped = Batch::parse(valid.to_bytes()).unwrap();
+        stamped.check_crc().unwrap();
+        assert_eq!(stamped.header().next_offset(), Offset(1020));
 
         valid.stamp(Offset(5), Epoch(10), Some(Timestamp(NOW.0 + 77)));
         let timed = Batch::parse(valid.to_bytes()).unwrap();

@@ -9,7 +9,7 @@ use milena_records::{
 
 use crate::{NOW, patched, plain, resealed, sample};
 
-fn two() -> ValidBatch {
+fn two_records() -> ValidBatch {
     let mut builder = BatchBuilder::new(Codec::NONE);
     builder.append(plain(b"first")).unwrap();
     builder.append(plain(b"second")).unwrap();
@@ -26,7 +26,7 @@ fn code(bytes: impl Into<Bytes>) -> ErrorCode {
 
 #[test]
 fn a_produce_request_needs_exactly_one_batch_of_format_2() {
-    let good = two().to_bytes();
+    let good = two_records().to_bytes();
     assert_eq!(code(""), ErrorCode::InvalidRecord);
     assert_eq!(code(good.slice(..good.len() - 1)), ErrorCode::InvalidRecord);
     assert_eq!(
@@ -34,11 +34,11 @@ fn a_produce_request_needs_exactly_one_batch_of_format_2() {
         ErrorCode::InvalidRecord
     );
     for magic in [0, 1] {
-        let old = patched(&two(), |bytes| bytes[16] = magic);
+        let old = patched(&two_records(), |bytes| bytes[16] = magic);
         assert_eq!(code(old), ErrorCode::InvalidRecord);
     }
     assert_eq!(
-        code(patched(&two(), |bytes| bytes[16] = 3)),
+        code(patched(&two_records(), |bytes| bytes[16] = 3)),
         ErrorCode::CorruptMessage
     );
     let mut tiny = good.to_vec();
@@ -48,7 +48,7 @@ fn a_produce_request_needs_exactly_one_batch_of_format_2() {
 
 #[test]
 fn an_incomplete_batch_after_the_first_one_is_ignored() {
-    let good = two().to_bytes();
+    let good = two_records().to_bytes();
     let with_tail = [&good[..], &good[..40]].concat();
     let valid = check(with_tail.into(), &CheckOptions::default(), NOW).unwrap();
     assert_eq!(valid.to_bytes(), good);
@@ -56,7 +56,7 @@ fn an_incomplete_batch_after_the_first_one_is_ignored() {
 
 #[test]
 fn a_changed_byte_in_a_batch_is_refused() {
-    let good = two().to_bytes();
+    let good = two_records().to_bytes();
     for at in (17..good.len()).filter(|at| !(53..61).contains(at)) {
         let mut bytes = good.to_vec();
         bytes[at] ^= 0x10;
@@ -67,7 +67,7 @@ fn a_changed_byte_in_a_batch_is_refused() {
 #[test]
 fn invalid_batch_headers_of_clients_are_refused() {
     let set = |at: usize, value: i32| {
-        patched(&two(), |bytes| {
+        patched(&two_records(), |bytes| {
             bytes[at..at + 4].copy_from_slice(&value.to_be_bytes())
         })
     };
@@ -84,29 +84,29 @@ fn invalid_batch_headers_of_clients_are_refused() {
         "offsets and count differ"
     );
     assert_eq!(code(set(23, -3)), ErrorCode::InvalidRecord);
-    let control = patched(&two(), |bytes| bytes[22] |= 0x20);
+    let control = patched(&two_records(), |bytes| bytes[22] |= 0x20);
     assert_eq!(code(control), ErrorCode::InvalidRecord);
-    let moved = patched(&two(), |bytes| bytes[7] = 1);
+    let moved = patched(&two_records(), |bytes| bytes[7] = 1);
     assert_eq!(code(moved), ErrorCode::InvalidRecord, "base offset 1");
-    let unsequenced = patched(&two(), |bytes| {
+    let unsequenced = patched(&two_records(), |bytes| {
         bytes[43..51].copy_from_slice(&9i64.to_be_bytes())
     });
     assert_eq!(code(unsequenced), ErrorCode::InvalidRecord);
-    let unknown_codec = patched(&two(), |bytes| bytes[22] = 5);
+    let unknown_codec = patched(&two_records(), |bytes| bytes[22] = 5);
     assert_eq!(code(unknown_codec), ErrorCode::InvalidRecord);
 }
 
 #[test]
 fn too_small_and_too_large_record_counts_are_refused() {
-    let three = |count: i32| {
-        patched(&two(), |bytes| {
+    let with_count = |count: i32| {
+        patched(&two_records(), |bytes| {
             bytes[57..61].copy_from_slice(&count.to_be_bytes());
             bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
         })
     };
-    assert_eq!(code(three(1)), ErrorCode::InvalidRecord, "bytes are left");
+    assert_eq!(code(with_count(1)), ErrorCode::InvalidRecord, "bytes are left");
     assert_eq!(
-        code(three(3)),
+        code(with_count(3)),
         ErrorCode::InvalidRecord,
         "bytes are missing"
     );
@@ -114,7 +114,7 @@ fn too_small_and_too_large_record_counts_are_refused() {
 
 #[test]
 fn batches_above_the_size_limits_are_refused() {
-    let good = two().to_bytes();
+    let good = two_records().to_bytes();
     let options = CheckOptions {
         message_bytes_max: good.len() - 1,
         ..Default::default()
@@ -221,10 +221,10 @@ fn timestamps_outside_of_the_bounds_are_refused() {
 
 #[test]
 fn a_wrong_largest_timestamp_is_corrected() {
-    let lying = patched(&two(), |bytes| {
+    let wrong_max = patched(&two_records(), |bytes| {
         bytes[35..43].copy_from_slice(&7i64.to_be_bytes())
     });
-    let valid = check(lying, &CheckOptions::default(), NOW).unwrap();
+    let valid = check(wrong_max, &CheckOptions::default(), NOW).unwrap();
     assert_eq!(valid.max_timestamp(), NOW);
     Batch::parse(valid.to_bytes()).unwrap().check_crc().unwrap();
 }
@@ -317,7 +317,7 @@ fn offsets_in_a_batch_increase_by_one_or_are_corrected() {
 #[test]
 fn a_batch_that_cannot_be_decompressed_is_refused() {
     for compression in &Compression::ALL[1..] {
-        let mut bytes = two().to_bytes().to_vec();
+        let mut bytes = two_records().to_bytes().to_vec();
         bytes[22] = compression.id() as u8;
         let rejected = refused(resealed(bytes), &CheckOptions::default());
         assert_eq!(rejected.code, ErrorCode::InvalidRecord, "{compression}");

@@ -102,13 +102,13 @@ fn a_huge_record_is_scanned_compacted_and_recompressed_in_little_memory() {
     for (index, bomb) in bombs().iter().enumerate() {
         let peak = peak_memory(|| {
             let mut scan = bomb.scan(limits);
-            let mut is_held = || scan.next_within(1 << 20).unwrap().unwrap().1.is_some();
-            assert_eq!([is_held(), is_held()], [true, false]);
-            let kept = retain_records(bomb, &[false, true], None, limits).unwrap();
-            let kept = Batch::parse(kept).unwrap().scan(limits).next();
+            let mut is_in_memory = || scan.next_within(1 << 20).unwrap().unwrap().1.is_some();
+            assert_eq!([is_in_memory(), is_in_memory()], [true, false]);
+            let retained = retain_records(bomb, &[false, true], None, limits).unwrap();
+            let retained = Batch::parse(retained).unwrap().scan(limits).next();
             let sizes = |o: milena_records::RecordOutline| (o.key_bytes, o.value_bytes, o.headers);
             let original = bomb.scan(limits).last().unwrap().unwrap();
-            assert_eq!(sizes(kept.unwrap().unwrap()), sizes(original));
+            assert_eq!(sizes(retained.unwrap().unwrap()), sizes(original));
         });
         assert!((peak.bytes as usize) < BOUND, "{index}: {peak:?}");
         if index > 1 {

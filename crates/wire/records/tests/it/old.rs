@@ -85,16 +85,16 @@ fn messages_that_compaction_keeps_become_a_batch_of_format_2() {
             let (records, bytes) = sample(magic, *compression, TimestampType::CreateTime);
             let batch = Batch::parse(bytes).expect("one batch");
             let keep: Vec<bool> = (0..records.len()).map(|at| at % 3 == 1).collect();
-            let kept = retain_records(&batch, &keep, None, Limits::default()).expect("rewritten");
-            let kept = Batch::parse(kept).expect("one batch");
-            kept.check_crc().expect("intact");
-            let header = kept.header();
+            let retained = retain_records(&batch, &keep, None, Limits::default()).expect("rewritten");
+            let retained = Batch::parse(retained).expect("one batch");
+            retained.check_crc().expect("intact");
+            let header = retained.header();
             assert_eq!((header.magic(), header.leader_epoch()), (2, Epoch::ZERO));
             assert_eq!(header.compression(), Ok(*compression));
             assert_eq!(header.base_offset(), Offset(12));
             assert_eq!(header.last_offset(), Offset(18));
             let expected = records.into_iter().skip(1).step_by(3);
-            let found = kept.records(Limits::default()).map(|record| Record {
+            let found = retained.records(Limits::default()).map(|record| Record {
                 size: 0,
                 ..record.expect("readable")
             });

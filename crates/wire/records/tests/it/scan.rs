@@ -63,10 +63,10 @@ fn large_records_between_small_ones_are_copied_unchanged() {
     }
     let batch = Batch::parse(builder.build().to_bytes()).unwrap();
     let keep = [true, false, true, true, true, true, true];
-    let kept = retain_records(&batch, &keep, None, Limits::default()).unwrap();
+    let retained = retain_records(&batch, &keep, None, Limits::default()).unwrap();
     let mut expected = iterated(&batch).unwrap();
     expected.remove(1);
-    assert!(iterated(&Batch::parse(kept).unwrap()).unwrap() == expected);
+    assert!(iterated(&Batch::parse(retained).unwrap()).unwrap() == expected);
 }
 
 #[test]

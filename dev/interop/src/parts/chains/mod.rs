@@ -29,30 +29,30 @@ enum Difference {
 }
 
 impl Difference {
-    /// Whether this difference explains why the JDK reached the opposite of `ours`, for the reason `java`.
-    fn explains(self, ours: Result<(), Rejection>, java: &str) -> bool {
+    /// Whether this difference explains why the JDK reached the opposite of `verdict`, for the reason `java`.
+    fn explains(self, verdict: Result<(), Rejection>, java: &str) -> bool {
         match self {
             Difference::RootNameConstraints | Difference::Wildcard => {
-                ours == Err(Rejection::NameConstraints)
+                verdict == Err(Rejection::NameConstraints)
             }
-            Difference::IssuerPurpose => ours == Err(Rejection::IssuerPurpose),
+            Difference::IssuerPurpose => verdict == Err(Rejection::IssuerPurpose),
             Difference::PinnedLeaf => {
-                ours.is_err_and(|rejection| rejection != Rejection::UnknownIssuer)
+                verdict.is_err_and(|rejection| rejection != Rejection::UnknownIssuer)
             }
-            Difference::Version1Intermediate => ours == Err(Rejection::IssuerNotCa),
+            Difference::Version1Intermediate => verdict == Err(Rejection::IssuerNotCa),
             Difference::CaCommonName => {
-                ours.is_ok()
+                verdict.is_ok()
                     && (java.contains("name constraints") || java.contains("path building"))
             }
             Difference::PolicyQualifier => {
-                ours.is_ok() && (java.contains("qualifiers") || java.contains("path building"))
+                verdict.is_ok() && (java.contains("qualifiers") || java.contains("path building"))
             }
             Difference::MergedConstraints => {
-                ours == Err(Rejection::NameConstraints) || java.contains("RuntimeException")
+                verdict == Err(Rejection::NameConstraints) || java.contains("RuntimeException")
             }
-            Difference::NonCriticalInhibit => ours == Err(Rejection::Policy),
-            Difference::RootValidity => ours.is_ok() && java.contains("path building"),
-            Difference::StringType | Difference::AlternativePath => ours.is_ok(),
+            Difference::NonCriticalInhibit => verdict == Err(Rejection::Policy),
+            Difference::RootValidity => verdict.is_ok() && java.contains("path building"),
+            Difference::StringType | Difference::AlternativePath => verdict.is_ok(),
         }
     }
 }
@@ -72,29 +72,29 @@ fn compare(count: u64) -> Result<(), String> {
     let mut unexplained = Vec::new();
     for (seed, (case, line)) in cases.iter().zip(java_verdicts.lines()).enumerate() {
         let (java_host, java) = line.split_once(' ').ok_or("malformed output from Java")?;
-        let (ours, our_host) = verdicts(case)?;
-        if our_host.to_string() != java_host {
+        let (verdict, milena_host) = verdicts(case)?;
+        if milena_host.to_string() != java_host {
             unexplained.push(format!(
-                "seed {seed}, host {}: Milena {our_host}, JDK {java_host}",
+                "seed {seed}, host {}: Milena {milena_host}, JDK {java_host}",
                 case.host
             ));
         }
         *outcomes
-            .entry(format!("host name matches: {our_host}"))
+            .entry(format!("host name matches: {milena_host}"))
             .or_default() += 1;
-        let outcome = if ours.is_ok() == (java == "accepted") {
-            ours.map_or_else(
+        let outcome = if verdict.is_ok() == (java == "accepted") {
+            verdict.map_or_else(
                 |rejection| format!("both reject: {rejection:?}"),
                 |()| "both accept".into(),
             )
         } else if let Some(difference) = case
             .differences
             .iter()
-            .find(|known| known.explains(ours, java))
+            .find(|known| known.explains(verdict, java))
         {
             format!("deliberate difference: {difference:?}")
         } else {
-            unexplained.push(format!("seed {seed}: Milena {ours:?}, JDK {java}"));
+            unexplained.push(format!("seed {seed}: Milena {verdict:?}, JDK {java}"));
             continue;
         };
         *outcomes.entry(outcome).or_default() += 1;

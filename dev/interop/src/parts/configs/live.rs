@@ -28,7 +28,7 @@ pub(super) fn run() -> Result<(), String> {
         .output()
         .map_err(|e| format!("{}: {e}", script.display()))?;
     let result = if started.status.success() {
-        converse(&dir, String::from_utf8_lossy(&started.stdout).trim())
+        run_requests(&dir, String::from_utf8_lossy(&started.stdout).trim())
     } else {
         Err(String::from_utf8_lossy(&started.stderr).into_owned())
     };
@@ -38,7 +38,7 @@ pub(super) fn run() -> Result<(), String> {
     result
 }
 
-fn converse(dir: &Path, address: &str) -> Result<(), String> {
+fn run_requests(dir: &Path, address: &str) -> Result<(), String> {
     let bytes = std::fs::read(dir.join("node1.properties")).map_err(|e| e.to_string())?;
     let properties = Properties::parse(&bytes).map_err(|e| e.to_string())?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
@@ -49,8 +49,8 @@ fn converse(dir: &Path, address: &str) -> Result<(), String> {
         layers: Layers::new(config),
         resources: BTreeMap::from([((ResourceType::Broker, String::new()), first)]),
     };
-    cluster.relayer()?;
-    cluster.play()?;
+    cluster.update_layers()?;
+    cluster.run_all()?;
     cluster.comparer.finish()
 }
 
@@ -61,13 +61,13 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn play(&mut self) -> Result<(), String> {
-        self.play_topics()?;
-        self.play_brokers()?;
-        self.play_others()
+    fn run_all(&mut self) -> Result<(), String> {
+        self.check_topics()?;
+        self.check_brokers()?;
+        self.check_groups_and_metrics()
     }
 
-    fn play_topics(&mut self) -> Result<(), String> {
+    fn check_topics(&mut self) -> Result<(), String> {
         use AlterOp::{Append, Delete, Set, Subtract};
         use ResourceType::{Broker, Topic};
         self.describe(Broker, "1", "")?;
@@ -97,7 +97,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn play_brokers(&mut self) -> Result<(), String> {
+    fn check_brokers(&mut self) -> Result<(), String> {
         use AlterOp::{Append, Delete, Set};
         use ResourceType::{Broker, Topic};
         self.alter(
@@ -146,7 +146,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn play_others(&mut self) -> Result<(), String> {
+    fn check_groups_and_metrics(&mut self) -> Result<(), String> {
         use AlterOp::{Append, Set};
         use ResourceType::{ClientMetrics, Group};
         self.alter(Group, "g", &[(Set, "consumer.session.timeout.ms", "50000")])?;
@@ -179,12 +179,12 @@ impl Cluster {
         }
     }
 
-    fn create(&mut self, name: &str, own: &[(&str, &str)]) -> Result<(), String> {
-        let given: Vec<_> = own
+    fn create(&mut self, name: &str, overrides: &[(&str, &str)]) -> Result<(), String> {
+        let requested: Vec<_> = overrides
             .iter()
             .map(|(key, value)| (key.to_string(), Some(value.to_string())))
             .collect();
-        let result = match alter::check_new_topic(&self.context(), name, &given) {
+        let result = match alter::check_new_topic(&self.context(), name, &requested) {
             Ok(configs) => {
                 let entries = self.layers.effective_topic(&configs);
                 self.resources
@@ -202,7 +202,7 @@ impl Cluster {
             Err(refused) => refused.to_string(),
         };
         self.comparer
-            .compare(&["create", name, &pairs(own.iter().copied())], &result)
+            .compare(&["create", name, &pairs(overrides.iter().copied())], &result)
     }
 
     fn alter(
@@ -226,7 +226,7 @@ impl Cluster {
         let result = match outcome {
             Ok(configs) => {
                 self.resources.insert((kind, name.to_owned()), configs);
-                self.relayer()?;
+                self.update_layers()?;
                 "ok".into()
             }
             Err(refused) => refused.to_string(),
@@ -256,7 +256,7 @@ impl Cluster {
         Ok(alter::apply(current, &changes))
     }
 
-    fn relayer(&mut self) -> Result<(), String> {
+    fn update_layers(&mut self) -> Result<(), String> {
         let default = self.configs(ResourceType::Broker, "");
         let broker = self.configs(ResourceType::Broker, "1");
         let (layers, warnings) = self.layers.with_dynamic(&default, &broker);
@@ -269,11 +269,11 @@ impl Cluster {
 
     /// Polls until the broker's response has a line that starts with `until`.
     fn describe(&mut self, kind: ResourceType, name: &str, until: &str) -> Result<(), String> {
-        let own = self.configs(kind, name);
+        let overrides = self.configs(kind, name);
         let entries = match kind {
-            ResourceType::Topic => Ok(self.layers.describe_topic(&own)),
-            ResourceType::Group => self.layers.describe_group(&own),
-            ResourceType::ClientMetrics => self.layers.describe_client_metrics(&own),
+            ResourceType::Topic => Ok(self.layers.describe_topic(&overrides)),
+            ResourceType::Group => self.layers.describe_group(&overrides),
+            ResourceType::ClientMetrics => self.layers.describe_client_metrics(&overrides),
             _ if name.is_empty() => Ok(self.layers.describe_broker_defaults()),
             _ => Ok(self.layers.describe_broker()),
         };

@@ -20,17 +20,17 @@ const CLUSTER_FAMILIES: [&str; 3] = ["kafka_consumergroup_", "kafka_topic_", "ka
 pub fn run() -> Result<(), String> {
     let program = build()?;
     let nodes = Nodes::start()?;
-    nodes.work()?;
+    nodes.run_workload()?;
     for library in LIBRARIES {
         let end = Instant::now() + TIMEOUT;
         loop {
             // The values are stable on an idle cluster, but a node may report values that are a few seconds old.
-            let wrong = compare(&nodes, &program, library)?;
-            if wrong.is_empty() {
+            let differences = compare(&nodes, &program, library)?;
+            if differences.is_empty() {
                 break;
             }
             if Instant::now() > end {
-                return Err(format!("{library} says otherwise:\n{}", wrong.join("\n")));
+                return Err(format!("{library} says otherwise:\n{}", differences.join("\n")));
             }
             thread::sleep(Duration::from_secs(2));
         }
@@ -59,31 +59,31 @@ fn compare(nodes: &Nodes, program: &Path, library: &str) -> Result<Vec<String>, 
         ));
     }
     let reported = page::parse(&String::from_utf8_lossy(&output.stdout))?;
-    let (ours, mut wrong) = one_page(&nodes.pages()?);
+    let (exported, mut differences) = merge_pages(&nodes.pages()?);
     for (series, value) in &reported {
-        let own = ours.get(series);
-        if own != Some(value) {
-            wrong.push(format!("{series:?}: {value}, and a node {own:?}"));
+        let actual = exported.get(series);
+        if actual != Some(value) {
+            differences.push(format!("{series:?}: {value}, and a node {actual:?}"));
         }
     }
-    let of_topic = |s: &&Series| s.labels.get("topic").is_some_and(|topic| topic == TOPIC);
-    if reported.keys().filter(of_topic).count() == 0 {
-        wrong.push("nothing is said of the topic".to_owned());
+    let is_test_topic = |s: &&Series| s.labels.get("topic").is_some_and(|topic| topic == TOPIC);
+    if reported.keys().filter(is_test_topic).count() == 0 {
+        differences.push("nothing is said of the topic".to_owned());
     }
-    if wrong.is_empty() {
+    if differences.is_empty() {
         println!("  {library}: {} numbers are the same", reported.len());
     }
-    Ok(wrong)
+    Ok(differences)
 }
 
 /// Merges the cluster-wide series of all nodes, and also returns the duplicates.
-fn one_page(pages: &[Page]) -> (Page, Vec<String>) {
-    let (mut all, mut twice) = (BTreeMap::new(), Vec::new());
+fn merge_pages(pages: &[Page]) -> (Page, Vec<String>) {
+    let (mut all, mut duplicates) = (BTreeMap::new(), Vec::new());
     for (series, value) in pages.iter().flatten() {
-        let is_clusters = CLUSTER_FAMILIES.iter().any(|name| series.name.starts_with(name));
-        if is_clusters && all.insert(series.clone(), *value).is_some() {
-            twice.push(format!("{series:?} comes from two nodes"));
+        let is_cluster_wide = CLUSTER_FAMILIES.iter().any(|name| series.name.starts_with(name));
+        if is_cluster_wide && all.insert(series.clone(), *value).is_some() {
+            duplicates.push(format!("{series:?} comes from two nodes"));
         }
     }
-    (all, twice)
+    (all, duplicates)
 }

@@ -78,7 +78,7 @@ impl Nodes {
     }
 
     /// Produces to a topic and consumes it with every type of group.
-    pub fn work(&self) -> Result<(), String> {
+    pub fn run_workload(&self) -> Result<(), String> {
         let at = self.bootstrap();
         let at = ["--bootstrap-server", &at];
         let topic = [
@@ -96,7 +96,7 @@ impl Nodes {
         let read = ["--topic", TOPIC, "--timeout-ms", "20000", "--max-messages"];
         for (group, protocol, records) in READS {
             let protocol = format!("group.protocol={protocol}");
-            let who = [
+            let group_args = [
                 "--from-beginning",
                 "--group",
                 group,
@@ -109,7 +109,7 @@ impl Nodes {
                     &at[..],
                     &read,
                     &[records],
-                    &who,
+                    &group_args,
                 ]
                 .concat(),
             )?;
@@ -172,15 +172,15 @@ fn properties(
 }
 
 /// Runs a Milena tool and discards its output.
-fn tool(words: &[&str]) -> Result<(), String> {
+fn tool(args: &[&str]) -> Result<(), String> {
     let mut command = Command::new("timeout");
     command.args(["--kill-after=5", TIMEOUT_SECONDS]).arg(milena()?);
-    let command = command.args(words).stdin(Stdio::null());
-    let output = command.output().map_err(|e| format!("{words:?}: {e}"))?;
+    let command = command.args(args).stdin(Stdio::null());
+    let output = command.output().map_err(|e| format!("{args:?}: {e}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     if output.status.success() {
         Ok(())
     } else {
-        Err(format!("{}: {}\n{stderr}", words.join(" "), output.status))
+        Err(format!("{}: {}\n{stderr}", args.join(" "), output.status))
     }
 }

@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn a_line_is_a_series() {
         let page = parse("# HELP a b\na{x=\"1\",y=\"b c\"} 2.5\nup 1\n").unwrap();
-        let actual: Vec<String> = page.iter().map(|one| format!("{one:?}")).collect();
+        let actual: Vec<String> = page.iter().map(|entry| format!("{entry:?}")).collect();
         let expected = [
             r#"(Series { name: "a", labels: {"x": "1", "y": "b c"} }, 2.5)"#,
             r#"(Series { name: "up", labels: {} }, 1.0)"#,

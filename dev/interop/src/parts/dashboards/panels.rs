@@ -41,7 +41,7 @@ pub fn run() -> Result<(), String> {
     let path = java::root().join("dev/interop/dashboards.tsv");
     let list = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
     let nodes = Nodes::start()?;
-    nodes.work()?;
+    nodes.run_workload()?;
     let end = Instant::now() + TIMEOUT;
     let missing = loop {
         let missing = missing(&list, &nodes.pages()?);
@@ -72,10 +72,10 @@ fn queried(list: &str) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
     let fields = lines.filter_map(|line| {
         let mut fields = line.split('\t');
         let (dashboard, metric, all) = (fields.next()?, fields.next()?, fields.next()?);
-        let own = all
+        let labels = all
             .split(',')
             .filter(|label| !label.is_empty() && !SCRAPER_LABELS.contains(label));
-        Some((dashboard, metric, own.collect()))
+        Some((dashboard, metric, labels.collect()))
     });
     fields.filter(|(_, metric, _)| NOT_EXPORTED.iter().all(|(name, _)| !metric.starts_with(name)))
 }
@@ -85,8 +85,8 @@ fn missing(list: &str, pages: &[Page]) -> Vec<String> {
         let mut series = pages.iter().flat_map(|page| page.keys());
         !series.any(|series| {
             let has = |label: &&str| series.labels.contains_key(*label);
-            let is_whole = labels.iter().all(has) || AFTER_FAILURES.contains(metric);
-            series.name == *metric && is_whole
+            let has_labels = labels.iter().all(has) || AFTER_FAILURES.contains(metric);
+            series.name == *metric && has_labels
         })
     };
     let missing = queried(list).filter(is_missing);

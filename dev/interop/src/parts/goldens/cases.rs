@@ -33,7 +33,7 @@ pub struct Case {
     pub prefix: String,
     title: String,
     pub command: String,
-    pub typed: String,
+    pub input: String,
     /// The names and contents of input files.
     pub files: Vec<(String, String)>,
     /// Milena commands that run before the case.
@@ -45,7 +45,7 @@ pub struct Case {
     masks: Vec<String>,
     /// Pairs of WHO and reason.
     differs: Vec<(String, String)>,
-    not_yet: Vec<(String, String)>,
+    pending: Vec<(String, String)>,
 }
 
 /// The parts of an output that are compared.
@@ -53,7 +53,7 @@ pub struct Case {
 pub struct Comparable {
     status: i32,
     out: Vec<String>,
-    complaint: String,
+    error: String,
 }
 
 /// All cases in order.
@@ -85,7 +85,7 @@ fn parse(prefix: &str, text: &str) -> Result<Vec<Case>, String> {
             continue;
         }
         let case = cases.last_mut().ok_or(line)?;
-        case.take(line).ok_or(line)?;
+        case.parse_line(line).ok_or(line)?;
     }
     match cases.iter().find(|case| case.command.is_empty()) {
         Some(case) => Err(case.title.clone()),
@@ -94,58 +94,58 @@ fn parse(prefix: &str, text: &str) -> Result<Vec<Case>, String> {
 }
 
 /// Returns a note if the exit status differs as well.
-pub fn status(expected: &Comparable, seen: &Comparable) -> String {
-    match (expected.status, seen.status) {
-        (expected, seen) if expected == seen => String::new(),
-        (expected, seen) => format!(" (and the status is {seen}, not {expected})"),
+pub fn status(expected: &Comparable, actual: &Comparable) -> String {
+    match (expected.status, actual.status) {
+        (expected, actual) if expected == actual => String::new(),
+        (expected, actual) => format!(" (and the status is {actual}, not {expected})"),
     }
 }
 
 /// Returns a line-by-line diff.
-pub fn difference(expected: &Comparable, seen: &Comparable) -> String {
+pub fn difference(expected: &Comparable, actual: &Comparable) -> String {
     let mut text = String::new();
-    let mut side = |mark: char, one: &Comparable, other: &Comparable| {
-        if one.status != other.status {
-            let _ = writeln!(text, "    {mark} status {}", one.status);
+    let mut side = |mark: char, this: &Comparable, other: &Comparable| {
+        if this.status != other.status {
+            let _ = writeln!(text, "    {mark} status {}", this.status);
         }
         let mut rest: Vec<&String> = other.out.iter().collect();
-        for line in &one.out {
-            match rest.iter().position(|there| *there == line) {
+        for line in &this.out {
+            match rest.iter().position(|existing| *existing == line) {
                 Some(at) => drop(rest.remove(at)),
                 None => drop(writeln!(text, "    {mark} {line}")),
             }
         }
-        if one.complaint != other.complaint {
-            let _ = writeln!(text, "    {mark} stderr: {}", one.complaint);
+        if this.error != other.error {
+            let _ = writeln!(text, "    {mark} stderr: {}", this.error);
         }
     };
-    side('-', expected, seen);
-    side('+', seen, expected);
+    side('-', expected, actual);
+    side('+', actual, expected);
     if text.is_empty() {
-        let mut pairs = expected.out.iter().zip(&seen.out);
-        let first = pairs.find(|(expected, seen)| expected != seen);
-        let (expected, seen) = first.unzip();
+        let mut pairs = expected.out.iter().zip(&actual.out);
+        let first = pairs.find(|(expected, actual)| expected != actual);
+        let (expected, actual) = first.unzip();
         let _ = writeln!(
             text,
-            "    the same lines in another order: first {seen:?}, not {expected:?}"
+            "    the same lines in another order: first {actual:?}, not {expected:?}"
         );
     }
     text
 }
 
 impl Case {
-    fn take(&mut self, line: &str) -> Option<()> {
+    fn parse_line(&mut self, line: &str) -> Option<()> {
         let named = |rest: &str| {
             let (name, text) = rest.split_once(':')?;
             Some((name.trim().to_owned(), text.trim().to_owned()))
         };
         if let Some(command) = line.strip_prefix("$ ") {
             self.command = command.to_owned();
-        } else if let Some(typed) = line.strip_prefix("< ") {
-            self.typed += &format!("{}\n", typed.replace("\\t", "\t"));
+        } else if let Some(input) = line.strip_prefix("< ") {
+            self.input += &format!("{}\n", input.replace("\\t", "\t"));
         } else if let Some(rest) = line.strip_prefix("| ") {
             let (name, text) = named(rest)?;
-            match self.files.iter_mut().find(|(there, _)| *there == name) {
+            match self.files.iter_mut().find(|(existing, _)| *existing == name) {
                 Some((_, all)) => *all += &format!("{text}\n"),
                 None => self.files.push((name, format!("{text}\n"))),
             }
@@ -156,7 +156,7 @@ impl Case {
         } else if let Some(rest) = line.strip_prefix("differs ") {
             self.differs.push(named(rest)?);
         } else if let Some(rest) = line.strip_prefix("not yet ") {
-            self.not_yet.push(named(rest)?);
+            self.pending.push(named(rest)?);
         } else if let Some(regex) = line.strip_prefix("mask ") {
             self.masks.push(regex.to_owned());
         } else if line == "any order" {
@@ -184,12 +184,12 @@ impl Case {
     }
 
     /// The reason why this world's output may still differ, if any.
-    pub fn not_yet(&self, tools: Tools, broker: Vendor) -> Option<&str> {
-        reason(&self.not_yet, tools, broker)
+    pub fn pending(&self, tools: Tools, broker: Vendor) -> Option<&str> {
+        reason(&self.pending, tools, broker)
     }
 
     /// The parts of an output that are compared.
-    pub fn seen(&self, output: &CaseOutput, masks: &Masks) -> Result<Comparable, String> {
+    pub fn comparable(&self, output: &CaseOutput, masks: &Masks) -> Result<Comparable, String> {
         let mut out: Vec<String> = output.out.lines().map(|line| masks.apply(line)).collect();
         for mask in &self.masks {
             let regex = regex_lite::Regex::new(mask)
@@ -207,22 +207,22 @@ impl Case {
         Ok(Comparable {
             status: output.status,
             out,
-            complaint: masks.apply(&super::masks::first_sentence(&output.err)),
+            error: masks.apply(&super::masks::first_sentence(&output.err)),
         })
     }
 }
 
 /// Returns the reason whose WHO matches this world.
 fn reason(reasons: &[(String, String)], tools: Tools, broker: Vendor) -> Option<&str> {
-    let who = match (tools, broker) {
+    let subjects = match (tools, broker) {
         (Tools::Milena, Vendor::Milena) => &["tool", "broker", "both"][..],
         (Tools::Milena, Vendor::Kafka) => &["tool"],
         (Tools::Kafka, _) => &["broker"],
     };
-    let meant = reasons
+    let matching = reasons
         .iter()
-        .find(|(name, _)| name.split(' ').any(|name| who.contains(&name)))?;
-    Some(&meant.1)
+        .find(|(name, _)| name.split(' ').any(|name| subjects.contains(&name)))?;
+    Some(&matching.1)
 }
 
 /// Sorts the comma-separated list after `Configs: `.
@@ -235,14 +235,14 @@ fn sort_configs(line: &mut String) {
 }
 
 /// Splits a command into arguments like a shell: at spaces, except inside single quotes.
-pub fn words(command: &str) -> Vec<String> {
-    let (mut words, mut word, mut quoted, mut open) = (Vec::new(), String::new(), false, false);
+pub fn split_args(command: &str) -> Vec<String> {
+    let (mut args, mut word, mut quoted, mut open) = (Vec::new(), String::new(), false, false);
     for c in command.chars() {
         match c {
             '\'' => (quoted, open) = (!quoted, true),
             ' ' if !quoted => {
                 if open {
-                    words.push(std::mem::take(&mut word));
+                    args.push(std::mem::take(&mut word));
                 }
                 open = false;
             }
@@ -253,9 +253,9 @@ pub fn words(command: &str) -> Vec<String> {
         }
     }
     if open {
-        words.push(word);
+        args.push(word);
     }
-    words
+    args
 }
 
 #[cfg(test)]
@@ -277,11 +277,11 @@ differs tool: it says more
         let cases = parse("x", FILE).expect("it is well formed");
         let case = &cases[0];
         assert_eq!(
-            words(&case.command),
+            split_args(&case.command),
             ["kafka-x.sh", "--topic", "a b", "--empty", ""]
         );
         assert_eq!((case.name().as_str(), case.tool()), ("x one", "kafka-x.sh"));
-        assert_eq!(case.typed, "typed\tline\n");
+        assert_eq!(case.input, "typed\tline\n");
         assert_eq!(case.files, [("in.json".into(), "{\"a\":1}\n".into())]);
         assert_eq!(
             case.differs(Tools::Milena, Vendor::Kafka),
@@ -302,14 +302,14 @@ differs tool: it says more
             elapsed: std::time::Duration::ZERO,
         };
         let masks = Masks::new();
-        let seen = |case: &Case, out| case.seen(&output(out), &masks).expect("no masks");
-        let (there, back) = ("a\nb\n", "b\na\n");
-        assert_ne!(seen(&case, there), seen(&case, back));
-        let text = difference(&seen(&case, there), &seen(&case, back));
+        let comparable = |case: &Case, out| case.comparable(&output(out), &masks).expect("no masks");
+        let (forward, reversed) = ("a\nb\n", "b\na\n");
+        assert_ne!(comparable(&case, forward), comparable(&case, reversed));
+        let text = difference(&comparable(&case, forward), &comparable(&case, reversed));
         assert!(text.contains("another order"));
         case.any_order = true;
-        assert_eq!(seen(&case, there), seen(&case, back));
-        let text = difference(&seen(&case, "a\nb\n"), &seen(&case, "a\nc\n"));
+        assert_eq!(comparable(&case, forward), comparable(&case, reversed));
+        let text = difference(&comparable(&case, "a\nb\n"), &comparable(&case, "a\nc\n"));
         assert_eq!(text, "    - b\n    + c\n");
     }
 }

@@ -42,7 +42,7 @@ impl Masks {
         Masks {
             rules: RULES
                 .iter()
-                .map(|(rule, word)| (regex(rule), *word))
+                .map(|(rule, replacement)| (regex(rule), *replacement))
                 .collect(),
             options: regex(OPTIONS),
         }
@@ -52,8 +52,8 @@ impl Masks {
         let line = self
             .rules
             .iter()
-            .fold(line.to_owned(), |line, (rule, word)| {
-                rule.replace_all(&line, *word).into_owned()
+            .fold(line.to_owned(), |line, (rule, replacement)| {
+                rule.replace_all(&line, *replacement).into_owned()
             });
         let sorted = |options: &Captures| {
             let mut names: Vec<&str> = options[0].split(", ").collect();
@@ -75,10 +75,10 @@ pub fn first_sentence(err: &str) -> String {
         }
         let thrown = logged && is_exception(line);
         logged &= !thrown;
-        let belongs = thrown || logged && line.starts_with(" (");
+        let is_continuation = thrown || logged && line.starts_with(" (");
         let frame = line.starts_with("\tat ") || line.starts_with("Caused by: ");
         let advertised = ADVERTISEMENTS.iter().any(|text| line.starts_with(text));
-        if line.trim().is_empty() || belongs || frame || advertised {
+        if line.trim().is_empty() || is_continuation || frame || advertised {
             continue;
         }
         let end = line.find(". ").map_or(line.len(), |at| at + 1);

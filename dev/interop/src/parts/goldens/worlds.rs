@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::cases::{Case, words};
+use super::cases::{Case, split_args};
 use crate::parts::java;
-use crate::parts::place::NodeDir;
+use crate::parts::node_dir::NodeDir;
 use crate::parts::server::{End, Vendor, Server, milena};
 use crate::parts::tool_host::ToolHost;
 
@@ -54,7 +54,7 @@ pub struct CaseOutput {
 pub struct World {
     pub tools: Tools,
     broker: Vendor,
-    place: NodeDir,
+    node_dir: NodeDir,
     server: Server,
     members: Members,
     prefix: String,
@@ -62,18 +62,18 @@ pub struct World {
 
 impl World {
     pub fn start(tools: Tools, broker: Vendor) -> Result<World, String> {
-        let place = NodeDir::standalone()?;
-        let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
-        fs::write(place.properties(), properties + TRANSACTIONS + AUTHORIZER)
+        let node_dir = NodeDir::standalone()?;
+        let properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
+        fs::write(node_dir.properties(), properties + TRANSACTIONS + AUTHORIZER)
             .map_err(|e| e.to_string())?;
-        place.format(broker)?;
-        fs::create_dir(place.root.path().join("work")).map_err(|e| e.to_string())?;
-        let log = place.root.path().join("broker.log");
-        let server = Server::start(broker, &place.properties(), place.port, &log)?;
+        node_dir.format(broker)?;
+        fs::create_dir(node_dir.root.path().join("work")).map_err(|e| e.to_string())?;
+        let log = node_dir.root.path().join("broker.log");
+        let server = Server::start(broker, &node_dir.properties(), node_dir.port, &log)?;
         Ok(World {
             tools,
             broker,
-            place,
+            node_dir,
             server,
             members: Members(Vec::new()),
             prefix: String::new(),
@@ -85,27 +85,27 @@ impl World {
     }
 
     pub fn end(mut self) -> Result<(), String> {
-        self.members.dismiss();
+        self.members.stop_all();
         self.server.end(End::Clean)
     }
 
     /// Runs a case. Returns `None` if Milena lacks the tool.
-    pub fn play(
+    pub fn run_case(
         &mut self,
         case: &Case,
         host: Option<&mut ToolHost>,
     ) -> Result<Option<CaseOutput>, String> {
         if self.prefix != case.prefix {
-            self.members.dismiss();
+            self.members.stop_all();
             self.prefix.clone_from(&case.prefix);
         }
         for (name, text) in &case.files {
-            let path = self.work().join(name);
-            fs::write(&path, self.with_own(text)).map_err(|e| e.to_string())?;
+            let path = self.work_dir().join(name);
+            fs::write(&path, self.expand(text)).map_err(|e| e.to_string())?;
         }
         for command in &case.before {
-            let words = words(&self.with_own(command));
-            let (status, out, err) = self.ours(&words[0], &words[1..], "")?;
+            let args = split_args(&self.expand(command));
+            let (status, out, err) = self.run_milena_tool(&args[0], &args[1..], "")?;
             if status != 0 {
                 return Err(format!("{command}: status {status}\n{out}{err}"));
             }
@@ -113,60 +113,60 @@ impl World {
         for (group, command) in &case.members {
             self.join(group, command)?;
         }
-        let words: Vec<String> = words(&case.command)
+        let args: Vec<String> = split_args(&case.command)
             .iter()
-            .map(|word| self.with_own(word))
+            .map(|word| self.expand(word))
             .collect();
-        let typed = self.with_own(&case.typed);
-        let begun = Instant::now();
-        let tool = words[0].trim_end_matches(".sh");
+        let input = self.expand(&case.input);
+        let started_at = Instant::now();
+        let tool = args[0].trim_end_matches(".sh");
         let output = match host {
             Some(_) if NEEDS_OWN_JVM.contains(&tool) => {
-                self.run(java::tool(tool, java::KAFKA)?, &words[1..], &typed)?
+                self.run(java::tool(tool, java::KAFKA)?, &args[1..], &input)?
             }
             Some(host) => {
-                let words: Vec<&str> = words[1..].iter().map(String::as_str).collect();
-                let output = host.run(tool, &words, &typed)?;
+                let args: Vec<&str> = args[1..].iter().map(String::as_str).collect();
+                let output = host.run(tool, &args, &input)?;
                 (output.status, output.out, output.err)
             }
-            None if !here(tool) => return Ok(None),
-            None => self.ours(tool, &words[1..], &typed)?,
+            None if !is_supported(tool) => return Ok(None),
+            None => self.run_milena_tool(tool, &args[1..], &input)?,
         };
         Ok(Some(CaseOutput {
             status: output.0,
-            out: self.without_own(output.1),
-            err: self.without_own(output.2),
-            elapsed: begun.elapsed(),
+            out: self.mask(output.1),
+            err: self.mask(output.2),
+            elapsed: started_at.elapsed(),
         }))
     }
 
-    fn work(&self) -> PathBuf {
-        self.place.root.path().join("work")
+    fn work_dir(&self) -> PathBuf {
+        self.node_dir.root.path().join("work")
     }
 
-    fn own(&self) -> [(&'static str, String); 4] {
+    fn placeholders(&self) -> [(&'static str, String); 4] {
         [
-            ("BROKER", self.place.bootstrap()),
-            ("CONTROLLER", self.place.controller()),
-            ("DATA", self.place.data().display().to_string()),
-            ("WORK", self.work().display().to_string()),
+            ("BROKER", self.node_dir.bootstrap()),
+            ("CONTROLLER", self.node_dir.controller()),
+            ("DATA", self.node_dir.data().display().to_string()),
+            ("WORK", self.work_dir().display().to_string()),
         ]
     }
 
-    fn with_own(&self, text: &str) -> String {
-        let own = self.own();
-        own.iter().fold(text.to_owned(), |text, (name, value)| {
+    fn expand(&self, text: &str) -> String {
+        let placeholders = self.placeholders();
+        placeholders.iter().fold(text.to_owned(), |text, (name, value)| {
             text.replace(name, value)
         })
     }
 
     /// The placeholder for a port without a host has five characters, to preserve table alignment.
-    fn without_own(&self, text: String) -> String {
-        let own = self.own();
-        let replaced = own
+    fn mask(&self, text: String) -> String {
+        let placeholders = self.placeholders();
+        let replaced = placeholders
             .iter()
             .fold(text, |text, (name, value)| text.replace(value, name));
-        let ports = [self.place.bootstrap(), self.place.controller()];
+        let ports = [self.node_dir.bootstrap(), self.node_dir.controller()];
         ports
             .iter()
             .zip(["PORT_", "CPORT"])
@@ -176,27 +176,27 @@ impl World {
             })
     }
 
-    fn ours(&self, tool: &str, words: &[String], typed: &str) -> Result<RawOutput, String> {
+    fn run_milena_tool(&self, tool: &str, args: &[String], input: &str) -> Result<RawOutput, String> {
         let mut command = Command::new(milena()?);
         command.arg(tool);
-        self.run(command, words, typed)
+        self.run(command, args, input)
     }
 
-    fn run(&self, mut command: Command, words: &[String], typed: &str) -> Result<RawOutput, String> {
-        let input = self.file("stdin");
-        fs::write(&input, typed).map_err(|e| e.to_string())?;
+    fn run(&self, mut command: Command, args: &[String], input: &str) -> Result<RawOutput, String> {
+        let stdin_path = self.file("stdin");
+        fs::write(&stdin_path, input).map_err(|e| e.to_string())?;
         let (out, err) = (self.file("stdout"), self.file("stderr"));
         let open = |path: &Path| fs::File::create(path).map_err(|e| e.to_string());
         let mut child = command
-            .args(words)
-            .current_dir(self.work())
-            .stdin(fs::File::open(&input).map_err(|e| e.to_string())?)
+            .args(args)
+            .current_dir(self.work_dir())
+            .stdin(fs::File::open(&stdin_path).map_err(|e| e.to_string())?)
             .stdout(open(&out)?)
             .stderr(open(&err)?)
             .spawn()
             .map_err(|e| format!("{command:?}: {e}"))?;
         let status =
-            ended(&mut child, TIMEOUT).ok_or_else(|| format!("{command:?}: does not end"))?;
+            wait_for_exit(&mut child, TIMEOUT).ok_or_else(|| format!("{command:?}: does not end"))?;
         let text = |path: &Path| {
             fs::read(path)
                 .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -206,24 +206,24 @@ impl World {
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.place.root.path().join(name)
+        self.node_dir.root.path().join(name)
     }
 
     /// Starts Milena's console consumer as a group member and waits until the group is stable.
     fn join(&mut self, group: &str, command: &str) -> Result<(), String> {
-        if self.members.0.iter().any(|(there, _)| there == group) {
+        if self.members.0.iter().any(|(existing, _)| existing == group) {
             return Ok(());
         }
-        let words = words(&self.with_own(command));
+        let args = split_args(&self.expand(command));
         let child = Command::new(milena()?)
-            .args(&words)
+            .args(&args)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .map_err(|e| e.to_string())?;
         self.members.0.push((group.to_owned(), child));
-        let bootstrap = self.place.bootstrap();
+        let bootstrap = self.node_dir.bootstrap();
         let describe = [
             "--bootstrap-server",
             &bootstrap,
@@ -233,13 +233,13 @@ impl World {
             group,
         ];
         let describe = describe.map(str::to_owned);
-        let limit = Instant::now() + JOIN_TIMEOUT;
+        let deadline = Instant::now() + JOIN_TIMEOUT;
         while !self
-            .ours("kafka-consumer-groups", &describe, "")?
+            .run_milena_tool("kafka-consumer-groups", &describe, "")?
             .1
             .contains("Stable")
         {
-            if Instant::now() > limit {
+            if Instant::now() > deadline {
                 return Err(format!("{}: {group} does not become stable", self.name()));
             }
             std::thread::sleep(PAUSE);
@@ -252,28 +252,28 @@ impl World {
 struct Members(Vec<(String, Child)>);
 
 impl Members {
-    fn dismiss(&mut self) {
+    fn stop_all(&mut self) {
         for (_, mut child) in self.0.drain(..) {
             let pid = child.id().to_string();
             let _ = Command::new("kill").args(["-INT", &pid]).status();
             // A consumer that does not exit in time is killed.
-            let _ = ended(&mut child, JOIN_TIMEOUT);
+            let _ = wait_for_exit(&mut child, JOIN_TIMEOUT);
         }
     }
 }
 
 impl Drop for Members {
     fn drop(&mut self) {
-        self.dismiss();
+        self.stop_all();
     }
 }
 
-fn here(tool: &str) -> bool {
+fn is_supported(tool: &str) -> bool {
     tool == "kafka-server-start" || milena_tools::NAMES.contains(&tool)
 }
 
 /// Returns the exit status (128 or more for a signal), or kills the process if it does not exit in time.
-fn ended(child: &mut Child, limit: Duration) -> Option<i32> {
+fn wait_for_exit(child: &mut Child, limit: Duration) -> Option<i32> {
     let end = Instant::now() + limit;
     loop {
         match child.try_wait() {
@@ -294,9 +294,9 @@ fn replace_number(text: &str, number: &str, name: &str) -> String {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once(number) {
         replaced += before;
-        let goes_on = replaced.ends_with(|c: char| c.is_ascii_digit() || c == '.')
+        let is_longer = replaced.ends_with(|c: char| c.is_ascii_digit() || c == '.')
             || after.starts_with(|c: char| c.is_ascii_digit());
-        replaced += if goes_on { number } else { name };
+        replaced += if is_longer { number } else { name };
         rest = after;
     }
     replaced + rest

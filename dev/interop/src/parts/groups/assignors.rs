@@ -47,9 +47,9 @@ struct Member {
     id: String,
     instance: Option<String>,
     /// A static member that has left temporarily.
-    away: bool,
+    has_left: bool,
     /// A static member that is in the group. It must leave before it can rejoin.
-    there: bool,
+    is_present: bool,
 }
 
 struct History {
@@ -62,7 +62,7 @@ struct History {
     /// The approximate target number of members.
     size: u64,
     /// Whether most members have the same subscription.
-    alike: bool,
+    is_homogeneous: bool,
     mixed_assignors: bool,
 }
 
@@ -92,7 +92,7 @@ impl History {
             topics,
             members: Vec::new(),
             size: [3, 8, 30][prng.below(3) as usize],
-            alike: prng.chance(1, 2),
+            is_homogeneous: prng.chance(1, 2),
             mixed_assignors: prng.chance(1, 4),
             prng,
         }
@@ -108,7 +108,7 @@ impl History {
 
     fn write_topic(&mut self, at: usize, out: &mut impl Write) -> std::io::Result<()> {
         let (name, id, partitions) = &self.topics[at];
-        self.driver.topics.put(name, *id, *partitions);
+        self.driver.topics.insert(name, *id, *partitions);
         let bits = u128::from_be_bytes(id.0);
         let (high, low) = ((bits >> 64) as i64, bits as i64);
         writeln!(out, "topic {name} {high} {low} {partitions}")?;
@@ -118,19 +118,19 @@ impl History {
     }
 
     fn step(&mut self, out: &mut impl Write) -> std::io::Result<()> {
-        let few = (self.members.len() as u64) < self.size;
+        let is_small = (self.members.len() as u64) < self.size;
         match self.prng.below(10) {
-            0..=4 if few => {
+            0..=4 if is_small => {
                 for _ in 0..1 + self.prng.below(self.size / 2 + 1) {
                     self.join(out)?;
                 }
             }
             0..=2 if !self.members.is_empty() => self.leave(out)?,
             3..=5 if !self.members.is_empty() => {
-                let at = self.some_member();
-                self.beat(at, out)?;
+                let at = self.random_member();
+                self.heartbeat(at, out)?;
             }
-            6..=7 => self.come_back(out)?,
+            6..=7 => self.rejoin(out)?,
             8 => {
                 let at = self.prng.below(self.topics.len() as u64) as usize;
                 self.topics[at].2 += 1 + self.prng.below(8) as i32;
@@ -141,7 +141,7 @@ impl History {
         Ok(())
     }
 
-    fn some_member(&mut self) -> usize {
+    fn random_member(&mut self) -> usize {
         self.prng.below(self.members.len() as u64) as usize
     }
 
@@ -156,34 +156,34 @@ impl History {
             .prng
             .chance(1, 3)
             .then(|| format!("i{}", self.members.len()));
-        let taken = |m: &Member| m.instance.is_some() && m.instance == instance;
-        if self.members.iter().any(taken) {
+        let has_same_instance = |m: &Member| m.instance.is_some() && m.instance == instance;
+        if self.members.iter().any(has_same_instance) {
             return Ok(());
         }
         self.members.push(Member {
             id,
             instance,
-            away: false,
-            there: false,
+            has_left: false,
+            is_present: false,
         });
-        self.beat(self.members.len() - 1, out)
+        self.heartbeat(self.members.len() - 1, out)
     }
 
     fn leave(&mut self, out: &mut impl Write) -> std::io::Result<()> {
-        let at = self.some_member();
+        let at = self.random_member();
         if self.members[at].instance.is_some() && self.prng.chance(2, 3) {
-            let request = self.leaving(at, LEAVE_STATIC);
-            self.members[at].away = true;
+            let request = self.leave_request(at, LEAVE_STATIC);
+            self.members[at].has_left = true;
             self.send_heartbeat(request)?;
             return self.write_members(out);
         }
-        let request = self.leaving(at, LEAVE);
+        let request = self.leave_request(at, LEAVE);
         writeln!(out, "leave {}", self.members[at].id)?;
         self.members.remove(at);
         self.send_heartbeat(request).map(|_| ())
     }
 
-    fn leaving(&self, at: usize, epoch: i32) -> ConsumerGroupHeartbeatRequest {
+    fn leave_request(&self, at: usize, epoch: i32) -> ConsumerGroupHeartbeatRequest {
         let member = &self.members[at];
         ConsumerGroupHeartbeatRequest {
             group_id: GROUP.into(),
@@ -195,30 +195,30 @@ impl History {
     }
 
     /// Rejoins a static member with a new member id.
-    fn come_back(&mut self, out: &mut impl Write) -> std::io::Result<()> {
-        let Some(at) = self.members.iter().position(|member| member.away) else {
+    fn rejoin(&mut self, out: &mut impl Write) -> std::io::Result<()> {
+        let Some(at) = self.members.iter().position(|member| member.has_left) else {
             return Ok(());
         };
         self.members[at].id = self.new_id();
-        self.members[at].away = false;
-        self.members[at].there = false;
-        self.beat(at, out)
+        self.members[at].has_left = false;
+        self.members[at].is_present = false;
+        self.heartbeat(at, out)
     }
 
     /// Sends a full heartbeat, as on joining.
-    fn beat(&mut self, at: usize, out: &mut impl Write) -> std::io::Result<()> {
-        if self.members[at].away {
+    fn heartbeat(&mut self, at: usize, out: &mut impl Write) -> std::io::Result<()> {
+        if self.members[at].has_left {
             return Ok(());
         }
-        if self.members[at].there {
-            let leave = self.leaving(at, LEAVE_STATIC);
+        if self.members[at].is_present {
+            let leave = self.leave_request(at, LEAVE_STATIC);
             self.send_heartbeat(leave)?;
             self.write_members(out)?;
             self.members[at].id = self.new_id();
         }
-        self.members[at].there = self.members[at].instance.is_some();
+        self.members[at].is_present = self.members[at].instance.is_some();
         let mut topics: Vec<String> = self.topics.iter().map(|topic| topic.0.clone()).collect();
-        if !self.alike || self.prng.chance(1, 10) {
+        if !self.is_homogeneous || self.prng.chance(1, 10) {
             topics.retain(|_| self.prng.chance(2, 3));
         }
         topics.sort();
@@ -240,7 +240,7 @@ impl History {
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
-        let words = format!(
+        let line = format!(
             "member {} {} {} {}",
             member.id,
             member.instance.as_deref().unwrap_or("-"),
@@ -258,7 +258,7 @@ impl History {
             true => "late",
             false => "keep",
         };
-        writeln!(out, "{words} {target}")?;
+        writeln!(out, "{line} {target}")?;
         self.write_members(out)?;
         for (member, topics) in self.driver.recorded.drain(..) {
             writeln!(out, "record {member} {}", topics.join(" "))?;
@@ -275,7 +275,7 @@ impl History {
     fn send_heartbeat(&mut self, request: ConsumerGroupHeartbeatRequest) -> std::io::Result<bool> {
         let before = self.driver.computed;
         let leaves = request.member_epoch < 0;
-        let response = self.driver.beat(request);
+        let response = self.driver.heartbeat(request);
         match response.error_code {
             0 => Ok(!leaves && self.driver.computed > before),
             code => Err(std::io::Error::other(format!(

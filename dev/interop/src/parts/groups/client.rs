@@ -18,7 +18,7 @@ pub struct Report {
     /// How often two members owned the same partition.
     pub shared: u64,
     pub records: u64,
-    pub twice: u64,
+    pub duplicates: u64,
 }
 
 impl Client {
@@ -68,11 +68,11 @@ impl Client {
             .filter_map(|n| n.parse().ok())
             .collect();
         match numbers[..] {
-            [rebalances, shared, records, twice, _] => Ok(Report {
+            [rebalances, shared, records, duplicates, _] => Ok(Report {
                 rebalances,
                 shared,
                 records,
-                twice,
+                duplicates,
             }),
             _ => Err(format!("report: {response:?}")),
         }

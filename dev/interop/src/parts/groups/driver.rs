@@ -23,12 +23,12 @@ pub const GROUP: &str = "g";
 pub struct KnownTopics(Mutex<BTreeMap<String, (Uuid, i32)>>);
 
 impl KnownTopics {
-    pub fn put(&self, name: &str, id: Uuid, partitions: i32) {
+    pub fn insert(&self, name: &str, id: Uuid, partitions: i32) {
         let mut topics = self.0.lock().expect("no panic");
         topics.insert(name.to_string(), (id, partitions));
     }
 
-    fn of(&self, name: &str) -> Option<(Uuid, i32)> {
+    fn get(&self, name: &str) -> Option<(Uuid, i32)> {
         self.0.lock().expect("no panic").get(name).copied()
     }
 }
@@ -41,20 +41,20 @@ impl Topics for KnownTopics {
     }
 
     fn id(&self, name: &str) -> Option<Uuid> {
-        Some(self.of(name)?.0)
+        Some(self.get(name)?.0)
     }
 
     fn has_partition(&self, name: &str, partition: i32) -> bool {
-        let topic = self.of(name);
+        let topic = self.get(name);
         topic.is_some_and(|(_, partitions)| (0..partitions).contains(&partition))
     }
 
     fn partitions(&self, name: &str) -> Option<i32> {
-        Some(self.of(name)?.1)
+        Some(self.get(name)?.1)
     }
 
     fn racks(&self, name: &str) -> Option<Vec<Vec<Str>>> {
-        let partitions = usize::try_from(self.of(name)?.1).ok()?;
+        let partitions = usize::try_from(self.get(name)?.1).ok()?;
         Some(vec![Vec::new(); partitions])
     }
 
@@ -142,11 +142,11 @@ impl Driver {
             created: true,
         };
         self.coordinator.notify_all(&changed, self.now());
-        self.carry_out();
+        self.execute_effects();
     }
 
     /// Sends a heartbeat and returns the response.
-    pub fn beat(
+    pub fn heartbeat(
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
@@ -159,7 +159,7 @@ impl Driver {
         };
         let now = self.now();
         request.dispatch(&mut self.coordinator, (), context, now);
-        self.carry_out().expect("a heartbeat is answered at once")
+        self.execute_effects().expect("a heartbeat is answered at once")
     }
 
     fn now(&self) -> Now {
@@ -171,7 +171,7 @@ impl Driver {
     }
 
     /// Executes the pending effects and returns the last response.
-    fn carry_out(&mut self) -> Option<ConsumerGroupHeartbeatResponse> {
+    fn execute_effects(&mut self) -> Option<ConsumerGroupHeartbeatResponse> {
         let mut last = None;
         while let Some(effect) = self.coordinator.poll() {
             match effect {
@@ -187,7 +187,7 @@ impl Driver {
                 } => {
                     let base = self.end;
                     self.end += records.len() as i64;
-                    records.iter().for_each(|record| self.learn(record));
+                    records.iter().for_each(|record| self.observe(record));
                     let result = Ok(Offset(base));
                     self.step(Event::Appended { shard, result });
                     let offset = Offset(self.end);
@@ -203,22 +203,22 @@ impl Driver {
         last
     }
 
-    fn learn(&mut self, record: &KeyValue) {
+    fn observe(&mut self, record: &KeyValue) {
         use GroupCoordinatorKey as Key;
         let key = Key::decode(&record.key).expect("a key of ours");
         let Some(value) = &record.value else {
             return;
         };
         let member_id = match &key {
-            Key::ConsumerGroupMemberMetadata(of) => {
-                return self.written.push(of.member_id.to_string());
+            Key::ConsumerGroupMemberMetadata(key_fields) => {
+                return self.written.push(key_fields.member_id.to_string());
             }
-            Key::ConsumerGroupCurrentMemberAssignment(of) => {
-                return self.written.push(of.member_id.to_string());
+            Key::ConsumerGroupCurrentMemberAssignment(key_fields) => {
+                return self.written.push(key_fields.member_id.to_string());
             }
             Key::ConsumerGroupTargetAssignmentMetadata(_) => return self.computed += 1,
             Key::ConsumerGroupMetadata(_) => return self.epochs += 1,
-            Key::ConsumerGroupTargetAssignmentMember(of) => of.member_id.to_string(),
+            Key::ConsumerGroupTargetAssignmentMember(key_fields) => key_fields.member_id.to_string(),
             _ => return,
         };
         let value = GroupCoordinatorValue::decode(key.type_id(), value).expect("a value of ours");

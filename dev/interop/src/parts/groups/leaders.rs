@@ -41,7 +41,7 @@ struct History {
     members: Vec<Member>,
     generation: i32,
     /// Whether all members subscribe to the same topics.
-    alike: bool,
+    is_homogeneous: bool,
     size: u64,
 }
 
@@ -54,7 +54,7 @@ impl History {
         });
         History {
             topics: topics.collect(),
-            alike: prng.chance(1, 2),
+            is_homogeneous: prng.chance(1, 2),
             size: [3, 8, 30][prng.below(3) as usize],
             prng,
             assignor,
@@ -64,16 +64,16 @@ impl History {
     }
 
     fn change(&mut self) {
-        let few = self.members.len() as u64 <= self.size;
+        let is_small = self.members.len() as u64 <= self.size;
         match self.prng.below(8) {
-            0..=3 if few => {
+            0..=3 if is_small => {
                 for _ in 0..1 + self.prng.below(self.size / 2 + 1) {
                     self.join();
                 }
             }
-            4 if !self.alike && !self.members.is_empty() => {
+            4 if !self.is_homogeneous && !self.members.is_empty() => {
                 let topics = self.random_subscription();
-                let at = self.some_member();
+                let at = self.random_member();
                 if self.members[at].generation == self.generation {
                     self.members[at].topics = topics;
                 }
@@ -84,14 +84,14 @@ impl History {
                 *count.expect("it is one of them") += 1 + self.prng.below(5) as i32;
             }
             _ if self.members.len() > 1 => {
-                let at = self.some_member();
+                let at = self.random_member();
                 self.members.remove(at);
             }
             _ => self.join(),
         }
     }
 
-    fn some_member(&mut self) -> usize {
+    fn random_member(&mut self) -> usize {
         self.prng.below(self.members.len() as u64) as usize
     }
 
@@ -99,7 +99,7 @@ impl History {
     /// first.
     fn random_subscription(&mut self) -> BTreeSet<Str> {
         let mut topics: BTreeSet<Str> = self.topics.keys().cloned().collect();
-        if !self.alike {
+        if !self.is_homogeneous {
             topics.retain(|_| self.prng.chance(2, 3));
         }
         if topics.is_empty() {
@@ -133,13 +133,13 @@ impl History {
             write_line(format!("topic {topic} {count}"));
         }
         for member in &self.members {
-            let had = (member.previous.1 >= 0).then_some(&member.previous);
+            let previous = (member.previous.1 >= 0).then_some(&member.previous);
             let bytes = subscription(
                 self.assignor,
                 &member.topics,
                 &member.owned,
                 member.generation,
-                had,
+                previous,
             );
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             let instance = member.instance_id.as_deref().unwrap_or("-");
@@ -156,16 +156,16 @@ impl History {
         write_line(format!("compare {} {seed}", self.assignor.name()));
         self.generation += 1;
         for member in &mut self.members {
-            let wants = |tp: &TopicPartition| member.topics.contains(&tp.0);
-            if self.prng.chance(1, 10) && member.previous.0.iter().all(wants) {
+            let is_subscribed = |tp: &TopicPartition| member.topics.contains(&tp.0);
+            if self.prng.chance(1, 10) && member.previous.0.iter().all(is_subscribed) {
                 continue;
             }
-            let its = assignment[&member.id].clone();
+            let assigned = assignment[&member.id].clone();
             member.generation = self.generation;
             if self.assignor == Assignor::CooperativeSticky {
-                member.owned = its.clone();
+                member.owned = assigned.clone();
             }
-            member.previous = (its, self.generation);
+            member.previous = (assigned, self.generation);
         }
         lines
     }

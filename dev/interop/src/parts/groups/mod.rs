@@ -3,7 +3,7 @@
 mod assignors;
 mod client;
 mod driver;
-mod facts;
+mod behavior;
 mod leaders;
 mod node;
 pub(super) mod shares;
@@ -12,7 +12,7 @@ mod takeover;
 pub fn run() -> Result<(), String> {
     assignors::run()?;
     leaders::run()?;
-    facts::run()?;
+    behavior::run()?;
     takeover::run()?;
     shares::run()
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write;
 use std::process::Command;
 
-use crate::parts::place::NodeDir;
+use crate::parts::node_dir::NodeDir;
 use crate::parts::server::{End, Vendor, Server, milena};
 
 /// An assignor that lets classic members keep their unchanged partitions during a rebalance.
@@ -12,39 +12,39 @@ pub const COOPERATIVE: &str =
     "partition.assignment.strategy=org.apache.kafka.clients.consumer.CooperativeStickyAssignor";
 
 pub struct Node {
-    place: NodeDir,
+    node_dir: NodeDir,
     server: Option<Server>,
 }
 
 impl Node {
     /// Starts Milena with additional properties, one per line.
     pub fn start(properties: &str) -> Result<Node, String> {
-        let place = NodeDir::standalone()?;
-        let file = File::options().append(true).open(place.properties());
+        let node_dir = NodeDir::standalone()?;
+        let file = File::options().append(true).open(node_dir.properties());
         let written = file.and_then(|mut file| file.write_all(properties.as_bytes()));
         written.map_err(|e| e.to_string())?;
-        place.format(Vendor::Milena)?;
+        node_dir.format(Vendor::Milena)?;
         let mut node = Node {
-            place,
+            node_dir,
             server: None,
         };
         node.serve(Vendor::Milena)?;
         Ok(node)
     }
 
-    fn serve(&mut self, maker: Vendor) -> Result<(), String> {
-        let log = self.place.root.path().join("broker.log");
-        let server = Server::start(maker, &self.place.properties(), self.place.port, &log)?;
+    fn serve(&mut self, vendor: Vendor) -> Result<(), String> {
+        let log = self.node_dir.root.path().join("broker.log");
+        let server = Server::start(vendor, &self.node_dir.properties(), self.node_dir.port, &log)?;
         self.server = Some(server);
         Ok(())
     }
 
     /// Restarts the node as the other implementation, on the same directory.
-    pub fn hand_over_to(&mut self, maker: Vendor) -> Result<(), String> {
+    pub fn restart_as(&mut self, vendor: Vendor) -> Result<(), String> {
         if let Some(server) = self.server.take() {
             server.end(End::Clean)?;
         }
-        self.serve(maker)
+        self.serve(vendor)
     }
 
     pub fn stop(mut self) -> Result<(), String> {
@@ -59,7 +59,7 @@ impl Node {
     }
 
     pub fn bootstrap(&self) -> String {
-        self.place.bootstrap()
+        self.node_dir.bootstrap()
     }
 
     pub fn create_topic(&self, topic: &str, partitions: u32) -> Result<(), String> {
@@ -93,9 +93,9 @@ impl Node {
     }
 
     /// Runs a Milena tool and returns its output.
-    pub fn tool(&self, words: &[&str]) -> Result<String, String> {
+    pub fn tool(&self, args: &[&str]) -> Result<String, String> {
         let output = Command::new(milena()?)
-            .args(words)
+            .args(args)
             .args(["--bootstrap-server", &self.bootstrap()])
             .output()
             .map_err(|e| e.to_string())?;
@@ -104,7 +104,7 @@ impl Node {
             Ok(stdout)
         } else {
             Err(format!(
-                "{words:?}: {stdout}{}",
+                "{args:?}: {stdout}{}",
                 String::from_utf8_lossy(&output.stderr)
             ))
         }

@@ -12,17 +12,17 @@ const GROUP: &str = "workers";
 
 pub fn run() -> Result<(), String> {
     let mut node = Node::start("")?;
-    let mut done = BTreeSet::new();
-    let worked = changes(&mut node, &mut done);
-    worked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", node.log_tail()))?;
+    let mut accepted = BTreeSet::new();
+    let result = swap_brokers(&mut node, &mut accepted);
+    result.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", node.log_tail()))?;
     println!(
         "  a share group under Milena, Apache Kafka and Milena: {} records, each done once",
-        done.len()
+        accepted.len()
     );
     node.stop()
 }
 
-fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
+fn swap_brokers(node: &mut Node, accepted: &mut BTreeSet<String>) -> Result<(), String> {
     node.create_topic("jobs", 2)?;
     node.produce("jobs", RECORDS)?;
     // The group has two keys that are unknown to Apache Kafka.
@@ -31,12 +31,12 @@ fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
         node,
         "share.release.delay.ms=1,share.not.before.max.ms=1000",
     )?;
-    take(node, done, &["--max-messages", "30"])?;
-    node.hand_over_to(Vendor::Kafka)?;
+    consume(node, accepted, &["--max-messages", "30"])?;
+    node.restart_as(Vendor::Kafka)?;
     // Apache Kafka can still alter the keys that it supports.
     configure(node, "share.session.timeout.ms=46000")?;
-    take(node, done, &["--max-messages", "30"])?;
-    node.hand_over_to(Vendor::Milena)?;
+    consume(node, accepted, &["--max-messages", "30"])?;
+    node.restart_as(Vendor::Milena)?;
     let described = node.tool(&[
         "kafka-configs",
         "--describe",
@@ -53,8 +53,8 @@ fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
             return Err(format!("{key}is not in {described}"));
         }
     }
-    take(node, done, &["--timeout-ms", "8000"])?;
-    match done.len() as u64 {
+    consume(node, accepted, &["--timeout-ms", "8000"])?;
+    match accepted.len() as u64 {
         RECORDS => Ok(()),
         count => Err(format!("{count} of {RECORDS} records were given out")),
     }
@@ -75,8 +75,8 @@ fn configure(node: &Node, pairs: &str) -> Result<(), String> {
 }
 
 /// Reads and accepts records, none of which may have been accepted before.
-fn take(node: &Node, done: &mut BTreeSet<String>, until: &[&str]) -> Result<(), String> {
-    let mut words = vec![
+fn consume(node: &Node, accepted: &mut BTreeSet<String>, until: &[&str]) -> Result<(), String> {
+    let mut args = vec![
         "kafka-console-share-consumer",
         "--topic",
         "jobs",
@@ -88,12 +88,12 @@ fn take(node: &Node, done: &mut BTreeSet<String>, until: &[&str]) -> Result<(), 
         "print.offset=true",
         "print.value=false",
     ] {
-        words.extend(["--formatter-property", property]);
+        args.extend(["--formatter-property", property]);
     }
-    words.extend(until);
-    let read = node.tool(&words)?;
+    args.extend(until);
+    let read = node.tool(&args)?;
     for record in read.lines() {
-        if !done.insert(record.to_owned()) {
+        if !accepted.insert(record.to_owned()) {
             return Err(format!("{record} was given out again after its accept"));
         }
     }

@@ -23,10 +23,10 @@ pub fn run() -> Result<(), String> {
     client.request(&format!("read {RECORDS}"))?;
     let before = client.report()?;
     let mut produced = RECORDS;
-    for maker in [Vendor::Kafka, Vendor::Milena] {
-        node.hand_over_to(maker)?;
-        let taken = taken_over(&node, &mut client, produced + RECORDS);
-        taken.map_err(|reason| format!("{maker:?} took over: {reason}\n-- it said:\n{}", node.log_tail()))?;
+    for vendor in [Vendor::Kafka, Vendor::Milena] {
+        node.restart_as(vendor)?;
+        let result = check_after_swap(&node, &mut client, produced + RECORDS);
+        result.map_err(|reason| format!("{vendor:?} took over: {reason}\n-- it said:\n{}", node.log_tail()))?;
         produced += RECORDS;
     }
     let after = client.report()?;
@@ -41,13 +41,13 @@ pub fn run() -> Result<(), String> {
     client.request("wait 1,1,1,1,1,1")?;
     println!(
         "  3 members under Milena, Apache Kafka and Milena: {produced} records read, {} twice, no rebalance",
-        after.twice
+        after.duplicates
     );
     client.end()?;
     node.stop()
 }
 
-fn taken_over(node: &Node, client: &mut Client, records: u64) -> Result<(), String> {
+fn check_after_swap(node: &Node, client: &mut Client, records: u64) -> Result<(), String> {
     node.produce("moved", RECORDS)?;
     client.request(&format!("read {records}"))?;
     client.request("wait 2,2,2")?;

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::java;
-use super::place::NodeDir;
+use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
 use super::server::{End, Vendor, Server, command, milena, with_options};
 use realm::{Realm, by_keytab};
@@ -39,7 +39,7 @@ pub fn run() -> Result<(), String> {
     }
     println!("  both programs tell clients the same:");
     actual.lines().for_each(|line| println!("    {line}"));
-    one_cluster(&realm)
+    mixed_cluster(&realm)
 }
 
 /// The options with which either implementation finds the realm.
@@ -48,10 +48,10 @@ fn options(realm: &Realm) -> String {
 }
 
 /// Returns the login results of all clients against a node of this implementation.
-fn results_on(maker: Vendor, realm: &Realm) -> Result<String, String> {
-    let place = NodeDir::standalone()?;
+fn results_on(vendor: Vendor, realm: &Realm) -> Result<String, String> {
+    let node_dir = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
-    let path = place.properties();
+    let path = node_dir.properties();
     let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
     text += &format!(
         "listeners=PLAINTEXT://{},SASL://localhost:{port},CONTROLLER://{}\n\
@@ -59,66 +59,66 @@ fn results_on(maker: Vendor, realm: &Realm) -> Result<String, String> {
          sasl.kerberos.service.name=kafka\nsasl.kerberos.principal.to.local.rules={RULES}\n\
          listener.name.sasl.gssapi.sasl.jaas.config={}\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS\n",
-        place.bootstrap(),
-        place.controller(),
+        node_dir.bootstrap(),
+        node_dir.controller(),
         by_keytab(&realm.keytab(NODE), NODE),
     );
     fs::write(&path, text).map_err(|e| e.to_string())?;
-    place.format(maker)?;
-    let node = with_options(command(maker, &path)?, &options(realm));
-    let server = Server::spawn(maker, node, place.port, &place.root.path().join("log"))?;
-    let result = login_results(&place, port, realm);
-    let result = result.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
+    node_dir.format(vendor)?;
+    let node = with_options(command(vendor, &path)?, &options(realm));
+    let server = Server::spawn(vendor, node, node_dir.port, &node_dir.root.path().join("log"))?;
+    let result = login_results(&node_dir, port, realm);
+    let result = result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(result)
 }
 
-fn login_results(place: &NodeDir, port: u16, realm: &Realm) -> Result<String, String> {
-    let plain = place.bootstrap();
-    let tool = |name: &str, words: &[&str]| {
-        let words = [&["--bootstrap-server", &plain], words].concat();
-        super::quorum::cluster::tool(name, &words).map(drop)
+fn login_results(node_dir: &NodeDir, port: u16, realm: &Realm) -> Result<String, String> {
+    let plain = node_dir.bootstrap();
+    let tool = |name: &str, args: &[&str]| {
+        let args = [&["--bootstrap-server", &plain], args].concat();
+        super::quorum::cluster::tool(name, &args).map(drop)
     };
     for topic in ["hers", "others"] {
         tool("kafka-topics", &["--create", "--topic", topic])?;
     }
-    let right = [
+    let acl = [
         "--add",
         "--allow-principal",
         ALICE_PRINCIPAL,
         "--operation",
         "DESCRIBE",
     ];
-    tool("kafka-acls", &[&right[..], &["--topic", "hers"]].concat())?;
+    tool("kafka-acls", &[&acl[..], &["--topic", "hers"]].concat())?;
 
     let line = by_keytab(&realm.keytab(ALICE), ALICE);
-    let of_kinit = |seconds| {
+    let kinit_login = |seconds| {
         let cache = realm.tickets(ALICE, seconds)?;
         Ok::<_, String>(format!(
             "com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true ticketCache=\"{}\";",
             cache.display()
         ))
     };
-    let (lasting, short) = (of_kinit(600)?, of_kinit(1)?);
+    let (lasting, short) = (kinit_login(600)?, kinit_login(1)?);
     // Wait for the shortest possible ticket lifetime to pass.
     std::thread::sleep(Duration::from_secs(2));
     let mut all = String::new();
-    for (what, service, line) in [
+    for (description, service, line) in [
         ("a keytab", "kafka", &line),
         ("tickets of kinit", "kafka", &lasting),
         ("tickets that have expired", "kafka", &short),
         ("an unknown service", "other", &line),
     ] {
-        let file = place.root.path().join("client.properties");
+        let file = node_dir.root.path().join("client.properties");
         fs::write(
             &file,
             format!("{GSSAPI}{service}\nsasl.jaas.config={line}\n"),
         )
         .map_err(|error| error.to_string())?;
-        for maker in [Vendor::Kafka, Vendor::Milena] {
+        for vendor in [Vendor::Kafka, Vendor::Milena] {
             all += &format!(
-                "{maker:?}'s tool, {what}: {}\n",
-                list(maker, port, &file, realm)?
+                "{vendor:?}'s tool, {description}: {}\n",
+                list(vendor, port, &file, realm)?
             );
         }
     }
@@ -126,8 +126,8 @@ fn login_results(place: &NodeDir, port: u16, realm: &Realm) -> Result<String, St
 }
 
 /// Returns the topics that are visible with this login, or the error.
-fn list(maker: Vendor, port: u16, client: &Path, realm: &Realm) -> Result<String, String> {
-    let mut tool = match maker {
+fn list(vendor: Vendor, port: u16, client: &Path, realm: &Realm) -> Result<String, String> {
+    let mut tool = match vendor {
         Vendor::Kafka => java::tool("kafka-topics", java::KAFKA)?,
         Vendor::Milena => {
             let mut tool = Command::new(milena()?);
@@ -141,7 +141,7 @@ fn list(maker: Vendor, port: u16, client: &Path, realm: &Realm) -> Result<String
     let output = with_options(tool, &options(realm)).output();
     let output = output.map_err(|error| error.to_string())?;
     let stdout = String::from_utf8_lossy(&output.stdout).replace(&address, "ADDRESS");
-    Ok(match (output.status.success(), maker) {
+    Ok(match (output.status.success(), vendor) {
         (true, _) => stdout.trim().to_owned(),
         // Java's stack trace contains line numbers, so it is not compared.
         (false, Vendor::Kafka) => "not let in".to_owned(),
@@ -150,18 +150,18 @@ fn list(maker: Vendor, port: u16, client: &Path, realm: &Realm) -> Result<String
 }
 
 /// Uses two voters, so that both are required, and a topic that each replicates from the other.
-fn one_cluster(realm: &Realm) -> Result<(), String> {
+fn mixed_cluster(realm: &Realm) -> Result<(), String> {
     let nodes = [
         (1, Vendor::Milena, Roles::Both),
         (2, Vendor::Kafka, Roles::Both),
     ];
     let line = by_keytab(&realm.keytab(NODE), NODE);
-    let more = format!(
+    let extra = format!(
         "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT\n\
          sasl.kerberos.service.name=kafka\nconnections.max.reauth.ms=5000\n\
          listener.name.plaintext.gssapi.sasl.jaas.config={line}\nlistener.name.controller.gssapi.sasl.jaas.config={line}\n"
     );
-    let cluster = Cluster::new(true, &nodes).with(more);
+    let cluster = Cluster::new(true, &nodes).with(extra);
     let mut cluster = cluster.with_options(&options(realm));
     for (id, ..) in nodes {
         cluster.format(id, Voters::Static)?;
@@ -172,10 +172,10 @@ fn one_cluster(realm: &Realm) -> Result<(), String> {
     let line = by_keytab(&realm.keytab(ALICE), ALICE);
     fs::write(&client, format!("{GSSAPI}kafka\nsasl.jaas.config={line}\n"))
         .map_err(|error| error.to_string())?;
-    let topics = |words: &[&str]| {
+    let topics = |args: &[&str]| {
         let mut tool = Command::new(milena()?);
         tool.args(["kafka-topics", "--bootstrap-server", &cluster.broker(1)]);
-        tool.arg("--command-config").arg(&client).args(words);
+        tool.arg("--command-config").arg(&client).args(args);
         let output = with_options(tool, &options(realm)).output();
         let output = output.map_err(|error| error.to_string())?;
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();

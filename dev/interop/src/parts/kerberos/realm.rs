@@ -25,8 +25,8 @@ impl Drop for Realm {
 /// Returns the first required program that is not installed.
 pub fn missing() -> Option<&'static str> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_there = |name: &&str| std::env::split_paths(&path).any(|dir| dir.join(name).exists());
-    PROGRAMS.into_iter().find(|name| !is_there(name))
+    let is_installed = |name: &&str| std::env::split_paths(&path).any(|dir| dir.join(name).exists());
+    PROGRAMS.into_iter().find(|name| !is_installed(name))
 }
 
 impl Realm {
@@ -87,9 +87,9 @@ impl Realm {
         let cache = self.path(&format!("tickets-{seconds}"));
         let [keytab, path] =
             [self.keytab(principal), cache.clone()].map(|p| p.display().to_string());
-        let life = format!("{seconds}s");
-        let words = ["-l", &life, "-c", &path, "-k", "-t", &keytab, principal];
-        self.command("kinit", &words).map(|()| cache)
+        let lifetime = format!("{seconds}s");
+        let args = ["-l", &lifetime, "-c", &path, "-k", "-t", &keytab, principal];
+        self.command("kinit", &args).map(|()| cache)
     }
 
     fn with_files(&self, program: &str) -> Command {
@@ -99,14 +99,14 @@ impl Realm {
         command
     }
 
-    fn command(&self, program: &str, words: &[&str]) -> Result<(), String> {
-        let output = self.with_files(program).args(words).output();
+    fn command(&self, program: &str, args: &[&str]) -> Result<(), String> {
+        let output = self.with_files(program).args(args).output();
         let output = output.map_err(|error| format!("{program}: {error}"))?;
         if output.status.success() {
             Ok(())
         } else {
             let reason = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{program} {words:?}: {reason}"))
+            Err(format!("{program} {args:?}: {reason}"))
         }
     }
 }

@@ -68,7 +68,7 @@ pub enum Voters {
 
 pub struct Node {
     pub id: u16,
-    pub maker: Vendor,
+    pub vendor: Vendor,
     roles: Roles,
     broker_port: u16,
     controller_port: u16,
@@ -81,9 +81,9 @@ pub struct Cluster {
     nodes: Vec<Node>,
     is_static: bool,
     /// Whether each node has a second log directory.
-    has_second: bool,
+    has_second_dir: bool,
     /// Additional lines for every properties file. They override earlier ones.
-    more: String,
+    extra: String,
     /// `KAFKA_OPTS` of every node.
     options: String,
     /// The Apache Kafka release.
@@ -95,7 +95,7 @@ pub struct Cluster {
 pub struct Replica {
     pub id: u16,
     pub lag: i64,
-    pub votes: bool,
+    pub is_voter: bool,
 }
 
 impl Cluster {
@@ -104,9 +104,9 @@ impl Cluster {
         let ports: [u16; 2 * NODES_MAX] = milena_testkit::free_ports();
         assert!(nodes.len() <= NODES_MAX);
         let nodes = nodes.iter().zip(ports.chunks(2));
-        let nodes = nodes.map(|(&(id, maker, roles), ports)| Node {
+        let nodes = nodes.map(|(&(id, vendor, roles), ports)| Node {
             id,
-            maker,
+            vendor,
             roles,
             broker_port: ports[0],
             controller_port: ports[1],
@@ -116,28 +116,28 @@ impl Cluster {
             root: milena_testkit::temp_dir(),
             nodes: nodes.collect(),
             is_static,
-            has_second: false,
-            more: String::new(),
+            has_second_dir: false,
+            extra: String::new(),
             options: String::new(),
             release: java::KAFKA.to_owned(),
         }
     }
 
     /// Uses a specific Apache Kafka release. Directories are formatted at its level.
-    pub fn of_release(mut self, release: &str) -> Cluster {
+    pub fn with_release(mut self, release: &str) -> Cluster {
         release.clone_into(&mut self.release);
         self
     }
 
     /// Gives each node two log directories.
     pub fn with_two_dirs(mut self) -> Cluster {
-        self.has_second = true;
+        self.has_second_dir = true;
         self
     }
 
     /// Adds these lines to every properties file.
-    pub fn with(mut self, more: impl Into<String>) -> Cluster {
-        self.more = more.into();
+    pub fn with(mut self, extra: impl Into<String>) -> Cluster {
+        self.extra = extra.into();
         self
     }
 
@@ -147,8 +147,8 @@ impl Cluster {
     }
 
     /// Switches the node's implementation from its next start, keeping its directories and properties file.
-    pub fn become_of(&mut self, id: u16, maker: Vendor) {
-        self.node_mut(id).maker = maker;
+    pub fn set_vendor(&mut self, id: u16, vendor: Vendor) {
+        self.node_mut(id).vendor = vendor;
     }
 
     fn node(&self, id: u16) -> &Node {
@@ -161,12 +161,12 @@ impl Cluster {
         found.expect("the node is one of the cluster's")
     }
 
-    pub fn runs(&self, id: u16) -> bool {
+    pub fn is_running(&self, id: u16) -> bool {
         self.node(id).server.is_some()
     }
 
-    pub fn maker(&self, id: u16) -> Vendor {
-        self.node(id).maker
+    pub fn vendor(&self, id: u16) -> Vendor {
+        self.node(id).vendor
     }
 
     pub fn broker(&self, id: u16) -> String {
@@ -181,7 +181,7 @@ impl Cluster {
         self.root.path().join(format!("data-{id}"))
     }
 
-    pub fn second(&self, id: u16) -> PathBuf {
+    pub fn second_dir(&self, id: u16) -> PathBuf {
         self.root.path().join(format!("second-{id}"))
     }
 
@@ -212,18 +212,18 @@ impl Cluster {
             listeners.push(format!("CONTROLLER://127.0.0.1:{}", node.controller_port));
         }
         // Milena has the shorter election timeout, so that it becomes a candidate first.
-        let elections = match node.maker {
+        let elections = match node.vendor {
             Vendor::Milena => "controller.quorum.election.timeout.ms=300",
             Vendor::Kafka => "controller.quorum.election.timeout.ms=5000",
         };
-        let joins = node.maker == Vendor::Kafka && node.roles == Roles::Controller;
+        let joins = node.vendor == Vendor::Kafka && node.roles == Roles::Controller;
         let joins = if joins && !self.is_static {
             "controller.quorum.auto.join.enable=true\n"
         } else {
             ""
         };
-        let second = if self.has_second {
-            format!(",{}", self.second(node.id).display())
+        let second = if self.has_second_dir {
+            format!(",{}", self.second_dir(node.id).display())
         } else {
             String::new()
         };
@@ -233,7 +233,7 @@ impl Cluster {
             node.id,
             listeners.join(","),
             self.data(node.id).display(),
-            more = self.more,
+            more = self.extra,
         )
     }
 
@@ -245,25 +245,25 @@ impl Cluster {
             fs::remove_dir_all(self.data(id)).map_err(|e| e.to_string())?;
         }
         let path = path.display().to_string();
-        let mut words = vec!["format", "--cluster-id", CLUSTER_ID, "--config", &path];
+        let mut args = vec!["format", "--cluster-id", CLUSTER_ID, "--config", &path];
         match voters {
             Voters::Static => {}
-            Voters::Standalone => words.push("--standalone"),
-            Voters::Discovered => words.push("--no-initial-controllers"),
+            Voters::Standalone => args.push("--standalone"),
+            Voters::Discovered => args.push("--no-initial-controllers"),
         }
         if self.release.starts_with("4.3.") {
-            words.extend(FEATURES_4_3);
+            args.extend(FEATURES_4_3);
         }
-        tool("kafka-storage", &words).map(drop)
+        tool("kafka-storage", &args).map(drop)
     }
 
     /// Starts a node without waiting for it.
     pub fn launch(&mut self, id: u16) -> Result<(), String> {
-        let maker = self.node(id).maker;
+        let vendor = self.node(id).vendor;
         let log = self.root.path().join(format!("node-{id}.log"));
-        let command = command_of(&self.release, maker, &self.properties(id))?;
+        let command = command_of(&self.release, vendor, &self.properties(id))?;
         let command = with_options(command, &self.options);
-        let server = Server::launch(maker, command, &log)?;
+        let server = Server::launch(vendor, command, &log)?;
         self.node_mut(id).server = Some(server);
         Ok(())
     }
@@ -292,7 +292,7 @@ impl Cluster {
     /// lines.
     pub fn until<T>(
         &self,
-        what: &str,
+        description: &str,
         mut poll: impl FnMut() -> Result<Option<T>, String>,
     ) -> Result<T, String> {
         let deadline = Instant::now() + TIMEOUT;
@@ -302,9 +302,9 @@ impl Cluster {
                 Ok(Some(found)) => return Ok(found),
                 Ok(None) if Instant::now() < deadline => {}
                 Err(_) if Instant::now() < deadline => {}
-                Ok(None) => return Err(self.report(&format!("waited in vain until {what}"))),
+                Ok(None) => return Err(self.report(&format!("waited in vain until {description}"))),
                 Err(reason) => {
-                    return Err(self.report(&format!("waited in vain until {what}: {reason}")));
+                    return Err(self.report(&format!("waited in vain until {description}: {reason}")));
                 }
             }
             sleep(PAUSE);
@@ -319,7 +319,7 @@ impl Cluster {
                 let output = server.log_tail();
                 let lines: Vec<&str> = output.lines().collect();
                 let last = lines[lines.len().saturating_sub(15)..].join("\n");
-                text += &format!("\n-- node {} ({:?}) said:\n{last}", node.id, node.maker);
+                text += &format!("\n-- node {} ({:?}) said:\n{last}", node.id, node.vendor);
             }
         }
         text
@@ -329,19 +329,19 @@ impl Cluster {
     pub fn replicas(&self) -> Result<Vec<Replica>, String> {
         let out = self.quorum(&["describe", "--replication"])?;
         let rows = out.lines().skip(1).filter_map(|line| {
-            let words: Vec<&str> = line.split_whitespace().collect();
+            let columns: Vec<&str> = line.split_whitespace().collect();
             Some(Replica {
-                id: words.first()?.parse().ok()?,
-                lag: words.get(3)?.parse().ok()?,
-                votes: *words.last()? != "Observer",
+                id: columns.first()?.parse().ok()?,
+                lag: columns.get(3)?.parse().ok()?,
+                is_voter: *columns.last()? != "Observer",
             })
         });
         Ok(rows.collect())
     }
 
     /// Runs `kafka-metadata-quorum` against the running controllers.
-    pub fn quorum(&self, words: &[&str]) -> Result<String, String> {
-        self.quorum_with(&[], words)
+    pub fn quorum(&self, args: &[&str]) -> Result<String, String> {
+        self.quorum_with(&[], args)
     }
 
     /// The id in the `meta.properties` of the node's directory.
@@ -353,14 +353,14 @@ impl Cluster {
     }
 
     /// `kafka-metadata-quorum` with flags of the tool itself before the subcommand.
-    pub fn quorum_with(&self, flags: &[&str], words: &[&str]) -> Result<String, String> {
+    pub fn quorum_with(&self, flags: &[&str], args: &[&str]) -> Result<String, String> {
         let running = self.nodes.iter().filter(|n| n.server.is_some());
         let controllers = running.filter(|n| n.roles != Roles::Broker);
         let addresses: Vec<String> = controllers.map(|n| self.controller(n.id)).collect();
         let addresses = addresses.join(",");
         let mut all = vec!["--bootstrap-controller", &addresses];
         all.extend(flags);
-        all.extend(words);
+        all.extend(args);
         tool("kafka-metadata-quorum", &all)
     }
 
@@ -368,7 +368,7 @@ impl Cluster {
     pub fn wait_voters(&self, ids: &[u16]) -> Result<(), String> {
         self.until(&format!("{ids:?} vote"), || {
             let replicas = self.replicas()?;
-            let voters = replicas.iter().filter(|replica| replica.votes);
+            let voters = replicas.iter().filter(|replica| replica.is_voter);
             let mut voters: Vec<u16> = voters.map(|replica| replica.id).collect();
             voters.sort_unstable();
             if voters == ids {
@@ -395,14 +395,14 @@ impl Cluster {
     pub fn wait_caught_up(&self, ids: &[u16]) -> Result<(), String> {
         self.until(&format!("replicas {ids:?} have caught up"), || {
             let replicas = self.replicas()?;
-            let mut there: Vec<u16> = replicas
+            let mut caught_up: Vec<u16> = replicas
                 .iter()
                 .filter(|replica| replica.lag == 0)
                 .map(|replica| replica.id)
                 .collect();
-            there.sort_unstable();
-            there.dedup();
-            let all = ids.iter().all(|id| there.contains(id));
+            caught_up.sort_unstable();
+            caught_up.dedup();
+            let all = ids.iter().all(|id| caught_up.contains(id));
             if all {
                 Ok(Some(()))
             } else {
@@ -415,8 +415,8 @@ impl Cluster {
     pub fn wait_alive(&self, broker_id: u16, ids: &[u16]) -> Result<(), String> {
         let bootstrap = self.broker(broker_id);
         self.until(&format!("brokers {ids:?} are alive"), || {
-            let words = ["list-endpoints", "--bootstrap-server", &bootstrap];
-            let out = tool("kafka-cluster", &words)?;
+            let args = ["list-endpoints", "--bootstrap-server", &bootstrap];
+            let out = tool("kafka-cluster", &args)?;
             let rows = out.lines().skip(1);
             let id = |line: &str| line.split_whitespace().next()?.parse().ok();
             let mut alive: Vec<u16> = rows.filter_map(id).collect();
@@ -428,7 +428,7 @@ impl Cluster {
     /// Creates a topic through a broker, with one partition for each list of replicas.
     pub fn create(&self, broker_id: u16, topic: &str, assignment: &str) -> Result<(), String> {
         let bootstrap = self.broker(broker_id);
-        let words = [
+        let args = [
             "--bootstrap-server",
             &bootstrap,
             "--create",
@@ -437,33 +437,33 @@ impl Cluster {
             "--replica-assignment",
             assignment,
         ];
-        tool("kafka-topics", &words).map(drop)
+        tool("kafka-topics", &args).map(drop)
     }
 
     /// Elects the preferred leader of every partition.
     pub fn elect_preferred(&self, broker_id: u16) -> Result<(), String> {
         let bootstrap = self.broker(broker_id);
-        let words = [
+        let args = [
             "--bootstrap-server",
             &bootstrap,
             "--election-type",
             "preferred",
             "--all-topic-partitions",
         ];
-        tool("kafka-leader-election", &words).map(drop)
+        tool("kafka-leader-election", &args).map(drop)
     }
 
     /// Leader and in-sync replicas of each partition, as a broker sees them.
     pub fn partitions(&self, broker_id: u16, topic: &str) -> Result<Vec<(String, String)>, String> {
         let bootstrap = self.broker(broker_id);
-        let words = [
+        let args = [
             "--bootstrap-server",
             &bootstrap,
             "--describe",
             "--topic",
             topic,
         ];
-        let out = tool("kafka-topics", &words)?;
+        let out = tool("kafka-topics", &args)?;
         let field = |line: &str, name: &str| {
             let rest = line.split(name).nth(1).unwrap_or_default();
             let mut isr: Vec<&str> = rest
@@ -488,10 +488,10 @@ impl Cluster {
             &format!("{topic} is led by {leader:?}, in sync {isr}"),
             || {
                 let rows = self.partitions(broker_id, topic)?;
-                let right = rows
+                let is_expected = rows
                     .iter()
                     .all(|row| (leader.is_empty() || row.0 == leader) && row.1 == isr);
-                if right && !rows.is_empty() {
+                if is_expected && !rows.is_empty() {
                     Ok(Some(()))
                 } else {
                     Err(format!("{rows:?}"))
@@ -502,22 +502,22 @@ impl Cluster {
 }
 
 /// Runs a Milena tool and returns its output.
-pub fn tool(name: &str, words: &[&str]) -> Result<String, String> {
-    typed(name, words, "")
+pub fn tool(name: &str, args: &[&str]) -> Result<String, String> {
+    tool_with_input(name, args, "")
 }
 
 /// Like [`tool`], with standard input.
-pub fn typed(name: &str, words: &[&str], input: &str) -> Result<String, String> {
-    tool_output(name, words, input).map(|output| output.out)
+pub fn tool_with_input(name: &str, args: &[&str], input: &str) -> Result<String, String> {
+    tool_output(name, args, input).map(|output| output.out)
 }
 
-/// Like [`typed`], but also returns standard error.
-pub fn tool_output(name: &str, words: &[&str], input: &str) -> Result<ToolOutput, String> {
+/// Like [`tool_with_input`], but also returns standard error.
+pub fn tool_output(name: &str, args: &[&str], input: &str) -> Result<ToolOutput, String> {
     use std::io::Write;
     use std::process::Stdio;
     let mut child = Command::new(milena()?)
         .arg(name)
-        .args(words)
+        .args(args)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -536,6 +536,6 @@ pub fn tool_output(name: &str, words: &[&str], input: &str) -> Result<ToolOutput
             err,
         })
     } else {
-        Err(format!("{name} {words:?}: {err}{out}"))
+        Err(format!("{name} {args:?}: {err}{out}"))
     }
 }

@@ -10,18 +10,18 @@ use std::sync::OnceLock;
 use std::time::Instant;
 
 use super::server::{End, Vendor};
-use cluster::{Cluster, Roles, Voters, tool, typed};
+use cluster::{Cluster, Roles, Voters, tool, tool_with_input};
 
 use Vendor::{Kafka, Milena};
 
 /// Prints a completed step with the elapsed seconds.
 macro_rules! step {
     ($text:literal $(, $value:expr)* $(,)?) => {
-        println!("    {:>3} s  {}", begun().elapsed().as_secs(), format!($text $(, $value)*))
+        println!("    {:>3} s  {}", started_at().elapsed().as_secs(), format!($text $(, $value)*))
     };
 }
 
-fn begun() -> Instant {
+fn started_at() -> Instant {
     static STARTED_AT: OnceLock<Instant> = OnceLock::new();
     *STARTED_AT.get_or_init(Instant::now)
 }
@@ -30,7 +30,7 @@ fn begun() -> Instant {
 const TOPICS: usize = 12;
 
 pub fn run() -> Result<(), String> {
-    begun();
+    started_at();
     mixed_voters()?;
     a_kafka_broker_under_milena()
 }
@@ -59,7 +59,7 @@ fn mixed_voters() -> Result<(), String> {
         .and_then(|()| the_leader_is_killed(&mut cluster));
     result.map_err(|reason| cluster.report(&reason))?;
     for id in [1, 2, 3, 4] {
-        if cluster.runs(id) {
+        if cluster.is_running(id) {
             cluster.end(id, End::Killed)?;
         }
     }
@@ -88,8 +88,8 @@ fn milena_leads(cluster: &mut Cluster) -> Result<(), String> {
 
 /// Voter 1 starts late and must catch up from a snapshot.
 fn kafka_joins_by_snapshot(cluster: &mut Cluster) -> Result<(), String> {
-    let there = snapshots(cluster, 3)?;
-    if there.is_empty() {
+    let existing = snapshots(cluster, 3)?;
+    if existing.is_empty() {
         return Err("Milena took no snapshot of its metadata".to_owned());
     }
     cluster.launch(1)?;
@@ -122,8 +122,8 @@ fn milena_hands_over(cluster: &mut Cluster) -> Result<(), String> {
     let (_, epoch) = cluster.leader()?;
     cluster.wait_caught_up(&[1, 2, 3, 4])?;
     cluster.end(3, End::Clean)?;
-    let (leader, later) = cluster.until("Apache Kafka leads", || match cluster.leader()? {
-        (leader, later) if leader != 3 && later > epoch => Ok(Some((leader, later))),
+    let (leader, new_epoch) = cluster.until("Apache Kafka leads", || match cluster.leader()? {
+        (leader, new_epoch) if leader != 3 && new_epoch > epoch => Ok(Some((leader, new_epoch))),
         other => Err(format!("{other:?}")),
     })?;
     for at in 0..TOPICS {
@@ -131,7 +131,7 @@ fn milena_hands_over(cluster: &mut Cluster) -> Result<(), String> {
     }
     cluster.wait_alive(1, &[1, 4])?;
     step!(
-        "Milena's 3 hands over to Apache Kafka's {leader}, epoch {epoch} to {later}; {TOPICS} topics by way of 4"
+        "Milena's 3 hands over to Apache Kafka's {leader}, epoch {epoch} to {new_epoch}; {TOPICS} topics by way of 4"
     );
     Ok(())
 }
@@ -142,7 +142,7 @@ fn milena_comes_back_empty(cluster: &mut Cluster) -> Result<(), String> {
     cluster.launch(3)?;
     cluster.wait_caught_up(&[1, 2, 3, 4])?;
     let (leader, _) = cluster.leader()?;
-    if cluster.maker(leader) != Kafka {
+    if cluster.vendor(leader) != Kafka {
         return Err(format!("{leader} leads, not Apache Kafka"));
     }
     same_snapshot(cluster, leader, 3)?;
@@ -166,7 +166,7 @@ fn a_milena_broker_leaves(cluster: &mut Cluster) -> Result<(), String> {
 /// The Apache Kafka leader must obtain the directory id of Milena's voter.
 fn the_quorum_becomes_dynamic(cluster: &Cluster) -> Result<(), String> {
     let bootstrap = cluster.broker(4);
-    let words = [
+    let args = [
         "--bootstrap-server",
         &bootstrap,
         "upgrade",
@@ -174,7 +174,7 @@ fn the_quorum_becomes_dynamic(cluster: &Cluster) -> Result<(), String> {
         "kraft.version=1",
     ];
     cluster.until("kraft.version is raised", || {
-        tool("kafka-features", &words).map(Some)
+        tool("kafka-features", &args).map(Some)
     })?;
     cluster.wait_voters(&[1, 2, 3])?;
     cluster.wait_caught_up(&[1, 2, 3, 4])?;
@@ -193,14 +193,14 @@ fn the_quorum_becomes_dynamic(cluster: &Cluster) -> Result<(), String> {
 fn the_leader_is_killed(cluster: &mut Cluster) -> Result<(), String> {
     let (leader, epoch) = cluster.leader()?;
     cluster.end(leader, End::Killed)?;
-    let (next, later) = cluster.until("another leads", || match cluster.leader()? {
-        (next, later) if next != leader && later > epoch => Ok(Some((next, later))),
+    let (next, new_epoch) = cluster.until("another leads", || match cluster.leader()? {
+        (next, new_epoch) if next != leader && new_epoch > epoch => Ok(Some((next, new_epoch))),
         other => Err(format!("{other:?}")),
     })?;
     cluster.create(4, "after", "4,4")?;
     cluster.wait_for_leader(4, "before-0", "4", "4")?;
-    let maker = cluster.maker(next);
-    step!("{leader} is killed: {next}, {maker:?}, leads in epoch {later}; a topic by way of 4");
+    let vendor = cluster.vendor(next);
+    step!("{leader} is killed: {next}, {vendor:?}, leads in epoch {new_epoch}; a topic by way of 4");
     Ok(())
 }
 
@@ -222,7 +222,7 @@ fn a_kafka_broker_under_milena() -> Result<(), String> {
     let result = a_kafka_broker_joins(&mut cluster)
         .and_then(|()| a_kafka_broker_is_killed(&mut cluster))
         .and_then(|()| a_kafka_broker_leaves(&mut cluster))
-        .and_then(|()| voters_come_and_go(&mut cluster));
+        .and_then(|()| voters_are_added_and_removed(&mut cluster));
     result.map_err(|reason| cluster.report(&reason))
 }
 
@@ -262,36 +262,36 @@ fn a_kafka_broker_leaves(cluster: &mut Cluster) -> Result<(), String> {
     cluster.wait_alive(6, &[6])?;
     cluster.wait_for_leader(6, "both", "6", "6")?;
     let bootstrap = cluster.broker(6);
-    let words = ["unregister", "--bootstrap-server", &bootstrap, "--id", "5"];
-    tool("kafka-cluster", &words)?;
+    let args = ["unregister", "--bootstrap-server", &bootstrap, "--id", "5"];
+    tool("kafka-cluster", &args)?;
     step!("broker 5 leaves in order: its partitions are led by 6 before it is gone");
     Ok(())
 }
 
 /// KIP-853, each way: 7 adds itself to Milena's quorum; Milena's 1 is removed, and added again under 7.
-fn voters_come_and_go(cluster: &mut Cluster) -> Result<(), String> {
+fn voters_are_added_and_removed(cluster: &mut Cluster) -> Result<(), String> {
     cluster.launch(7)?;
     cluster.wait_voters(&[1, 7])?;
     cluster.wait_caught_up(&[1, 6, 7])?;
     let (leader, epoch) = cluster.leader()?;
     step!("7, Apache Kafka, adds itself to the voters; {leader} leads in epoch {epoch}");
     let directory = cluster.directory_id(1)?;
-    let words = [
+    let args = [
         "remove-controller",
         "--controller-id",
         "1",
         "--controller-directory-id",
         &directory,
     ];
-    cluster.quorum(&words)?;
+    cluster.quorum(&args)?;
     cluster.wait_voters(&[7])?;
     cluster.wait_caught_up(&[1, 6, 7])?;
     let (leader, epoch) = cluster.leader()?;
     cluster.create(6, "under-seven", "6,6")?;
     step!("1, Milena, is removed: {leader} leads in epoch {epoch}; a topic by way of 6");
     let properties = cluster.properties(1).display().to_string();
-    let words = ["add-controller"];
-    cluster.quorum_with(&["--command-config", &properties], &words)?;
+    let args = ["add-controller"];
+    cluster.quorum_with(&["--command-config", &properties], &args)?;
     cluster.wait_voters(&[1, 7])?;
     cluster.end(7, End::Clean)?;
     let (leader, epoch) = cluster.until("1 leads", || match cluster.leader()? {
@@ -305,8 +305,8 @@ fn voters_come_and_go(cluster: &mut Cluster) -> Result<(), String> {
 /// Produces with acks=all through one broker and consumes through another, after the `before` existing records.
 fn produce_and_consume(
     cluster: &Cluster,
-    by: u16,
-    from: u16,
+    producer_broker: u16,
+    source_broker: u16,
     topic: &str,
     word: &str,
     before: usize,
@@ -314,8 +314,8 @@ fn produce_and_consume(
     const RECORDS: usize = 20;
     let total = before + RECORDS;
     let lines: String = (0..RECORDS).map(|at| format!("{word}-{at}\n")).collect();
-    let (to, at) = (cluster.broker(by), cluster.broker(from));
-    let words = [
+    let (to, at) = (cluster.broker(producer_broker), cluster.broker(source_broker));
+    let args = [
         "--bootstrap-server",
         &to,
         "--topic",
@@ -323,8 +323,8 @@ fn produce_and_consume(
         "--producer-property",
         "acks=all",
     ];
-    typed("kafka-console-producer", &words, &lines)?;
-    let words = [
+    tool_with_input("kafka-console-producer", &args, &lines)?;
+    let args = [
         "--bootstrap-server",
         &at,
         "--topic",
@@ -335,7 +335,7 @@ fn produce_and_consume(
         "--max-messages",
         &total.to_string(),
     ];
-    let out = tool("kafka-console-consumer", &words)?;
+    let out = tool("kafka-console-consumer", &args)?;
     let found = out.lines().filter(|line| line.starts_with(word)).count();
     if found == RECORDS {
         Ok(())
@@ -363,7 +363,7 @@ fn snapshots(cluster: &Cluster, id: u16) -> Result<Vec<String>, String> {
 }
 
 /// Checks that the fetched snapshot is byte-identical to its source.
-fn same_snapshot(cluster: &Cluster, from: u16, to: u16) -> Result<(), String> {
+fn same_snapshot(cluster: &Cluster, source_broker: u16, to: u16) -> Result<(), String> {
     let fetched = snapshots(cluster, to)?;
     let first = fetched
         .first()
@@ -372,13 +372,13 @@ fn same_snapshot(cluster: &Cluster, from: u16, to: u16) -> Result<(), String> {
         let path = cluster.metadata(id).join(first);
         fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))
     };
-    let (sent, received) = (read(from)?, read(to)?);
-    let (maker, other) = (cluster.maker(from), cluster.maker(to));
+    let (sent, received) = (read(source_broker)?, read(to)?);
+    let (vendor, other) = (cluster.vendor(source_broker), cluster.vendor(to));
     if sent != received {
-        return Err(format!("snapshot {first} of {from} is another at {to}"));
+        return Err(format!("snapshot {first} of {source_broker} is another at {to}"));
     }
     step!(
-        "node {to}, {other:?}, fetched the snapshot {first} of {maker:?}'s {from}: {} bytes",
+        "node {to}, {other:?}, fetched the snapshot {first} of {vendor:?}'s {source_broker}: {} bytes",
         sent.len()
     );
     Ok(())

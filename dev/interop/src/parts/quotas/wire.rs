@@ -19,8 +19,8 @@ pub struct Wire {
 impl Wire {
     pub fn connect(port: u16, client_id: &str) -> Result<Wire, String> {
         let stream = TcpStream::connect(("127.0.0.1", port)).map_err(|e| e.to_string())?;
-        let patient = stream.set_read_timeout(Some(TIMEOUT));
-        patient.map_err(|e| e.to_string())?;
+        let result = stream.set_read_timeout(Some(TIMEOUT));
+        result.map_err(|e| e.to_string())?;
         Ok(Wire {
             stream,
             client_id: Str::copy(client_id),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use super::{OldBroker, use_old};
+use super::{OldBroker, populate};
 use crate::parts::zookeeper::{OLD, ZooKeeper, tool};
 
 const ROUNDS: u32 = 12;
@@ -21,13 +21,13 @@ pub fn run() -> Result<(), String> {
         live.display()
     );
     let mut node = OldBroker::start("2.5.0", &live.join("node"), 1, &connect, &keys)?;
-    use_old(&node.address())?;
+    populate(&node.address())?;
     node.stop()?;
-    zookeeper.go()?;
+    zookeeper.kill()?;
     copy(&live, &saved)?;
     for round in 0..ROUNDS {
         copy(&saved, &live)?;
-        zookeeper.come_back()?;
+        zookeeper.restart()?;
         node.start_milena()?;
         std::thread::sleep(DELAY_STEP * round);
         match round % 2 {
@@ -36,15 +36,15 @@ pub fn run() -> Result<(), String> {
                 node.start_milena()?;
             }
             _ => {
-                zookeeper.go()?;
-                zookeeper.come_back()?;
+                zookeeper.kill()?;
+                zookeeper.restart()?;
             }
         }
-        node.serves()?;
-        let went_on = check(&node.address());
-        went_on.map_err(|reason| format!("round {round}: {reason}"))?;
+        node.wait_until_serving()?;
+        let result = check(&node.address());
+        result.map_err(|reason| format!("round {round}: {reason}"))?;
         node.kill()?;
-        zookeeper.go()?;
+        zookeeper.kill()?;
     }
     println!("  {ROUNDS} rounds: killed at some step, and every record was there");
     Ok(())
@@ -64,10 +64,10 @@ fn copy(from: &Path, to: &Path) -> Result<(), String> {
 }
 
 fn check(at: &str) -> Result<(), String> {
-    let there = ["--bootstrap-server", at, "--topic", "plain"];
+    let server_args = ["--bootstrap-server", at, "--topic", "plain"];
     let all = ["--from-beginning", "--max-messages", "301"];
     let timeout_args = ["--timeout-ms", "60000"];
-    let read = tool(&[&["kafka-console-consumer"], &there[..], &all, &timeout_args].concat())?;
+    let read = tool(&[&["kafka-console-consumer"], &server_args[..], &all, &timeout_args].concat())?;
     match read.lines().count() {
         301 => Ok(()),
         count => Err(format!("{count} of 301 records")),

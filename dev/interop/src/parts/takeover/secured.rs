@@ -24,7 +24,7 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Writes a JAAS file and returns the JVM option that selects it.
-fn logins(dir: &Path, name: &str, sections: &[(&str, String)]) -> Result<String, String> {
+fn write_jaas(dir: &Path, name: &str, sections: &[(&str, String)]) -> Result<String, String> {
     let sections = sections.iter();
     let text: Vec<String> = sections
         .map(|(name, line)| format!("{name} {{\n{line}\n}};\n"))
@@ -39,25 +39,25 @@ fn by_password() -> Result<(), String> {
     let temp_dir = milena_testkit::temp_dir();
     let dir = temp_dir.path();
     let server = format!("{DIGEST} user_kafka=\"{PASSWORD}\";");
-    let server = logins(dir, "server.jaas", &[("Server", server)])?;
+    let server = write_jaas(dir, "server.jaas", &[("Server", server)])?;
     let admin = format!("{SCRAM} username=\"admin\" password=\"{PASSWORD}\";");
     let client = format!("{DIGEST} username=\"kafka\" password=\"{PASSWORD}\";");
     let sections = [("Client", client), ("KafkaServer", admin.clone())];
-    let options = logins(dir, "node.jaas", &sections)?;
+    let options = write_jaas(dir, "node.jaas", &sections)?;
     let (_zookeeper, [port]) = start(dir, OLD, BY_SASL, &server)?;
     let connect = format!("localhost:{port}");
-    let mut olds = ToolHost::start_with("2.5.0", &options)?;
+    let mut old_tools = ToolHost::start_with("2.5.0", &options)?;
     let user = format!("SCRAM-SHA-256=[password={PASSWORD}]");
-    let there = ["--zookeeper", &connect, "--alter", "--add-config", &user];
+    let server_args = ["--zookeeper", &connect, "--alter", "--add-config", &user];
     let entity = ["--entity-type", "users", "--entity-name", "admin"];
-    olds.ok("kafka-configs", &[&there[..], &entity].concat(), "")?;
+    old_tools.ok("kafka-configs", &[&server_args[..], &entity].concat(), "")?;
 
     let mut nodes = Vec::new();
     let mut inner = Vec::new();
     for id in 1..=3 {
-        let place = dir.join(id.to_string());
-        let keys = format!("log.dirs={0}/a,{0}/b\n{KEYS}", place.display());
-        let mut node = OldBroker::prepare(&place, id, &connect, &keys)?;
+        let node_dir = dir.join(id.to_string());
+        let keys = format!("log.dirs={0}/a,{0}/b\n{KEYS}", node_dir.display());
+        let mut node = OldBroker::prepare(&node_dir, id, &connect, &keys)?;
         let [port] = milena_testkit::free_ports();
         inner.push(format!("127.0.0.1:{port}"));
         node.listen(&format!("INNER://127.0.0.1:{port}"))?;
@@ -67,43 +67,43 @@ fn by_password() -> Result<(), String> {
     start_all("2.5.0", &mut nodes)?;
     let at = nodes[0].address();
     let create = ["--create", "--topic", "plain", "--partitions", "3"];
-    let copies = ["--replication-factor", "3", "--bootstrap-server", &at];
-    olds.ok("kafka-topics", &[&create[..], &copies].concat(), "")?;
+    let replication = ["--replication-factor", "3", "--bootstrap-server", &at];
+    old_tools.ok("kafka-topics", &[&create[..], &replication].concat(), "")?;
     produce(&at, "plain", 0..200)?;
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)?;
 
     nodes.iter_mut().try_for_each(OldBroker::start_milena)?;
-    nodes.iter().try_for_each(OldBroker::serves)?;
-    in_sync(&at)?;
+    nodes.iter().try_for_each(OldBroker::wait_until_serving)?;
+    wait_in_sync(&at)?;
     produce(&at, "plain", 200..300)?;
     println!("  three nodes of 2.5.0 that log in by SCRAM are taken over");
     // Controllers that restart together must authenticate to each other before there is a leader.
     nodes.iter_mut().try_for_each(OldBroker::kill)?;
     nodes.iter_mut().try_for_each(OldBroker::start_milena)?;
-    in_sync(&at)?;
+    wait_in_sync(&at)?;
     read(&at, 300)?;
     let client = client_file(dir, "admin.properties", &admin)?;
-    let token = make_token(&inner[0], &client)?;
+    let token = create_token(&inner[0], &client)?;
     println!("  all three are killed, and come back");
 
     nodes.iter_mut().try_for_each(OldBroker::stop)?;
     nodes
         .iter()
-        .try_for_each(|node| give_back(node, &options))?;
+        .try_for_each(|node| roll_back(node, &options))?;
     start_all("2.5.0", &mut nodes)?;
     read(&at, 300)?;
     let token = client_file(dir, "token.properties", &token)?;
     let list = ["--list", "--bootstrap-server", &inner[0]];
     let listed = [&list[..], &["--command-config", &token]].concat();
     wait("the token is known", || {
-        let output = olds.run("kafka-topics", &listed, "");
+        let output = old_tools.run("kafka-topics", &listed, "");
         output.is_ok_and(|output| output.out.contains("plain"))
     })?;
     println!("  they go back, with a delegation token that was made meanwhile");
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)
 }
 
-fn give_back(node: &OldBroker, options: &str) -> Result<(), String> {
+fn roll_back(node: &OldBroker, options: &str) -> Result<(), String> {
     let file = node.file().display().to_string();
     let mut back = Command::new(milena()?);
     back.args(["kafka-storage", "back-to-zookeeper", "-c", &file]);
@@ -127,13 +127,13 @@ fn client_file(dir: &Path, name: &str, line: &str) -> Result<String, String> {
 }
 
 /// Creates a delegation token and returns its login configuration.
-fn make_token(at: &str, client: &str) -> Result<String, String> {
-    let there = ["--bootstrap-server", at, "--command-config", client];
+fn create_token(at: &str, client: &str) -> Result<String, String> {
+    let server_args = ["--bootstrap-server", at, "--command-config", client];
     let create = ["--create", "--max-life-time-period", "-1"];
-    let output = tool(&[&["kafka-delegation-tokens"], &there[..], &create].concat())?;
+    let output = tool(&[&["kafka-delegation-tokens"], &server_args[..], &create].concat())?;
     let row = output.lines().last().unwrap_or_default();
-    let mut words = row.split_whitespace();
-    match (words.next(), words.next()) {
+    let mut columns = row.split_whitespace();
+    match (columns.next(), columns.next()) {
         (Some(id), Some(hmac)) => Ok(format!(
             "{SCRAM} username=\"{id}\" password=\"{hmac}\" tokenauth=true;"
         )),
@@ -141,7 +141,7 @@ fn make_token(at: &str, client: &str) -> Result<String, String> {
     }
 }
 
-fn in_sync(at: &str) -> Result<(), String> {
+fn wait_in_sync(at: &str) -> Result<(), String> {
     let describe = ["kafka-topics", "--describe", "--bootstrap-server", at];
     wait("all replicas are in sync", || {
         let output = tool(&[&describe[..], &["--under-replicated-partitions"]].concat());
@@ -150,11 +150,11 @@ fn in_sync(at: &str) -> Result<(), String> {
 }
 
 fn read(at: &str, expected: usize) -> Result<(), String> {
-    let there = ["--bootstrap-server", at, "--topic", "plain"];
+    let server_args = ["--bootstrap-server", at, "--topic", "plain"];
     let count = expected.to_string();
     let all = ["--from-beginning", "--max-messages", &count];
     let timeout_args = ["--timeout-ms", "60000"];
-    let read = tool(&[&["kafka-console-consumer"], &there[..], &all, &timeout_args].concat())?;
+    let read = tool(&[&["kafka-console-consumer"], &server_args[..], &all, &timeout_args].concat())?;
     match read.lines().count() {
         count if count == expected => Ok(()),
         count => Err(format!("{count} of {expected} records")),
@@ -181,14 +181,14 @@ fn by_certificate() -> Result<(), String> {
     let mut node = OldBroker::prepare(&dir.join("node"), 1, &secure.connect, &keys)?;
     let [port] = milena_testkit::free_ports();
     node.listen(&format!("INNER://localhost:{port}"))?;
-    node.start_again("3.9.2")?;
+    node.restart("3.9.2")?;
     let at = node.address();
     let create = ["kafka-topics", "--create", "--topic", "plain"];
     tool(&[&create[..], &["--bootstrap-server", &at]].concat())?;
     produce(&at, "plain", 0..100)?;
     node.stop()?;
     node.start_milena()?;
-    node.serves()?;
+    node.wait_until_serving()?;
     read(&at, 100)?;
     println!("  a node of 3.9.2 whose ZooKeeper wants a certificate is taken over");
     node.stop()

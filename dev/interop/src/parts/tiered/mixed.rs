@@ -61,8 +61,8 @@ fn fill(cluster: &Cluster, topics: &mut [Topic; 2]) -> Result<i64, String> {
         topic.create(cluster, &topic.leader.to_string())?;
         topic.append(cluster)?;
     }
-    let words = [&cluster.broker(MILENA), topics[0].name, topics[1].name];
-    let status = java::start("Aborts", java::KAFKA, &words)?.wait();
+    let args = [&cluster.broker(MILENA), topics[0].name, topics[1].name];
+    let status = java::start("Aborts", java::KAFKA, &args)?.wait();
     if !status.is_ok_and(|status| status.success()) {
         return Err("the transactions failed: see above".to_owned());
     }
@@ -118,7 +118,7 @@ fn hand_over(cluster: &Cluster, topic: &mut Topic, between: i64) -> Result<(), S
     topic.reassign(cluster, &[new])?;
     topic.wait_only_remote(cluster)?;
     let after = offsets(topic)?;
-    let (old, new) = (cluster.maker(old), cluster.maker(new));
+    let (old, new) = (cluster.vendor(old), cluster.vendor(new));
     if after != before {
         return Err(format!(
             "ListOffsets: {old:?} returned {before:?}, and {new:?} {after:?}"
@@ -169,11 +169,11 @@ fn expire(cluster: &Cluster, topic: &mut Topic, bucket: &Path) -> Result<(), Str
 
 fn wait_no_objects(cluster: &Cluster, topic: &Topic, bucket: &Path) -> Result<(), String> {
     cluster.until(&format!("{} has no objects", topic.name), || {
-        let left = objects(bucket, topic)?;
-        if left.is_empty() {
+        let remaining = objects(bucket, topic)?;
+        if remaining.is_empty() {
             Ok(Some(()))
         } else {
-            Err(format!("{left:?}"))
+            Err(format!("{remaining:?}"))
         }
     })
 }
@@ -184,28 +184,28 @@ fn compare_dumps(cluster: &Cluster) -> Result<(), String> {
         .data(MILENA)
         .join("__remote_log_metadata-0/00000000000000000000.log");
     let file = file.display().to_string();
-    let words = ["--remote-log-metadata-decoder", "--files", &file];
-    let ours = tool("kafka-dump-log", &words)?;
-    let theirs = java::tool("kafka-dump-log", java::KAFKA)?
-        .args(words)
+    let args = ["--remote-log-metadata-decoder", "--files", &file];
+    let actual = tool("kafka-dump-log", &args)?;
+    let expected = java::tool("kafka-dump-log", java::KAFKA)?
+        .args(args)
         .output();
-    let theirs = theirs.map_err(|e| e.to_string())?;
-    let theirs = String::from_utf8_lossy(&theirs.stdout);
-    if ours != theirs {
-        let difference = ours.lines().zip(theirs.lines()).find(|(a, b)| a != b);
-        let (ours, theirs) = difference.unwrap_or((&ours, &theirs));
+    let expected = expected.map_err(|e| e.to_string())?;
+    let expected = String::from_utf8_lossy(&expected.stdout);
+    if actual != expected {
+        let difference = actual.lines().zip(expected.lines()).find(|(a, b)| a != b);
+        let (actual, expected) = difference.unwrap_or((&actual, &expected));
         return Err(format!(
-            "kafka-dump-log differs:\nMilena: {ours}\nKafka:  {theirs}"
+            "kafka-dump-log differs:\nMilena: {actual}\nKafka:  {expected}"
         ));
     }
-    if !ours.contains("DELETE_SEGMENT_FINISHED") {
+    if !actual.contains("DELETE_SEGMENT_FINISHED") {
         return Err(format!(
-            "kafka-dump-log shows no finished deletion:\n{ours}"
+            "kafka-dump-log shows no finished deletion:\n{actual}"
         ));
     }
     println!(
         "  kafka-dump-log prints the same {} lines for the metadata topic",
-        ours.lines().count()
+        actual.lines().count()
     );
     Ok(())
 }

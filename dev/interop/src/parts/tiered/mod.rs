@@ -34,14 +34,14 @@ pub fn run() -> Result<(), String> {
     let bucket = milena_testkit::temp_dir();
     let mut cluster = plugin_cluster(&[(NODE, Kafka, Roles::Both)], bucket.path())?;
     let mut topic = Topic::new("swapped", NODE);
-    for maker in [Kafka, Milena, Kafka] {
-        cluster.become_of(NODE, maker);
+    for vendor in [Kafka, Milena, Kafka] {
+        cluster.set_vendor(NODE, vendor);
         cluster.launch(NODE)?;
         cluster.wait_alive(NODE, &[NODE])?;
-        let done = upload_and_read(&cluster, &mut topic, bucket.path());
-        done.map_err(|reason| cluster.report(&format!("{maker:?}: {reason}")))?;
+        let result = upload_and_read(&cluster, &mut topic, bucket.path());
+        result.map_err(|reason| cluster.report(&format!("{vendor:?}: {reason}")))?;
         println!(
-            "  {maker:?} uploaded its records and read all {} from the bucket",
+            "  {vendor:?} uploaded its records and read all {} from the bucket",
             topic.values.len()
         );
         cluster.end(NODE, End::Clean)?;
@@ -108,7 +108,7 @@ fn plugin_cluster(nodes: &[(u16, Vendor, Roles)], bucket: &Path) -> Result<Clust
         replica.lag.time.max.ms=30000\n"
     );
     let cluster = Cluster::new(true, nodes)
-        .of_release(RELEASE)
+        .with_release(RELEASE)
         .with(properties);
     for (id, ..) in nodes {
         cluster.format(*id, Voters::Static)?;
@@ -128,7 +128,7 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 fn with_extension(mut paths: Vec<PathBuf>, extension: &str) -> Vec<PathBuf> {
-    paths.retain(|path| path.extension().is_some_and(|own| own == extension));
+    paths.retain(|path| path.extension().is_some_and(|actual| actual == extension));
     paths
 }
 

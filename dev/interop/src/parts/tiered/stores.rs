@@ -36,13 +36,13 @@ fn script() -> Command {
     Command::new(java::root().join("dev/interop/minio"))
 }
 
-fn minio(words: &[&str]) -> Result<String, String> {
-    let output = script().args(words).stderr(Stdio::inherit()).output();
+fn minio(args: &[&str]) -> Result<String, String> {
+    let output = script().args(args).stderr(Stdio::inherit()).output();
     let output = output.map_err(|e| format!("minio: {e}"))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
-        Err(format!("minio {words:?} failed: see above"))
+        Err(format!("minio {args:?} failed: see above"))
     }
 }
 

@@ -1,6 +1,6 @@
 //! A tiered topic with one partition, and the records that it must contain.
 
-use super::super::quorum::cluster::{Cluster, tool, typed};
+use super::super::quorum::cluster::{Cluster, tool, tool_with_input};
 
 pub const EARLIEST: i64 = -2;
 pub const EARLIEST_LOCAL: i64 = -4;
@@ -27,10 +27,10 @@ impl Topic {
 
     /// Runs a tool on this topic. `flags` are separated by spaces.
     pub fn tool(&self, cluster: &Cluster, name: &str, flags: &str) -> Result<String, String> {
-        self.typed(cluster, name, flags, "")
+        self.tool_with_input(cluster, name, flags, "")
     }
 
-    fn typed(
+    fn tool_with_input(
         &self,
         cluster: &Cluster,
         name: &str,
@@ -38,9 +38,9 @@ impl Topic {
         input: &str,
     ) -> Result<String, String> {
         let server = cluster.broker(self.leader);
-        let mut words = vec!["--bootstrap-server", &server, "--topic", self.name];
-        words.extend(flags.split_whitespace());
-        typed(name, &words, input)
+        let mut args = vec!["--bootstrap-server", &server, "--topic", self.name];
+        args.extend(flags.split_whitespace());
+        tool_with_input(name, &args, input)
     }
 
     /// The short local retention rolls, uploads and deletes the active segment soon after each write.
@@ -51,12 +51,12 @@ impl Topic {
     }
 
     pub fn append(&mut self, cluster: &Cluster) -> Result<(), String> {
-        let (first, maker) = (self.values.len(), cluster.maker(self.leader));
-        let value = |at: usize| format!("{maker:?}-{at}-{}", format!("{:x}", at * 7919).repeat(30));
+        let (first, vendor) = (self.values.len(), cluster.vendor(self.leader));
+        let value = |at: usize| format!("{vendor:?}-{at}-{}", format!("{:x}", at * 7919).repeat(30));
         self.values.extend((first..first + RECORDS).map(value));
         let lines = self.values[first..].join("\n") + "\n";
         let flags = "--producer-property acks=all";
-        self.typed(cluster, "kafka-console-producer", flags, &lines)
+        self.tool_with_input(cluster, "kafka-console-producer", flags, &lines)
             .map(drop)
     }
 
@@ -134,7 +134,7 @@ impl Topic {
         let path = cluster.properties(self.leader).with_extension("json");
         std::fs::write(&path, plan.to_string()).map_err(|e| e.to_string())?;
         let (server, path) = (cluster.broker(self.leader), path.display().to_string());
-        let words = [
+        let args = [
             "--bootstrap-server",
             &server,
             "--execute",
@@ -142,7 +142,7 @@ impl Topic {
             "--reassignment-json-file",
             &path,
         ];
-        tool("kafka-reassign-partitions", &words)?;
+        tool("kafka-reassign-partitions", &args)?;
         let mut isr: Vec<String> = replicas.iter().map(u16::to_string).collect();
         isr.sort();
         self.leader = replicas[0];

@@ -37,8 +37,8 @@ impl CopierKind {
             }
             CopierKind::Streams => {
                 let state = dir.join("streams").display().to_string();
-                let words = [bootstrap, "in", "copiers", "copier", &state];
-                java::start_piped("StreamsCopy", java::KAFKA, &words)
+                let args = [bootstrap, "in", "copiers", "copier", &state];
+                java::start_piped("StreamsCopy", java::KAFKA, &args)
             }
         }
     }
@@ -66,8 +66,8 @@ pub enum Progress {
 
 impl Copier {
     /// Copies the topic `in` to `in-copy`. `dir` is the copier's working directory.
-    pub fn start(by: CopierKind, bootstrap: &str, dir: &Path) -> Result<Copier, String> {
-        let mut child = by.start(bootstrap, dir)?;
+    pub fn start(kind: CopierKind, bootstrap: &str, dir: &Path) -> Result<Copier, String> {
+        let mut child = kind.start(bootstrap, dir)?;
         let stdout = child.stdout.take().ok_or("no pipe from the copier")?;
         let lines = lines_of(stdout);
         Ok(Copier {
@@ -78,8 +78,8 @@ impl Copier {
     }
 
     pub fn next(&self, deadline: Instant) -> Result<Progress, String> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match self.lines.recv_timeout(left) {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        match self.lines.recv_timeout(remaining) {
             Ok(line) => parse_progress(&line).ok_or_else(|| format!("the copier says {line:?}")),
             Err(RecvTimeoutError::Timeout) => Err("the copier is not done in time".into()),
             Err(RecvTimeoutError::Disconnected) => Err("the copier failed".into()),
@@ -129,8 +129,8 @@ mod tests {
 
     #[test]
     fn a_copier_that_ends_with_something_left_is_not_done() {
-        let end = |left| {
-            format!(r#"{{"stage":"ShutdownComplete","totalProcessed":7,"remaining":{left}}}"#)
+        let end = |remaining| {
+            format!(r#"{{"stage":"ShutdownComplete","totalProcessed":7,"remaining":{remaining}}}"#)
         };
         assert_eq!(parse_progress(&end(0)), Some(Progress::Done));
         assert_eq!(parse_progress(&end(3)), Some(Progress::Copied(7)));

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use milena_base::Prng;
 
 use super::copier::{CopierKind, Copier, Progress};
-use super::dirs::place;
+use super::dirs::configured_dir;
 use crate::parts::java;
-use crate::parts::place::NodeDir;
+use crate::parts::node_dir::NodeDir;
 use crate::parts::server::{End, Vendor, Server};
 
 const ALL: [CopierKind; 3] = [CopierKind::Librdkafka, CopierKind::Streams, CopierKind::Java];
@@ -25,34 +25,34 @@ struct Size {
 }
 
 /// The short version that CI runs.
-pub fn small() -> Result<(), String> {
-    each(Size {
+pub fn run_short() -> Result<(), String> {
+    run_each(Size {
         records: 8_000,
         rounds: 1,
     })
 }
 
-pub fn whole() -> Result<(), String> {
-    each(Size {
+pub fn run_long() -> Result<(), String> {
+    run_each(Size {
         records: 100_000,
         rounds: 4,
     })
 }
 
-fn each(size: Size) -> Result<(), String> {
+fn run_each(size: Size) -> Result<(), String> {
     ALL.into_iter()
-        .try_for_each(|by| run(by, size).map_err(|reason| format!("{by:?}: {reason}")))
+        .try_for_each(|kind| run(kind, size).map_err(|reason| format!("{kind:?}: {reason}")))
 }
 
-fn run(by: CopierKind, size: Size) -> Result<(), String> {
-    let place = place()?;
-    place.format(Vendor::Milena)?;
+fn run(kind: CopierKind, size: Size) -> Result<(), String> {
+    let node_dir = configured_dir()?;
+    node_dir.format(Vendor::Milena)?;
     let mut run = Run {
-        by,
+        kind,
         size,
-        log: place.root.path().join("milena.log"),
-        bootstrap: place.bootstrap(),
-        place,
+        log: node_dir.root.path().join("milena.log"),
+        bootstrap: node_dir.bootstrap(),
+        node_dir,
         copied: 0,
         deadline: Instant::now() + WAIT_TIMEOUT,
     };
@@ -70,9 +70,9 @@ fn run(by: CopierKind, size: Size) -> Result<(), String> {
 }
 
 struct Run {
-    by: CopierKind,
+    kind: CopierKind,
     size: Size,
-    place: NodeDir,
+    node_dir: NodeDir,
     log: std::path::PathBuf,
     bootstrap: String,
     /// The progress that killed copiers reported. It may omit their last transactions.
@@ -91,24 +91,24 @@ impl Run {
     fn start(&self) -> Result<Server, String> {
         Server::start(
             Vendor::Milena,
-            &self.place.properties(),
-            self.place.port,
+            &self.node_dir.properties(),
+            self.node_dir.port,
             &self.log,
         )
     }
 
-    fn java(&self, words: &[&str]) -> Result<Vec<String>, String> {
-        let child = java::start_piped("Transactions", java::KAFKA, words)?;
+    fn java(&self, args: &[&str]) -> Result<Vec<String>, String> {
+        let child = java::start_piped("Transactions", java::KAFKA, args)?;
         let output = child.wait_with_output().map_err(|e| e.to_string())?;
         if !output.status.success() {
-            return Err(format!("Transactions {words:?}: {}", output.status));
+            return Err(format!("Transactions {args:?}: {}", output.status));
         }
         let text = String::from_utf8_lossy(&output.stdout);
         Ok(text.lines().map(str::to_owned).collect())
     }
 
     fn copier(&self) -> Result<Copier, String> {
-        Copier::start(self.by, &self.bootstrap, self.place.root.path())
+        Copier::start(self.kind, &self.bootstrap, self.node_dir.root.path())
     }
 
     /// Copies all records and returns the node that is running at the end.
@@ -173,7 +173,7 @@ impl Run {
         println!(
             "  {:?} copied {records} records of {PARTITIONS} partitions exactly once and in order; kills of the node: {rounds}, of \
              the copier: {rounds}; {} records more were written and not committed",
-            self.by,
+            self.kind,
             written - records,
         );
         Ok(())

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use super::Clients;
-use crate::parts::place::NodeDir;
+use crate::parts::node_dir::NodeDir;
 use crate::parts::server::{End, Vendor, Server};
 
 /// Additional properties for small topics and quick transaction completion.
@@ -20,12 +20,12 @@ broker.heartbeat.interval.ms=200
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a node directory that is configured for transactions.
-pub fn place() -> Result<NodeDir, String> {
-    let place = NodeDir::standalone()?;
-    let file = OpenOptions::new().append(true).open(place.properties());
+pub fn configured_dir() -> Result<NodeDir, String> {
+    let node_dir = NodeDir::standalone()?;
+    let file = OpenOptions::new().append(true).open(node_dir.properties());
     let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
     written.map_err(|e| e.to_string())?;
-    Ok(place)
+    Ok(node_dir)
 }
 
 pub fn run() -> Result<(), String> {
@@ -33,10 +33,10 @@ pub fn run() -> Result<(), String> {
         (Vendor::Milena, Vendor::Kafka, End::Killed),
         (Vendor::Kafka, Vendor::Milena, End::Clean),
     ] {
-        let place = place()?;
-        place.format(first)?;
-        let mut journey = Scenario { place, lives: 0 };
-        journey
+        let node_dir = configured_dir()?;
+        node_dir.format(first)?;
+        let mut scenario = Scenario { node_dir, starts: 0 };
+        scenario
             .run(first, second, end)
             .map_err(|reason| format!("from {first:?} ({end:?}) to {second:?}: {reason}"))?;
         println!(
@@ -47,20 +47,20 @@ pub fn run() -> Result<(), String> {
 }
 
 struct Scenario {
-    place: NodeDir,
-    lives: usize,
+    node_dir: NodeDir,
+    starts: usize,
 }
 
 impl Scenario {
-    fn start(&mut self, maker: Vendor) -> Result<Server, String> {
-        self.lives += 1;
-        let log = self.place.root.path().join(format!("{}.log", self.lives));
-        Server::start(maker, &self.place.properties(), self.place.port, &log)
+    fn start(&mut self, vendor: Vendor) -> Result<Server, String> {
+        self.starts += 1;
+        let log = self.node_dir.root.path().join(format!("{}.log", self.starts));
+        Server::start(vendor, &self.node_dir.properties(), self.node_dir.port, &log)
     }
 
     fn run(&mut self, first: Vendor, second: Vendor, end: End) -> Result<(), String> {
         let server = self.start(first)?;
-        let mut clients = Clients::start(&self.place.bootstrap())?;
+        let mut clients = Clients::start(&self.node_dir.bootstrap())?;
         let with_log =
             |reason: String, server: &Server| format!("{reason}\n-- the broker said:\n{}", server.log_tail());
         before(&mut clients).map_err(|reason| with_log(reason, &server))?;

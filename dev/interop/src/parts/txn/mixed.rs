@@ -35,11 +35,11 @@ pub fn run() -> Result<(), String> {
     cluster.create(1, "milenas", "1")?;
     cluster.create(1, "kafkas", "2")?;
     let result = transactions(&cluster).map_err(|reason| cluster.report(&reason));
-    let by = result?;
+    let counts = result?;
     println!(
         "  Milena and Apache Kafka in one cluster: {} transactions coordinated by Milena and {} by Apache Kafka, in partitions of both",
-        3 * by[0],
-        3 * by[1],
+        3 * counts[0],
+        3 * counts[1],
     );
     cluster.end(2, End::Clean)?;
     cluster.end(1, End::Clean)
@@ -48,7 +48,7 @@ pub fn run() -> Result<(), String> {
 /// How many of the ids each broker coordinates.
 fn transactions(cluster: &Cluster) -> Result<[usize; 2], String> {
     let mut clients = Clients::start(&cluster.broker(1))?;
-    let mut by = [0; 2];
+    let mut counts = [0; 2];
     let mut committed = Vec::new();
     for at in 0..IDS {
         let id = format!("t{at}");
@@ -70,8 +70,8 @@ fn transactions(cluster: &Cluster) -> Result<[usize; 2], String> {
             }
         }
         match clients.request(&format!("coordinator {id}"))?.as_str() {
-            "1" => by[0] += 1,
-            "2" => by[1] += 1,
+            "1" => counts[0] += 1,
+            "2" => counts[1] += 1,
             other => return Err(format!("{id} is coordinated by {other}")),
         }
     }
@@ -81,9 +81,9 @@ fn transactions(cluster: &Cluster) -> Result<[usize; 2], String> {
     }
     let last = 10 * (IDS - 1) + 1;
     eventually(&mut clients, "offsets group milenas", &last.to_string())?;
-    if by.contains(&0) {
-        Err(format!("one broker coordinates everything: {by:?}"))
+    if counts.contains(&0) {
+        Err(format!("one broker coordinates everything: {counts:?}"))
     } else {
-        Ok(by)
+        Ok(counts)
     }
 }

@@ -39,8 +39,8 @@ pub fn assign(
         revoked: BTreeMap::new(),
         moving: BTreeMap::new(),
     };
-    for at in 0..members {
-        assignment.keep_owned(at);
+    for index in 0..members {
+        assignment.keep_owned(index);
     }
     assignment.assign_free();
     (assignment.assigned, assignment.moving)
@@ -48,12 +48,12 @@ pub fn assign(
 
 impl EvenAssignment<'_> {
     /// A member keeps the partitions that it owns, up to its quota.
-    fn keep_owned(&mut self, at: usize) {
-        let claimed_once = self.input.owned[at].difference(&self.input.claimed_by_several);
+    fn keep_owned(&mut self, index: usize) {
+        let claimed_once = self.input.owned[index].difference(&self.input.claimed_by_several);
         let mut owned: Vec<TopicPartition> = claimed_once.cloned().collect();
         owned.sort_by(|a, b| (a.1, &a.0).cmp(&(b.1, &b.0)));
-        let kept = if owned.len() < self.quota {
-            self.members_below_quota.push(at);
+        let retained = if owned.len() < self.quota {
+            self.members_below_quota.push(index);
             owned.len()
         } else if owned.len() > self.quota && self.extra_left > 0 {
             self.extra_left -= 1;
@@ -63,36 +63,36 @@ impl EvenAssignment<'_> {
             self.quota + 1
         } else {
             if self.extra_left > 0 {
-                self.members_at_quota.push_back(at);
+                self.members_at_quota.push_back(index);
             }
             self.quota
         };
-        let rest = owned.split_off(kept);
-        self.revoked.extend(rest.into_iter().map(|tp| (tp, at)));
-        self.assigned[at].extend(owned);
+        let rest = owned.split_off(retained);
+        self.revoked.extend(rest.into_iter().map(|tp| (tp, index)));
+        self.assigned[index].extend(owned);
     }
 
     /// Assigns the free partitions: first to members below their quota, then to those that can get one more.
     fn assign_free(&mut self) {
         let members = &self.input.members;
-        self.members_below_quota.sort_by_key(|at| &members[*at].id);
+        self.members_below_quota.sort_by_key(|index| &members[*index].id);
         self.members_at_quota
             .make_contiguous()
-            .sort_by_key(|at| &members[*at].id);
-        let taken: BTreeSet<TopicPartition> = self.assigned.iter().flatten().cloned().collect();
+            .sort_by_key(|index| &members[*index].id);
+        let assigned: BTreeSet<TopicPartition> = self.assigned.iter().flatten().cloned().collect();
         let mut next = 0;
         for (topic, &count) in self.input.partitions {
             for tp in (0..count).map(|partition| (topic.clone(), partition)) {
-                if taken.contains(&tp) {
+                if assigned.contains(&tp) {
                     continue;
                 }
-                let Some(&at) = self.members_below_quota.get(next) else {
-                    let at = self.members_at_quota.pop_front();
-                    self.give(tp, at.expect("the quotas add up to all partitions"));
+                let Some(&index) = self.members_below_quota.get(next) else {
+                    let index = self.members_at_quota.pop_front();
+                    self.assign_to(tp, index.expect("the quotas add up to all partitions"));
                     continue;
                 };
-                self.give(tp, at);
-                if self.assigned[at].len() == self.quota {
+                self.assign_to(tp, index);
+                if self.assigned[index].len() == self.quota {
                     self.members_at_quota
                         .push_back(self.members_below_quota.remove(next));
                 } else {
@@ -105,9 +105,9 @@ impl EvenAssignment<'_> {
         }
     }
 
-    fn give(&mut self, tp: TopicPartition, to: usize) {
-        let had = self.revoked.get(&tp);
-        if had.is_some_and(|at| *at != to) || self.input.claimed_by_several.contains(&tp) {
+    fn assign_to(&mut self, tp: TopicPartition, to: usize) {
+        let previous_owner = self.revoked.get(&tp);
+        if previous_owner.is_some_and(|index| *index != to) || self.input.claimed_by_several.contains(&tp) {
             self.moving.insert(tp.clone(), to);
         }
         self.assigned[to].insert(tp);

@@ -104,17 +104,17 @@ impl Member {
 pub type Assignment = BTreeMap<Str, BTreeSet<TopicPartition>>;
 
 fn empty(members: &[Member]) -> Assignment {
-    let nothing = |member: &Member| (member.id.clone(), BTreeSet::new());
-    members.iter().map(nothing).collect()
+    let unassigned = |member: &Member| (member.id.clone(), BTreeSet::new());
+    members.iter().map(unassigned).collect()
 }
 
-fn give(
+fn assign_to(
     assignment: &mut Assignment,
     to: &Member,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) {
-    let its = assignment.get_mut(&to.id);
-    its.expect("every member is in it").extend(partitions);
+    let assigned = assignment.get_mut(&to.id);
+    assigned.expect("every member is in it").extend(partitions);
 }
 
 /// Static members by instance id, then the others by member id.
@@ -132,17 +132,17 @@ fn range(members: &[Member], partitions: &BTreeMap<Str, i32>) -> Assignment {
     let mut assignment = empty(members);
     let members = sorted(members);
     for (topic, &count) in partitions {
-        let takers = members
+        let subscribers = members
             .iter()
             .filter(|member| member.topics.contains(topic));
-        let takers: Vec<&&Member> = takers.collect();
-        let each = count as usize / takers.len().max(1);
-        let extra = count as usize % takers.len().max(1);
+        let subscribers: Vec<&&Member> = subscribers.collect();
+        let quota = count as usize / subscribers.len().max(1);
+        let extra = count as usize % subscribers.len().max(1);
         let mut rest = 0..count;
-        for (at, member) in takers.into_iter().enumerate() {
-            let length = each + usize::from(at < extra);
-            let piece = rest.by_ref().take(length).map(|p| (topic.clone(), p));
-            give(&mut assignment, member, piece);
+        for (index, member) in subscribers.into_iter().enumerate() {
+            let length = quota + usize::from(index < extra);
+            let range = rest.by_ref().take(length).map(|p| (topic.clone(), p));
+            assign_to(&mut assignment, member, range);
         }
     }
     assignment
@@ -154,13 +154,13 @@ fn round_robin(members: &[Member], partitions: &BTreeMap<Str, i32>) -> Assignmen
     let mut next = 0;
     for (topic, &count) in partitions {
         for partition in 0..count {
-            let takes = |at: &usize| members[at % members.len()].topics.contains(topic);
-            let Some(at) = (next..next + members.len()).find(takes) else {
+            let subscribes = |index: &usize| members[index % members.len()].topics.contains(topic);
+            let Some(index) = (next..next + members.len()).find(subscribes) else {
                 break;
             };
-            let member = members[at % members.len()];
-            give(&mut assignment, member, [(topic.clone(), partition)]);
-            next = (at + 1) % members.len();
+            let member = members[index % members.len()];
+            assign_to(&mut assignment, member, [(topic.clone(), partition)]);
+            next = (index + 1) % members.len();
         }
     }
     assignment

@@ -39,13 +39,13 @@ impl<'a> AssignorInput<'a> {
         let mut owners = BTreeMap::new();
         let claims: Vec<Claim> = input.members.iter().map(|member| claim(member)).collect();
         let newest = claims.iter().map(|claim| claim.1).max().unwrap_or(-1);
-        for (at, (topic_partitions, generation)) in claims.into_iter().enumerate() {
+        for (index, (topic_partitions, generation)) in claims.into_iter().enumerate() {
             let exists =
                 |(topic, p): &&TopicPartition| partitions.get(topic).is_some_and(|count| p < count);
             for tp in topic_partitions.iter().filter(exists) {
-                input.add_claim(&mut owners, at, generation, tp);
+                input.add_claim(&mut owners, index, generation, tp);
                 if generation < newest {
-                    input.note_previous_owner(at, generation, tp);
+                    input.record_previous_owner(index, generation, tp);
                 }
             }
         }
@@ -55,30 +55,30 @@ impl<'a> AssignorInput<'a> {
     fn add_claim(
         &mut self,
         owners: &mut BTreeMap<TopicPartition, usize>,
-        at: usize,
+        index: usize,
         generation: i32,
         tp: &TopicPartition,
     ) {
         if let Some(&other) = owners.get(tp) {
-            let others = self.members[other].generation;
-            if generation < others {
+            let other_generation = self.members[other].generation;
+            if generation < other_generation {
                 return;
             }
             self.owned[other].remove(tp);
-            if generation == others {
+            if generation == other_generation {
                 self.claimed_by_several.insert(tp.clone());
-                owners.insert(tp.clone(), at);
+                owners.insert(tp.clone(), index);
                 return;
             }
         }
-        owners.insert(tp.clone(), at);
-        self.owned[at].insert(tp.clone());
+        owners.insert(tp.clone(), index);
+        self.owned[index].insert(tp.clone());
     }
 
-    fn note_previous_owner(&mut self, at: usize, generation: i32, tp: &TopicPartition) {
+    fn record_previous_owner(&mut self, index: usize, generation: i32, tp: &TopicPartition) {
         let known = self.previous_owners.get(tp);
         if known.is_none_or(|(_, other)| generation > *other) {
-            self.previous_owners.insert(tp.clone(), (at, generation));
+            self.previous_owners.insert(tp.clone(), (index, generation));
         }
     }
 
@@ -127,10 +127,10 @@ pub fn assign_cooperative(members: &[Member], partitions: &BTreeMap<Str, i32>) -
         uneven::assign(&input)
     };
     let lost = input.members.iter().zip(&assigned);
-    let lost = lost.flat_map(|(member, its)| member.owned.difference(its).cloned());
+    let lost = lost.flat_map(|(member, target)| member.owned.difference(target).cloned());
     let lost: BTreeSet<TopicPartition> = lost.collect();
-    for (member, its) in input.members.iter().zip(&mut assigned) {
-        its.retain(|tp| member.owned.contains(tp) || !lost.contains(tp));
+    for (member, target) in input.members.iter().zip(&mut assigned) {
+        target.retain(|tp| member.owned.contains(tp) || !lost.contains(tp));
     }
     input.by_member_id(assigned)
 }

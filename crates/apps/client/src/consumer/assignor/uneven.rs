@@ -22,14 +22,14 @@ struct BalancedAssignment<'a> {
 
 pub fn assign(input: &AssignorInput) -> Vec<BTreeSet<TopicPartition>> {
     let mut assignment = BalancedAssignment::new(input);
-    let revokes = assignment.revoke_unsubscribed();
+    let has_revoked = assignment.revoke_unsubscribed();
     let all = assignment.all_partitions();
-    let free = all.iter().filter(|at| !assignment.owners.contains_key(*at));
+    let free = all.iter().filter(|item| !assignment.owners.contains_key(*item));
     let free: Vec<TopicPartition> = free.cloned().collect();
-    let had_nothing = assignment.assigned.iter().all(BTreeSet::is_empty);
+    let was_empty = assignment.assigned.iter().all(BTreeSet::is_empty);
     for tp in &free {
-        if let Some(at) = assignment.member_with_fewest(&tp.0) {
-            assignment.give(tp, at);
+        if let Some(item) = assignment.member_with_fewest(&tp.0) {
+            assignment.assign_to(tp, item);
         }
     }
     let movable = |tp: &TopicPartition| assignment.subscribers[&tp.0].len() > 1;
@@ -38,12 +38,12 @@ pub fn assign(input: &AssignorInput) -> Vec<BTreeSet<TopicPartition>> {
         partitions
     });
     let unbalanced = assignment.assigned.clone();
-    if !revokes {
+    if !has_revoked {
         assignment.balance(&free);
     }
     let moved = assignment.balance(&all);
     if moved
-        && !had_nothing
+        && !was_empty
         && assignment.imbalance(&assignment.assigned) >= assignment.imbalance(&unbalanced)
     {
         return unbalanced;
@@ -54,8 +54,8 @@ pub fn assign(input: &AssignorInput) -> Vec<BTreeSet<TopicPartition>> {
 impl<'a> BalancedAssignment<'a> {
     fn new(input: &'a AssignorInput<'a>) -> BalancedAssignment<'a> {
         let subscribers = |topic: &Str| {
-            let takes = |at: &usize| input.members[*at].topics.contains(topic);
-            (0..input.members.len()).filter(takes).collect()
+            let subscribes = |index: &usize| input.members[*index].topics.contains(topic);
+            (0..input.members.len()).filter(subscribes).collect()
         };
         let subscribers = input
             .partitions
@@ -74,15 +74,15 @@ impl<'a> BalancedAssignment<'a> {
     /// Revokes partitions whose owner does not subscribe to their topic any more. Returns whether there were any.
     fn revoke_unsubscribed(&mut self) -> bool {
         let mut dropped = false;
-        for (at, partitions) in self.assigned.iter_mut().enumerate() {
-            let member = self.input.members[at];
+        for (index, partitions) in self.assigned.iter_mut().enumerate() {
+            let member = self.input.members[index];
             let count = partitions.len();
             partitions.retain(|tp| member.topics.contains(&tp.0));
             dropped |= partitions.len() < count;
             self.owners
-                .extend(partitions.iter().map(|tp| (tp.clone(), at)));
+                .extend(partitions.iter().map(|tp| (tp.clone(), index)));
             self.by_partition_count
-                .insert((partitions.len(), &member.id, at));
+                .insert((partitions.len(), &member.id, index));
         }
         dropped
     }
@@ -97,30 +97,30 @@ impl<'a> BalancedAssignment<'a> {
         partitions.collect()
     }
 
-    fn partition_count(&self, at: usize) -> usize {
-        self.assigned[at].len()
+    fn partition_count(&self, index: usize) -> usize {
+        self.assigned[index].len()
     }
 
     fn member_with_fewest(&self, topic: &Str) -> Option<usize> {
-        let mut members = self.by_partition_count.iter().map(|(_, _, at)| *at);
-        members.find(|at| self.input.members[*at].topics.contains(topic))
+        let mut members = self.by_partition_count.iter().map(|(_, _, index)| *index);
+        members.find(|index| self.input.members[*index].topics.contains(topic))
     }
 
     /// Assigns a partition to a member. This is the only function that changes owners.
-    fn give(&mut self, tp: &TopicPartition, to: usize) {
+    fn assign_to(&mut self, tp: &TopicPartition, to: usize) {
         if let Some(from) = self.owners.insert(tp.clone(), to) {
             self.change(from, |partitions| partitions.remove(tp));
         }
         self.change(to, |partitions| partitions.insert(tp.clone()));
     }
 
-    fn change(&mut self, at: usize, how: impl FnOnce(&mut BTreeSet<TopicPartition>) -> bool) {
-        let id = &self.input.members[at].id;
+    fn change(&mut self, index: usize, update: impl FnOnce(&mut BTreeSet<TopicPartition>) -> bool) {
+        let id = &self.input.members[index].id;
         self.by_partition_count
-            .remove(&(self.partition_count(at), id, at));
-        how(&mut self.assigned[at]);
+            .remove(&(self.partition_count(index), id, index));
+        update(&mut self.assigned[index]);
         self.by_partition_count
-            .insert((self.partition_count(at), id, at));
+            .insert((self.partition_count(index), id, index));
     }
 
     /// Whether no partition can move to a member that has at least two partitions fewer.
@@ -129,21 +129,21 @@ impl<'a> BalancedAssignment<'a> {
             self.by_partition_count.first(),
             self.by_partition_count.last(),
         ]
-        .map(|of| of.map_or(0, |of| of.0));
+        .map(|entry| entry.map_or(0, |entry| entry.0));
         if loads[1] <= loads[0] + 1 {
             return true;
         }
         let mut max: BTreeMap<&Str, usize> = BTreeMap::new();
-        for (tp, at) in &self.owners {
+        for (tp, index) in &self.owners {
             let max = max.entry(&tp.0).or_default();
-            *max = self.partition_count(*at).max(*max);
+            *max = self.partition_count(*index).max(*max);
         }
         max.into_iter().all(|(topic, max)| {
-            let least = self.subscribers[topic]
+            let min = self.subscribers[topic]
                 .iter()
-                .map(|at| self.partition_count(*at))
+                .map(|index| self.partition_count(*index))
                 .min();
-            least.is_none_or(|least| max <= least + 1)
+            min.is_none_or(|min| max <= min + 1)
         })
     }
 
@@ -151,18 +151,18 @@ impl<'a> BalancedAssignment<'a> {
     fn balance(&mut self, partitions: &[TopicPartition]) -> bool {
         let mut moved = false;
         loop {
-            let mut again = false;
+            let mut has_moved = false;
             for tp in partitions {
                 if self.is_balanced() {
                     break;
                 }
                 if let Some(to) = self.better_owner(tp) {
                     self.move_partition(tp, to);
-                    again = true;
+                    has_moved = true;
                 }
             }
-            moved |= again;
-            if !again {
+            moved |= has_moved;
+            if !has_moved {
                 return moved;
             }
         }
@@ -172,18 +172,18 @@ impl<'a> BalancedAssignment<'a> {
     fn better_owner(&self, tp: &TopicPartition) -> Option<usize> {
         let partition_count = self.partition_count(self.owners[tp]);
         let subscribers = &self.subscribers[&tp.0];
-        let previous = self.input.previous_owners.get(tp).map(|(at, _)| *at);
+        let previous = self.input.previous_owners.get(tp).map(|(index, _)| *index);
         // Kafka also returns a partition to a member that has unsubscribed, which then has to join again.
-        let previous = previous.filter(|at| subscribers.contains(at));
+        let previous = previous.filter(|index| subscribers.contains(index));
         if let Some(previous) =
-            previous.filter(|at| partition_count > self.partition_count(*at) + 1)
+            previous.filter(|index| partition_count > self.partition_count(*index) + 1)
         {
             return Some(previous);
         }
-        let gains = subscribers
+        let improves = subscribers
             .iter()
-            .any(|at| partition_count > self.partition_count(*at) + 1);
-        gains.then(|| self.member_with_fewest(&tp.0)).flatten()
+            .any(|index| partition_count > self.partition_count(*index) + 1);
+        improves.then(|| self.member_with_fewest(&tp.0)).flatten()
     }
 
     fn move_partition(&mut self, tp: &TopicPartition, to: usize) {
@@ -191,7 +191,7 @@ impl<'a> BalancedAssignment<'a> {
         let tp = self.moves.partition_to_move(tp, from, to);
         let from = self.owners[&tp];
         self.moves.record_move(&tp, from, to);
-        self.give(&tp, to);
+        self.assign_to(&tp, to);
     }
 
     /// The sum of the pairwise differences in partition counts. Members that cannot exchange partitions are excluded.
@@ -201,13 +201,13 @@ impl<'a> BalancedAssignment<'a> {
             .values()
             .filter(|subscribers| subscribers.len() > 1);
         let members: BTreeSet<usize> = movable.flatten().copied().collect();
-        let loads: Vec<usize> = members.iter().map(|at| assigned[*at].len()).collect();
-        let others = |at: usize| loads[at + 1..].iter();
+        let loads: Vec<usize> = members.iter().map(|index| assigned[*index].len()).collect();
+        let others = |index: usize| loads[index + 1..].iter();
         loads
             .iter()
             .enumerate()
-            .flat_map(|(at, partition_count)| {
-                others(at).map(move |other| partition_count.abs_diff(*other))
+            .flat_map(|(index, partition_count)| {
+                others(index).map(move |other| partition_count.abs_diff(*other))
             })
             .sum()
     }
@@ -231,7 +231,7 @@ impl Moves {
     fn partition_to_move(&self, tp: &TopicPartition, from: usize, to: usize) -> TopicPartition {
         let topic = &tp.0;
         let from = self.moved.get(tp).map_or(from, |(first, _)| *first);
-        let Some(back) = self.between.get(&(topic.clone(), to, from)) else {
+        let Some(reverse) = self.between.get(&(topic.clone(), to, from)) else {
             return tp.clone();
         };
         let hash = |partition: &i32| {
@@ -239,7 +239,7 @@ impl Moves {
             let hash = prime.wrapping_add(*partition).wrapping_mul(prime);
             hash.wrapping_add(java::string_hash(topic))
         };
-        let first = java::in_order(back.partitions.clone(), back.capacity, hash)[0];
+        let first = java::in_order(reverse.partitions.clone(), reverse.capacity, hash)[0];
         (topic.clone(), first)
     }
 
@@ -247,7 +247,7 @@ impl Moves {
         let (topic, partition) = tp;
         let first = match self.moved.remove(tp) {
             Some((first, last)) => {
-                self.forget_move((topic.clone(), first, last), *partition);
+                self.remove_move((topic.clone(), first, last), *partition);
                 first
             }
             None => from,
@@ -262,14 +262,14 @@ impl Moves {
             capacity: java::DEFAULT_CAPACITY,
         });
         between.partitions.push(*partition);
-        between.capacity = java::grown(between.capacity, between.partitions.len());
+        between.capacity = java::grown_capacity(between.capacity, between.partitions.len());
     }
 
-    fn forget_move(&mut self, way: (Str, usize, usize), partition: i32) {
-        let between = self.between.get_mut(&way).expect("it moved that way");
+    fn remove_move(&mut self, key: (Str, usize, usize), partition: i32) {
+        let between = self.between.get_mut(&key).expect("it moved that way");
         between.partitions.retain(|other| *other != partition);
         if between.partitions.is_empty() {
-            self.between.remove(&way);
+            self.between.remove(&key);
         }
     }
 }

@@ -13,62 +13,62 @@ use super::search::Search;
 use super::transactions::Outcome;
 use crate::queries;
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}/records.jsonl",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let name = visit.names[0].clone();
-    let topic = queries::topic(&mut visit.client, &name).await?;
-    let mut filter = RecordFilter::of(&visit)?;
-    let part = visit.field("part").to_owned();
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let name = ctx.params[0].clone();
+    let topic = queries::topic(&mut ctx.client, &name).await?;
+    let mut filter = RecordFilter::from_page(&ctx)?;
+    let part = ctx.field("part").to_owned();
     if !part.is_empty() {
-        let offset = visit.field("offset");
-        filter.from = StartPosition::Offset(
+        let offset = ctx.field("offset");
+        filter.start = StartPosition::Offset(
             offset
                 .parse()
-                .map_err(|_| PageError::wrong(format!("{offset:?} is not a valid offset.")))?,
+                .map_err(|_| PageError::bad_request(format!("{offset:?} is not a valid offset.")))?,
         );
     }
-    let from = filter.from.clone();
-    let decodes = part.is_empty() && matches!(visit.field("as"), "" | "json");
-    let search = Search::begin(visit.client, visit.session, &topic, filter).await?;
+    let from = filter.start.clone();
+    let decodes = part.is_empty() && matches!(ctx.field("as"), "" | "json");
+    let search = Search::begin(ctx.client, ctx.session, &topic, filter).await?;
     let mut search = search.decoding(decodes);
     if !part.is_empty() {
-        return one(&mut search, &name, &part, &from).await;
+        return download_part(&mut search, &name, &part, &from).await;
     }
     if from == StartPosition::Live {
-        return Err(PageError::wrong("A live view cannot be downloaded."));
+        return Err(PageError::bad_request("A live view cannot be downloaded."));
     }
-    let lines = Body::made(|pieces| async move {
+    let lines = Body::from_task(|chunks| async move {
         while let Ok(record) = search
             .next()
             .await
             .map_err(|error| io::Error::other(error.message))?
         {
             let outcome = search.outcome(&record).await;
-            pieces.send(line(&record, outcome)).await?;
+            chunks.send(line(&record, outcome)).await?;
         }
         Ok(())
     });
     let response = Response::new(200, "application/x-ndjson", lines);
-    Ok(PageResponse::Other(named(response, &format!("{name}.jsonl"))))
+    Ok(PageResponse::Other(as_attachment(response, &format!("{name}.jsonl"))))
 }
 
 /// The key or value of the record at an offset.
-async fn one(search: &mut Search, topic: &str, part: &str, from: &StartPosition) -> Result<PageResponse, PageError> {
-    let deleted = || PageError::not_there("This record no longer exists.");
+async fn download_part(search: &mut Search, topic: &str, part: &str, from: &StartPosition) -> Result<PageResponse, PageError> {
+    let deleted = || PageError::not_found("This record no longer exists.");
     let record = search.next().await?.map_err(|_| deleted())?;
     // If it was deleted, the search finds a later one.
     if *from != StartPosition::Offset(record.offset) {
         return Err(deleted());
     }
     if record.omitted_bytes.is_some() {
-        return Err(PageError::wrong(
+        return Err(PageError::bad_request(
             "This record is too large for the console. Read it with a consumer.",
         ));
     }
@@ -79,11 +79,11 @@ async fn one(search: &mut Search, topic: &str, part: &str, from: &StartPosition)
         record.value
     };
     let response = Response::new(200, "application/octet-stream", bytes.unwrap_or_default());
-    Ok(PageResponse::Other(named(response, &file)))
+    Ok(PageResponse::Other(as_attachment(response, &file)))
 }
 
 /// Topic names contain only characters that are valid in an HTTP header.
-fn named(response: Response, file: &str) -> Response {
+fn as_attachment(response: Response, file: &str) -> Response {
     response.with(
         "content-disposition",
         &format!("attachment; filename=\"{file}\""),

@@ -4,7 +4,7 @@ use milena_base::UtcTime;
 use milena_client::now_millis;
 
 use crate::page_error::PageError;
-use crate::visit::PageContext;
+use crate::page::PageContext;
 
 pub const START_POSITIONS: [(&str, &str); 5] = [
     ("newest", "Newest"),
@@ -33,7 +33,7 @@ pub enum StartPosition {
 /// The search criteria. An empty text matches everything.
 #[derive(Clone, Debug)]
 pub struct RecordFilter {
-    pub from: StartPosition,
+    pub start: StartPosition,
     pub partition: Option<i32>,
     pub key: String,
     pub value: String,
@@ -41,17 +41,17 @@ pub struct RecordFilter {
 }
 
 impl RecordFilter {
-    pub fn of(visit: &PageContext) -> Result<RecordFilter, PageError> {
-        let partition = match visit.field("partition") {
+    pub fn from_page(ctx: &PageContext) -> Result<RecordFilter, PageError> {
+        let partition = match ctx.field("partition") {
             "" => None,
             text => Some(
                 text.parse()
-                    .map_err(|_| PageError::wrong(format!("{text} is not a partition number.")))?,
+                    .map_err(|_| PageError::bad_request(format!("{text} is not a partition number.")))?,
             ),
         };
-        let text = |name| visit.field(name).to_owned();
+        let text = |name| ctx.field(name).to_owned();
         Ok(RecordFilter {
-            from: from(visit.field("from"), visit.field("at"), now_millis())?,
+            start: parse_start(ctx.field("from"), ctx.field("at"), now_millis())?,
             partition,
             key: text("key"),
             value: text("value"),
@@ -60,7 +60,7 @@ impl RecordFilter {
     }
 
     pub fn is_from_the_beginning(&self) -> bool {
-        self.partition.is_none() && !matches!(self.from, StartPosition::Live)
+        self.partition.is_none() && !matches!(self.start, StartPosition::Live)
     }
 
     /// The partition and offset for the console consumer, if the start can be expressed that way.
@@ -68,7 +68,7 @@ impl RecordFilter {
         let Some(partition) = self.partition else {
             return Default::default();
         };
-        let offset = match &self.from {
+        let offset = match &self.start {
             StartPosition::Offset(offset) => offset.to_string(),
             StartPosition::Offsets(all) => all
                 .first()
@@ -80,14 +80,14 @@ impl RecordFilter {
     }
 }
 
-fn from(from: &str, at: &str, now: i64) -> Result<StartPosition, PageError> {
+fn parse_start(from: &str, at: &str, now: i64) -> Result<StartPosition, PageError> {
     Ok(match from {
         "oldest" => StartPosition::Oldest,
         "live" => StartPosition::Live,
         "offset" if at.contains(':') => StartPosition::Offsets(offsets(at)?),
         "offset" => StartPosition::Offset(
             at.parse()
-                .map_err(|_| PageError::wrong(format!("{at:?} is not a valid offset.")))?,
+                .map_err(|_| PageError::bad_request(format!("{at:?} is not a valid offset.")))?,
         ),
         "time" => StartPosition::Time(time(at, now)?),
         _ if at.contains(':') => StartPosition::Newest(offsets(at)?),
@@ -103,13 +103,13 @@ fn offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
     };
     let pairs: Option<Vec<_>> = text.split(',').map(pair).collect();
     pairs
-        .ok_or_else(|| PageError::wrong(format!("{text:?} is not a list of partition:offset pairs.")))
+        .ok_or_else(|| PageError::bad_request(format!("{text:?} is not a list of partition:offset pairs.")))
 }
 
 /// Parses `15m`, `2026-12-24 18:00:05` or a timestamp into milliseconds since 1970.
 pub fn time(text: &str, now: i64) -> Result<i64, PageError> {
     read_time(text, now).ok_or_else(|| {
-        PageError::wrong(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a UTC date such as 2026-12-24 18:00."))
+        PageError::bad_request(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a UTC date such as 2026-12-24 18:00."))
     })
 }
 
@@ -127,8 +127,8 @@ fn read_time(text: &str, now: i64) -> Option<i64> {
         .trim_end_matches('Z')
         .split_once([' ', 'T'])
         .unwrap_or((text, "0:0"));
-    let numbers = |text: &str, mark| {
-        text.split(mark)
+    let numbers = |text: &str, separator| {
+        text.split(separator)
             .map(|n| n.parse::<i64>().ok())
             .collect::<Option<Vec<_>>>()
     };
@@ -138,13 +138,13 @@ fn read_time(text: &str, now: i64) -> Option<i64> {
     let clock = numbers(clock.split('.').next()?, ':')?;
     let (hour, minute) = (*clock.first()?, *clock.get(1)?);
     let second = clock.get(2).copied().unwrap_or(0);
-    let fits = (1970..=9999).contains(&year)
+    let is_valid = (1970..=9999).contains(&year)
         && (0..24).contains(&hour)
         && (0..60).contains(&minute)
         && (0..=60).contains(&second);
     let seconds = (hour * 60 + minute) * 60 + second;
     let midnight = UtcTime::midnight(year, month, day)?;
-    fits.then(|| midnight.0 + seconds * 1000)
+    is_valid.then(|| midnight.0 + seconds * 1000)
 }
 
 #[cfg(test)]
@@ -164,7 +164,7 @@ mod tests {
         ] {
             assert_eq!(read_time(text, now), Some(millis), "{text}");
         }
-        for wrong in [
+        for invalid in [
             "",
             "soon",
             "2000-13-01",
@@ -172,13 +172,13 @@ mod tests {
             "9999999999999999999d",
             "1-2",
         ] {
-            assert_eq!(read_time(wrong, now), None, "{wrong}");
+            assert_eq!(read_time(invalid, now), None, "{invalid}");
         }
     }
 
     #[test]
     fn start_positions_are_parsed() {
-        let read = |kind, at| from(kind, at, 0).ok();
+        let read = |kind, at| parse_start(kind, at, 0).ok();
         assert_eq!(read("", ""), Some(StartPosition::Newest(vec![])));
         assert_eq!(read("offset", "17"), Some(StartPosition::Offset(17)));
         assert_eq!(

@@ -18,10 +18,10 @@ use milena_web::{Pairs, ChunkSender, path};
 
 use super::topic::tabs;
 use crate::queries;
-use crate::parts::{bytes, choice, count, field, many, search as search_form, error_banner};
+use crate::parts::{bytes, choice, count, field, pluralize, search as search_form, error_banner};
 use crate::schemas;
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 use filter::{START_POSITIONS, RecordFilter};
 use render::{FORMATS, Format};
 use search::{StopReason, Search};
@@ -30,7 +30,7 @@ const TAB: &str = "records";
 pub const PAGE: Page = Page {
     path: "/topics/{}/records",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 const TABLE: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"records\"><thead><tr>\
@@ -40,65 +40,65 @@ const TABLE: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"record
 const LINK_BYTES_MAX: usize = 4000;
 const TABLE_END: &str = "</tbody></table></div>";
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let name = visit.names[0].clone();
-    let topic = queries::topic(&mut visit.client, &name).await?;
-    let filter = RecordFilter::of(&visit)?;
-    let form = Format::of(visit.field("as"));
-    let decodes = matches!(form, Format::Auto | Format::Json);
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let name = ctx.params[0].clone();
+    let topic = queries::topic(&mut ctx.client, &name).await?;
+    let filter = RecordFilter::from_page(&ctx)?;
+    let format = Format::from_name(ctx.field("as"));
+    let decodes = matches!(format, Format::Auto | Format::Json);
     let registry = if decodes {
-        schemas::url(&visit.session)
+        schemas::url(&ctx.session)
     } else {
         ""
     };
     let (fields, line) = (
-        fields(&visit, &name, &topic),
-        line(&visit, &name, &filter, registry),
+        fields(&ctx, &name, &topic),
+        line(&ctx, &name, &filter, registry),
     );
-    let (query, title) = (visit.query.clone(), name.clone());
-    let search = Search::begin(visit.client, visit.session, &topic, filter).await?;
+    let (query, title) = (ctx.query.clone(), name.clone());
+    let search = Search::begin(ctx.client, ctx.session, &topic, filter).await?;
     let search = search.decoding(decodes);
     let head = html! {
         (tabs(&name, TAB))
         div.filters { (fields) }
         div.toolbar.slim { (line) (download(&search, &name, &query)) }
     };
-    let grow = move |pieces: ChunkSender| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
+    let stream = move |chunks: ChunkSender| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
         Box::pin(async move {
-            pieces.send(head.into_string()).await?;
-            found(search, &name, form, &query, &pieces).await
+            chunks.send(head.into_string()).await?;
+            stream_results(search, &name, format, &query, &chunks).await
         })
     };
-    Ok(PageResponse::Streamed(title, Box::new(grow)))
+    Ok(PageResponse::Streamed(title, Box::new(stream)))
 }
 
-async fn found(
+async fn stream_results(
     mut search: Search,
     topic: &str,
-    form: Format,
+    format: Format,
     query: &Pairs,
-    pieces: &ChunkSender,
+    chunks: &ChunkSender,
 ) -> io::Result<()> {
-    pieces.send(TABLE).await?;
-    let ended = loop {
+    chunks.send(TABLE).await?;
+    let result = loop {
         match search.next().await {
             Ok(Ok(record)) => {
-                let row = render::row(topic, &record, search.outcome(&record).await, form);
-                pieces.send(row.into_string()).await?
+                let row = render::row(topic, &record, search.outcome(&record).await, format);
+                chunks.send(row.into_string()).await?
             }
             Ok(Err(end)) => break Ok(end),
             Err(error) => break Err(error),
         }
     };
-    pieces.send(TABLE_END).await?;
-    let below = match ended {
+    chunks.send(TABLE_END).await?;
+    let footer = match result {
         Ok(end) => summary(&search, end, topic, query),
         Err(error) => error_banner(&error),
     };
-    pieces.send(below.into_string()).await
+    chunks.send(footer.into_string()).await
 }
 
-fn fields(visit: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Markup {
+fn fields(ctx: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Markup {
     let mut numbers: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
     numbers.sort_unstable();
     let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
@@ -110,25 +110,25 @@ fn fields(visit: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Mar
     );
     let page = path(&["topics", name, TAB]);
     let fields = html! {
-        (choice("Start at", "from", &START_POSITIONS, visit.field("from")))
-        (field("Offset or time", "at", visit.field("at"), "17, 15m, 2026-12-24 18:00"))
-        (choice("Partition", "partition", &partitions, visit.field("partition")))
-        (field("Key contains", "key", visit.field("key"), ""))
-        (field("Value contains", "value", visit.field("value"), ""))
-        (field("Header contains", "header", visit.field("header"), "name: value"))
-        (choice("Format", "as", &FORMATS, visit.field("as")))
+        (choice("Start at", "from", &START_POSITIONS, ctx.field("from")))
+        (field("Offset or time", "at", ctx.field("at"), "17, 15m, 2026-12-24 18:00"))
+        (choice("Partition", "partition", &partitions, ctx.field("partition")))
+        (field("Key contains", "key", ctx.field("key"), ""))
+        (field("Value contains", "value", ctx.field("value"), ""))
+        (field("Header contains", "header", ctx.field("header"), "name: value"))
+        (choice("Format", "as", &FORMATS, ctx.field("as")))
     };
     search_form(&page, "Show", fields)
 }
 
-fn line(visit: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
+fn line(ctx: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
     let (partition, offset) = filter.single_start();
     let beginning = if filter.is_from_the_beginning() {
         "yes"
     } else {
         ""
     };
-    let rest = "--topic {topic}[ --partition {partition}][ --offset {offset}][?beginning  --from-beginning]\
+    let arguments = "--topic {topic}[ --partition {partition}][ --offset {offset}][?beginning  --from-beginning]\
                 [ --schema-registry {registry} --logical-types] --formatter-property print.key=true";
     let values = [
         ("topic", topic),
@@ -137,7 +137,7 @@ fn line(visit: &PageContext, topic: &str, filter: &RecordFilter, registry: &str)
         ("beginning", beginning),
         ("registry", registry),
     ];
-    visit.tools.line("kafka-console-consumer", rest, &values)
+    ctx.commands.line("kafka-console-consumer", arguments, &values)
 }
 
 /// The query with another start position.
@@ -154,7 +154,7 @@ fn starting_at(query: &Pairs, (from, at): (&str, String)) -> Pairs {
 
 /// The link names the start offsets, so that records that arrive later do not displace those on the page.
 fn download(search: &Search, topic: &str, query: &Pairs) -> Markup {
-    let Some(start) = search.further() else {
+    let Some(start) = search.continuation() else {
         return html! { span.badge.good { "live" } };
     };
     let pinned = starting_at(query, start).encode();
@@ -171,17 +171,17 @@ fn download(search: &Search, topic: &str, query: &Pairs) -> Markup {
 fn summary(search: &Search, end: StopReason, topic: &str, query: &Pairs) -> Markup {
     let scanned = &search.scanned;
     let page = path(&["topics", topic, TAB]);
-    let further = search.further();
-    let further = further.map(|start| format!("{page}?{}", starting_at(query, start).encode()));
+    let continuation = search.continuation();
+    let continuation = continuation.map(|start| format!("{page}?{}", starting_at(query, start).encode()));
     html! {
         p role="status" {
-            (many(scanned.found, "record")) " found in " (count(scanned.records as i64)) " scanned (" (bytes(scanned.bytes as i64)) "). "
+            (pluralize(scanned.found, "record")) " found in " (count(scanned.records as i64)) " scanned (" (bytes(scanned.bytes as i64)) "). "
             @match end {
                 StopReason::Exhausted => "There are no more records.",
                 StopReason::PageFull => "There may be more records.",
                 StopReason::Limit => "The search reached its limit.",
             }
-            @if let (Some(further), StopReason::PageFull | StopReason::Limit) = (further, end) { " " a.button href=(further) { "Continue" } }
+            @if let (Some(continuation), StopReason::PageFull | StopReason::Limit) = (continuation, end) { " " a.button href=(continuation) { "Continue" } }
         }
     }
 }

@@ -14,13 +14,13 @@ use crate::queries;
 use crate::parts::{Button, field, form, hidden, long_field, switch, error_banner};
 use crate::schemas;
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext, new_client};
+use crate::page::{Page, PageResponse, PageContext, new_client};
 
 const TAB: &str = "new-record";
 pub const PAGE: Page = Page {
     path: "/topics/{}/new-record",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 /// The console producer reads `headers|key|value`. A colon would split a key that is JSON.
@@ -31,40 +31,40 @@ const ARGUMENTS: &str = "--topic {topic}[?value-subject  --schema-registry {regi
                     [?key  --reader-property parse.key=true --reader-property key.separator='|']\
                     [?null  --reader-property null.marker=NULL] <<< [?headers {headers}'|'][?key {key}'|'][?null NULL][!null {value}]";
 
-async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
-    let name = visit.names[0].clone();
-    queries::topic(&mut visit.client, &name).await?;
-    if visit.form.is_none() {
-        return PageResponse::page(name.clone(), page(&visit, &name, html! {}).await);
+async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
+    let name = ctx.params[0].clone();
+    queries::topic(&mut ctx.client, &name).await?;
+    if ctx.form.is_none() {
+        return PageResponse::page(name.clone(), page(&ctx, &name, html! {}).await);
     }
-    match produce(&visit, &name).await {
+    match produce(&ctx, &name).await {
         Err(error) => {
-            let body = page(&visit, &name, error_banner(&error)).await;
+            let body = page(&ctx, &name, error_banner(&error)).await;
             Ok(PageResponse::Rejected(error.status, name, body))
         }
         done => done,
     }
 }
 
-async fn page(visit: &PageContext, topic: &str, message: Markup) -> Markup {
-    let registry = schemas::url(&visit.session);
+async fn page(ctx: &PageContext, topic: &str, message: Markup) -> Markup {
+    let registry = schemas::url(&ctx.session);
     let (key_subject, value_subject) = (
-        subject(visit, topic, "key").await,
-        subject(visit, topic, "value").await,
+        subject(ctx, topic, "key").await,
+        subject(ctx, topic, "value").await,
     );
-    let value = visit.text_area("value");
+    let value = ctx.text_area("value");
     let fields = html! {
         (hidden("topic", topic))
-        (field("Key", "key", visit.field("key"), "none"))
-        (field("Headers", "headers", visit.field("headers"), "source:console,try:1"))
+        (field("Key", "key", ctx.field("key"), "none"))
+        (field("Headers", "headers", ctx.field("headers"), "source:console,try:1"))
         (long_field("Value", "value", &value, ""))
         @if !registry.is_empty() {
             (hidden("registry", registry))
             (field("Subject of the key's schema", "key-subject", &key_subject, "none: the key is text"))
             (field("Subject of the value's schema", "value-subject", &value_subject, "none: the value is text"))
-            (field("Protobuf message of the value", "value-message", visit.field("value-message"), "the first one"))
+            (field("Protobuf message of the value", "value-message", ctx.field("value-message"), "the first one"))
         }
-        (switch("Null value (a tombstone)", "null", !visit.field("null").is_empty()))
+        (switch("Null value (a tombstone)", "null", !ctx.field("null").is_empty()))
     };
     let mut values = vec![
         ("topic", topic),
@@ -74,19 +74,19 @@ async fn page(visit: &PageContext, topic: &str, message: Markup) -> Markup {
         ("value", &value),
     ];
     values
-        .extend(["key", "headers", "null", "value-message"].map(|name| (name, visit.field(name))));
-    let line = visit.tools.line("kafka-console-producer", ARGUMENTS, &values);
+        .extend(["key", "headers", "null", "value-message"].map(|name| (name, ctx.field(name))));
+    let line = ctx.commands.line("kafka-console-producer", ARGUMENTS, &values);
     html! {
         (tabs(topic, TAB))
         (message)
-        (form(visit, &path(&["topics", topic, TAB]), Button::Normal("Send"), fields, line))
+        (form(ctx, &path(&["topics", topic, TAB]), Button::Normal("Send"), fields, line))
     }
 }
 
 /// The subject whose latest schema encodes the key or the value. A new form has the topic's own subject, if it exists.
-async fn subject(visit: &PageContext, topic: &str, part: &str) -> String {
-    let (None, Some(registry)) = (&visit.form, schemas::resolver(&visit.session)) else {
-        return visit.field(&format!("{part}-subject")).to_owned();
+async fn subject(ctx: &PageContext, topic: &str, part: &str) -> String {
+    let (None, Some(registry)) = (&ctx.form, schemas::resolver(&ctx.session)) else {
+        return ctx.field(&format!("{part}-subject")).to_owned();
     };
     let subject = format!("{topic}-{part}");
     let found = registry
@@ -95,25 +95,25 @@ async fn subject(visit: &PageContext, topic: &str, part: &str) -> String {
     found.map(|_| subject).unwrap_or_default()
 }
 
-async fn produce(visit: &PageContext, topic: &str) -> Result<PageResponse, PageError> {
+async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageError> {
     let encode = async |part: &str, text: Option<&str>| {
         let Some(text) = text else {
             return Ok(None);
         };
-        let field = |name: &str| visit.field(&format!("{part}-{name}"));
-        let encoded = schemas::encode(&visit.session, field("subject"), field("message"), text);
+        let field = |name: &str| ctx.field(&format!("{part}-{name}"));
+        let encoded = schemas::encode(&ctx.session, field("subject"), field("message"), text);
         encoded.await.map(Some)
     };
-    let value = visit.text_area("value");
+    let value = ctx.text_area("value");
     let record = Record {
         topic: Str::copy(topic),
         key: encode(
             "key",
-            Some(visit.field("key")).filter(|key| !key.is_empty()),
+            Some(ctx.field("key")).filter(|key| !key.is_empty()),
         )
         .await?,
-        value: encode("value", visit.field("null").is_empty().then_some(&value)).await?,
-        headers: headers(visit.field("headers"))?,
+        value: encode("value", ctx.field("null").is_empty().then_some(&value)).await?,
+        headers: headers(ctx.field("headers"))?,
         ..Record::default()
     };
     let properties = BTreeMap::from([
@@ -123,7 +123,7 @@ async fn produce(visit: &PageContext, topic: &str) -> Result<PageResponse, PageE
         ("max.block.ms".to_owned(), "10000".to_owned()),
     ]);
     let mut producer = Producer::new(
-        new_client(&visit.session),
+        new_client(&ctx.session),
         ProducerConfig::new(&properties)?,
     )
     .with_receipts();
@@ -137,7 +137,7 @@ async fn produce(visit: &PageContext, topic: &str) -> Result<PageResponse, PageE
         .first()
         .ok_or_else(|| PageError::new(502, "The broker did not return the record's offset."))?;
     let (partition, offset) = (written.partition, written.base_offset);
-    visit.done(
+    ctx.redirect(
         format!("The record was written at offset {offset} of partition {partition}."),
         &path(&["topics", topic, "records"]),
     )
@@ -155,6 +155,6 @@ fn headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, PageError> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
     let headers: Option<Vec<_>> = pairs.map(header).collect();
     headers.ok_or_else(|| {
-        PageError::wrong("Headers must have the form name:value, separated by commas.")
+        PageError::bad_request("Headers must have the form name:value, separated by commas.")
     })
 }

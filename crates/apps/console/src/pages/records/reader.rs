@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::queries::Partition;
 use crate::session::Session;
-use crate::visit::new_client;
+use crate::page::new_client;
 
 /// These settings bound the memory that a page uses for prefetching.
 const PROPERTIES: [(&str, &str); 4] = [
@@ -46,17 +46,17 @@ impl Reader {
     }
 
     /// The next record; `None` at the end offsets or at the deadline.
-    pub async fn next(&mut self, until: Instant) -> Result<Option<ConsumerRecord>, Error> {
+    pub async fn next(&mut self, deadline: Instant) -> Result<Option<ConsumerRecord>, Error> {
         loop {
-            if self.is_at_end() || Instant::now() >= until {
+            if self.is_at_end() || Instant::now() >= deadline {
                 return Ok(None);
             }
-            let soon = until.min(Instant::now() + POLL_INTERVAL);
-            let Some(record) = self.consumer.next(soon).await? else {
+            let poll_deadline = deadline.min(Instant::now() + POLL_INTERVAL);
+            let Some(record) = self.consumer.next(poll_deadline).await? else {
                 continue;
             };
-            let own = (record.topic.clone(), record.partition);
-            let end = self.end_offsets.as_ref().and_then(|end_offsets| end_offsets.get(&own));
+            let partition = (record.topic.clone(), record.partition);
+            let end = self.end_offsets.as_ref().and_then(|end_offsets| end_offsets.get(&partition));
             if end.is_none_or(|end| record.offset < *end) {
                 return Ok(Some(record));
             }
@@ -67,7 +67,7 @@ impl Reader {
         let reached = |(partition, end): (&Partition, &i64)| {
             self.consumer
                 .position(partition)
-                .is_some_and(|at| at >= *end)
+                .is_some_and(|position| position >= *end)
         };
         self.end_offsets
             .as_ref()

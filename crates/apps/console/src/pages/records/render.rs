@@ -8,7 +8,7 @@ use milena_web::{Pairs, path};
 
 use super::transactions::Outcome;
 use super::unescape::unescaped;
-use crate::parts::{bytes, many, time};
+use crate::parts::{bytes, pluralize, time};
 
 pub const FORMATS: [(&str, &str); 4] = [
     ("", "auto"),
@@ -33,7 +33,7 @@ pub enum Format {
 }
 
 impl Format {
-    pub fn of(name: &str) -> Format {
+    pub fn from_name(name: &str) -> Format {
         match name {
             "text" => Format::Text,
             "json" => Format::Json,
@@ -44,7 +44,7 @@ impl Format {
 }
 
 /// A row of the table of records. It has one line, which expands to the whole record.
-pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, form: Format) -> Markup {
+pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, format: Format) -> Markup {
     let (key, value) = (record.key.as_deref(), record.value.as_deref());
     html! {
         tr.aborted[outcome == Some(Outcome::Aborted)] {
@@ -54,16 +54,16 @@ pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, form:
             @if let Some(bytes) = record.omitted_bytes {
                 td colspan="2" { "The record has " (bytes) " bytes after decompression, which is too large for the console." }
             } @else {
-                td { (preview(key, form)) }
+                td { (preview(key, format)) }
                 td { details {
                     summary {
                         (outcome.map(badge).unwrap_or_default())
-                        @if !record.headers.is_empty() { span.badge { (many(record.headers.len(), "header")) } " " }
-                        (preview(value, form))
+                        @if !record.headers.is_empty() { span.badge { (pluralize(record.headers.len(), "header")) } " " }
+                        (preview(value, format))
                     }
                     dl {
-                        @if key.is_some() { dt { "Key" } dd { (part(topic, record, "key", key, form)) } }
-                        dt { "Value" } dd { (part(topic, record, "value", value, form)) }
+                        @if key.is_some() { dt { "Key" } dd { (part(topic, record, "key", key, format)) } }
+                        dt { "Value" } dd { (part(topic, record, "value", value, format)) }
                         @for header in &record.headers {
                             dt { code { (header.name()) } }
                             dd { (header.value.as_deref().map_or_else(null, |value| block(value, Format::Auto))) }
@@ -92,22 +92,22 @@ fn null() -> Markup {
 }
 
 /// The beginning of a key or value. The style sheet keeps it on one line.
-fn preview(content: Option<&[u8]>, form: Format) -> Markup {
+fn preview(content: Option<&[u8]>, format: Format) -> Markup {
     let Some(content) = content else {
         return null();
     };
-    if is_hex(content, form) {
+    if is_hex(content, format) {
         let start = content.iter().take(PREVIEW_HEX_MAX);
         let bytes: Vec<String> = start.map(|byte| format!("{byte:02x}")).collect();
         return html! { code.soft { (bytes.join(" ")) @if content.len() > PREVIEW_HEX_MAX { " …" } } };
     }
     let start = String::from_utf8_lossy(&content[..content.len().min(PREVIEW_BYTES_MAX)]);
-    html! { code { (readable(&start, form)) @if content.len() > PREVIEW_BYTES_MAX { " …" } } }
+    html! { code { (readable(&start, format)) @if content.len() > PREVIEW_BYTES_MAX { " …" } } }
 }
 
 /// The lines of a hex dump must not wrap.
-fn block(content: &[u8], form: Format) -> Markup {
-    html! { pre.hex[is_hex(content, form)] { (text(content, form)) } }
+fn block(content: &[u8], format: Format) -> Markup {
+    html! { pre.hex[is_hex(content, format)] { (text(content, format)) } }
 }
 
 /// A key or value, with a download link if it is truncated.
@@ -116,20 +116,20 @@ fn part(
     record: &ConsumerRecord,
     name: &str,
     content: Option<&[u8]>,
-    form: Format,
+    format: Format,
 ) -> Markup {
     let Some(content) = content else {
         return null();
     };
-    let is_cut = content.len()
-        > if is_hex(content, form) {
+    let is_truncated = content.len()
+        > if is_hex(content, format) {
             HEX_MAX
         } else {
             TEXT_MAX
         };
     html! {
-        (block(content, form))
-        @if is_cut {
+        (block(content, format))
+        @if is_truncated {
             @let query = Pairs(vec![
                 ("partition".into(), record.partition.to_string()),
                 ("offset".into(), record.offset.to_string()),
@@ -141,34 +141,34 @@ fn part(
 }
 
 /// Formats bytes for display, and truncates long content.
-fn text(content: &[u8], form: Format) -> String {
-    if is_hex(content, form) {
+fn text(content: &[u8], format: Format) -> String {
+    if is_hex(content, format) {
         return hex(content);
     }
     let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_MAX)]).into_owned();
-    let json = (form != Format::Text).then(|| indented(content)).flatten();
-    readable(&json.unwrap_or_else(plain), form)
+    let json = (format != Format::Text).then(|| indented(content)).flatten();
+    readable(&json.unwrap_or_else(plain), format)
 }
 
 /// Unescapes text that starts like JSON, which may be truncated. The format `text` shows it as it is stored.
-fn readable(text: &str, form: Format) -> String {
-    if form != Format::Text && text.trim_start().starts_with(['{', '[', '"']) {
+fn readable(text: &str, format: Format) -> String {
+    if format != Format::Text && text.trim_start().starts_with(['{', '[', '"']) {
         unescaped(text)
     } else {
         text.to_owned()
     }
 }
 
-fn is_hex(content: &[u8], form: Format) -> bool {
-    let cut = &content[..content.len().min(TEXT_MAX)];
-    form == Format::Hex || form == Format::Auto && !is_text(cut, content.len() > cut.len())
+fn is_hex(content: &[u8], format: Format) -> bool {
+    let prefix = &content[..content.len().min(TEXT_MAX)];
+    format == Format::Hex || format == Format::Auto && !is_text(prefix, content.len() > prefix.len())
 }
 
 /// Whether it is UTF-8 without control characters. Truncation may have split the last character.
-fn is_text(content: &[u8], is_cut: bool) -> bool {
+fn is_text(content: &[u8], is_truncated: bool) -> bool {
     let valid = match std::str::from_utf8(content) {
         Ok(text) => text,
-        Err(error) if is_cut && error.error_len().is_none() => {
+        Err(error) if is_truncated && error.error_len().is_none() => {
             std::str::from_utf8(&content[..error.valid_up_to()]).unwrap_or_default()
         }
         Err(_) => return false,
@@ -235,7 +235,7 @@ pub fn indented_within(content: &[u8], bytes_max: usize) -> Option<String> {
 /// The format of `hexdump -C`.
 fn hex(content: &[u8]) -> String {
     let mut text = String::new();
-    for (at, line) in content[..content.len().min(HEX_MAX)].chunks(16).enumerate() {
+    for (index, line) in content[..content.len().min(HEX_MAX)].chunks(16).enumerate() {
         let bytes: Vec<String> = line.iter().map(|byte| format!("{byte:02x}")).collect();
         let plain = line.iter().map(|byte| {
             if (32..127).contains(byte) {
@@ -247,7 +247,7 @@ fn hex(content: &[u8]) -> String {
         let _ = writeln!(
             text,
             "{:08x}  {:<47}  |{}|",
-            at * 16,
+            index * 16,
             bytes.join(" "),
             plain.collect::<String>()
         );

@@ -51,11 +51,11 @@ pub struct Scanned {
 pub struct Search {
     session: Arc<Session>,
     filter: RecordFilter,
-    begins: BTreeMap<Partition, i64>,
+    start_offsets: BTreeMap<Partition, i64>,
     /// The offsets of the next records; in a backward search, the offsets after them.
-    at: BTreeMap<Partition, i64>,
-    way: Direction,
-    until: Instant,
+    positions: BTreeMap<Partition, i64>,
+    direction: Direction,
+    deadline: Instant,
     schemas: Option<Resolver>,
     transactions: Transactions,
     pub scanned: Scanned,
@@ -68,7 +68,7 @@ enum Direction {
         /// The matches in the last window, newest first.
         ready: BTreeMap<Partition, VecDeque<ConsumerRecord>>,
         /// The end offsets of the next window.
-        highs: BTreeMap<Partition, i64>,
+        window_ends: BTreeMap<Partition, i64>,
     },
 }
 
@@ -76,27 +76,27 @@ enum Direction {
 async fn starts(
     client: &mut Client,
     from: &StartPosition,
-    begins: &BTreeMap<Partition, i64>,
+    start_offsets: &BTreeMap<Partition, i64>,
     end_offsets: &BTreeMap<Partition, i64>,
 ) -> Result<BTreeMap<Partition, i64>, PageError> {
-    let within = |(partition, end): (&Partition, &i64), offset: i64| {
-        let begin = begins.get(partition).copied().unwrap_or_default();
+    let clamp = |(partition, end): (&Partition, &i64), offset: i64| {
+        let begin = start_offsets.get(partition).copied().unwrap_or_default();
         (partition.clone(), offset.clamp(begin.min(*end), *end))
     };
-    let of = |all: &[(i32, i64)], partition: &Partition| {
-        let own = all.iter().find(|(index, _)| *index == partition.1);
-        own.map(|(_, offset)| *offset)
+    let offset_of = |all: &[(i32, i64)], partition: &Partition| {
+        let entry = all.iter().find(|(index, _)| *index == partition.1);
+        entry.map(|(_, offset)| *offset)
     };
     Ok(match from {
         StartPosition::Newest(before) => {
             let high =
-                |(p, end): (&Partition, &i64)| within((p, end), of(before, p).unwrap_or(*end));
+                |(p, end): (&Partition, &i64)| clamp((p, end), offset_of(before, p).unwrap_or(*end));
             end_offsets.iter().map(high).collect()
         }
-        StartPosition::Oldest => begins.clone(),
-        StartPosition::Offset(offset) => end_offsets.iter().map(|own| within(own, *offset)).collect(),
+        StartPosition::Oldest => start_offsets.clone(),
+        StartPosition::Offset(offset) => end_offsets.iter().map(|entry| clamp(entry, *offset)).collect(),
         StartPosition::Offsets(all) => {
-            let start = |(p, end): (&Partition, &i64)| within((p, end), of(all, p).unwrap_or(*end));
+            let start = |(p, end): (&Partition, &i64)| clamp((p, end), offset_of(all, p).unwrap_or(*end));
             end_offsets.iter().map(start).collect()
         }
         StartPosition::Time(time) => {
@@ -122,35 +122,35 @@ impl Search {
     ) -> Result<Search, PageError> {
         let name = topic.name.clone().unwrap_or_default();
         let partitions = topic.partitions.iter().map(|p| p.partition_index);
-        let partitions = partitions.filter(|p| filter.partition.is_none_or(|own| own == *p));
+        let partitions = partitions.filter(|p| filter.partition.is_none_or(|selected| selected == *p));
         let partitions: Vec<Partition> = partitions.map(|p| (name.clone(), p)).collect();
         if partitions.is_empty() {
-            return Err(PageError::not_there(format!(
+            return Err(PageError::not_found(format!(
                 "The topic {name} has no such partition."
             )));
         }
-        let begins = offsets(&mut client, &partitions, OffsetSpec::Beginning).await?;
+        let start_offsets = offsets(&mut client, &partitions, OffsetSpec::Beginning).await?;
         let end_offsets = offsets(&mut client, &partitions, OffsetSpec::End).await?;
-        let at = starts(&mut client, &filter.from, &begins, &end_offsets).await?;
-        let is_live = filter.from == StartPosition::Live;
-        let way = match filter.from {
+        let positions = starts(&mut client, &filter.start, &start_offsets, &end_offsets).await?;
+        let is_live = filter.start == StartPosition::Live;
+        let direction = match filter.start {
             StartPosition::Newest(_) => Direction::Backwards {
                 window: WINDOW,
                 ready: BTreeMap::new(),
-                highs: at.clone(),
+                window_ends: positions.clone(),
             },
             _ => {
-                let reader = Reader::new(&session, &at, (!is_live).then_some(end_offsets))?;
+                let reader = Reader::new(&session, &positions, (!is_live).then_some(end_offsets))?;
                 Direction::Forwards(Box::new(reader))
             }
         };
         Ok(Search {
             session,
             filter,
-            begins,
-            at,
-            way,
-            until: Instant::now() + if is_live { LIVE_TIMEOUT } else { TIMEOUT },
+            start_offsets,
+            positions,
+            direction,
+            deadline: Instant::now() + if is_live { LIVE_TIMEOUT } else { TIMEOUT },
             schemas: None,
             transactions: Transactions::new(client),
             scanned: Scanned::default(),
@@ -165,10 +165,10 @@ impl Search {
 
     /// The next matching record, or the reason why the search ended.
     pub async fn next(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
-        if self.scanned.found >= FOUND_MAX && self.filter.from != StartPosition::Live {
+        if self.scanned.found >= FOUND_MAX && self.filter.start != StartPosition::Live {
             return Ok(Err(StopReason::PageFull));
         }
-        let found = match &self.way {
+        let found = match &self.direction {
             Direction::Forwards(_) => self.next_forwards().await?,
             Direction::Backwards { .. } => self.next_backwards().await?,
         };
@@ -178,13 +178,13 @@ impl Search {
         }
         if let Ok(record) = &found {
             self.scanned.found += 1;
-            let (own, is_back) = (
+            let (key, is_backwards) = (
                 (record.topic.clone(), record.partition),
-                matches!(self.way, Direction::Backwards { .. }),
+                matches!(self.direction, Direction::Backwards { .. }),
             );
-            self.at.insert(
-                own,
-                if is_back {
+            self.positions.insert(
+                key,
+                if is_backwards {
                     record.offset
                 } else {
                     record.offset + 1
@@ -199,23 +199,23 @@ impl Search {
         self.transactions.outcome(record).await
     }
 
-    /// The parameters `from` and `at` that continue the search at its current offsets.
-    pub fn further(&self) -> Option<(&'static str, String)> {
-        let from = match self.filter.from {
+    /// The parameters `from` and `positions` that continue the search at its current offsets.
+    pub fn continuation(&self) -> Option<(&'static str, String)> {
+        let from = match self.filter.start {
             StartPosition::Live => return None,
             StartPosition::Newest(_) => "newest",
             _ => "offset",
         };
         let offsets = self
-            .at
+            .positions
             .iter()
             .map(|((_, partition), offset)| format!("{partition}:{offset}"));
         Some((from, offsets.collect::<Vec<_>>().join(",")))
     }
 
     fn is_over_limit(&self) -> bool {
-        Instant::now() >= self.until
-            || self.scanned.bytes > BYTES_MAX && self.filter.from != StartPosition::Live
+        Instant::now() >= self.deadline
+            || self.scanned.bytes > BYTES_MAX && self.filter.start != StartPosition::Live
     }
 
     async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
@@ -223,18 +223,18 @@ impl Search {
             if self.is_over_limit() {
                 return Ok(Err(StopReason::Limit));
             }
-            let Direction::Forwards(reader) = &mut self.way else {
+            let Direction::Forwards(reader) = &mut self.direction else {
                 return Ok(Err(StopReason::Exhausted));
             };
-            let (mut next, is_at_end) = (reader.next(self.until).await?, reader.is_at_end());
+            let (mut next, is_at_end) = (reader.next(self.deadline).await?, reader.is_at_end());
             if let Some(record) = &mut next {
                 self.decode(record).await;
             }
             match next {
-                Some(record) if self.fits(&record).await => return Ok(Ok(record)),
+                Some(record) if self.scan(&record).await => return Ok(Ok(record)),
                 Some(record) => {
-                    let own = (record.topic, record.partition);
-                    self.at.insert(own, record.offset + 1);
+                    let key = (record.topic, record.partition);
+                    self.positions.insert(key, record.offset + 1);
                 }
                 None if is_at_end => return Ok(Err(StopReason::Exhausted)),
                 None => {}
@@ -244,7 +244,7 @@ impl Search {
 
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
-            let Direction::Backwards { ready, highs, .. } = &mut self.way else {
+            let Direction::Backwards { ready, window_ends, .. } = &mut self.direction else {
                 return Ok(Err(StopReason::Exhausted));
             };
             let time = |(_, found): &(&Partition, &mut VecDeque<ConsumerRecord>)| {
@@ -258,9 +258,9 @@ impl Search {
                 return Ok(Ok(record));
             }
             // A continued search starts before the records that were read.
-            self.at.clone_from(highs);
-            if highs.iter().all(|(partition, high)| {
-                self.begins.get(partition).is_none_or(|begin| high <= begin)
+            self.positions.clone_from(window_ends);
+            if window_ends.iter().all(|(partition, high)| {
+                self.start_offsets.get(partition).is_none_or(|begin| high <= begin)
             }) {
                 return Ok(Err(StopReason::Exhausted));
             }
@@ -273,27 +273,27 @@ impl Search {
 
     /// Reads the records before the last window.
     async fn read_window(&mut self) -> Result<(), PageError> {
-        let Direction::Backwards { window, highs, .. } = &self.way else {
+        let Direction::Backwards { window, window_ends, .. } = &self.direction else {
             return Ok(());
         };
-        let (window, end_offsets) = (*window, highs.clone());
-        let begin = |partition: &Partition| self.begins.get(partition).copied().unwrap_or_default();
+        let (window, end_offsets) = (*window, window_ends.clone());
+        let begin = |partition: &Partition| self.start_offsets.get(partition).copied().unwrap_or_default();
         let low = |(partition, high): (&Partition, &i64)| {
             (
                 partition.clone(),
                 (high - window).max(begin(partition)).min(*high),
             )
         };
-        let lows: BTreeMap<Partition, i64> = end_offsets.iter().map(low).collect();
-        let mut reader = Reader::new(&self.session, &lows, Some(end_offsets))?;
+        let window_starts: BTreeMap<Partition, i64> = end_offsets.iter().map(low).collect();
+        let mut reader = Reader::new(&self.session, &window_starts, Some(end_offsets))?;
         let mut found: BTreeMap<Partition, VecDeque<ConsumerRecord>> = BTreeMap::new();
         while !self.is_over_limit()
-            && let Some(mut record) = reader.next(self.until).await?
+            && let Some(mut record) = reader.next(self.deadline).await?
         {
             self.decode(&mut record).await;
-            if self.fits(&record).await {
-                let own = (record.topic.clone(), record.partition);
-                let newest = found.entry(own).or_default();
+            if self.scan(&record).await {
+                let key = (record.topic.clone(), record.partition);
+                let newest = found.entry(key).or_default();
                 newest.push_front(record);
                 // The page is full before it needs more of one partition.
                 newest.truncate(FOUND_MAX);
@@ -306,10 +306,10 @@ impl Search {
         if let Direction::Backwards {
             window,
             ready,
-            highs,
-        } = &mut self.way
+            window_ends,
+        } = &mut self.direction
         {
-            (*window, *ready, *highs) = (window.saturating_mul(4), found, lows);
+            (*window, *ready, *window_ends) = (window.saturating_mul(4), found, window_starts);
         }
         Ok(())
     }
@@ -321,7 +321,7 @@ impl Search {
     }
 
     /// Counts a record, and returns whether it matches.
-    async fn fits(&mut self, record: &ConsumerRecord) -> bool {
+    async fn scan(&mut self, record: &ConsumerRecord) -> bool {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let headers = record.headers.iter();
         let headers =
@@ -336,20 +336,20 @@ impl Search {
             let mut headers = record.headers.iter();
             headers.any(|header| {
                 let value = header.value.as_deref().unwrap_or_default();
-                has(
+                contains_text(
                     &[&header.key[..], b": ", value].concat(),
                     &self.filter.header,
                 )
             })
         };
-        has(key.unwrap_or_default(), &self.filter.key)
-            && has(value.unwrap_or_default(), &self.filter.value)
+        contains_text(key.unwrap_or_default(), &self.filter.key)
+            && contains_text(value.unwrap_or_default(), &self.filter.value)
             && (self.filter.header.is_empty() || in_headers())
     }
 }
 
 /// Whether the bytes contain the text, ignoring case and JSON's escapes for non-ASCII characters.
-fn has(bytes: &[u8], text: &str) -> bool {
+fn contains_text(bytes: &[u8], text: &str) -> bool {
     if !text.is_ascii() {
         let (content, text) = (String::from_utf8_lossy(bytes), text.to_lowercase());
         return unescaped(&content).to_lowercase().contains(&text);

@@ -52,7 +52,7 @@ mod tests {
             unescaped(r#""Z\u00fcrich \u6771\u4EAC \ud83d\ude00""#),
             "\"Zürich 東京 😀\""
         );
-        let kept = r#""\\u00fc \u0022 \u0007 \u202e \ud83d \n \é \u00f" \"#;
-        assert_eq!(unescaped(kept), kept);
+        let unchanged = r#""\\u00fc \u0022 \u0007 \u202e \ud83d \n \é \u00f" \"#;
+        assert_eq!(unescaped(unchanged), unchanged);
     }
 }

@@ -8,7 +8,7 @@ use super::JSON_HEADER;
 use crate::parts::{Button, choice, form};
 use crate::schemas::Api;
 use crate::page_error::PageError;
-use crate::visit::{PageResponse, PageContext};
+use crate::page::{PageResponse, PageContext};
 
 const LEVELS: [&str; 7] = [
     "BACKWARD",
@@ -38,7 +38,7 @@ pub async fn level(api: &Api, subject: Option<&str>) -> Result<String, PageError
 
 /// The form that the page at `path` passes to [`change`].
 pub fn level_form(
-    visit: &PageContext,
+    ctx: &PageContext,
     api: &Api,
     subject: Option<&str>,
     level: &str,
@@ -48,25 +48,25 @@ pub fn level_form(
     let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "{level}"}}'"#);
     let line = api.curl(&arguments, &config_path(subject));
     let fields = choice("Compatibility level", "level", &options, level);
-    form(visit, path, Button::Normal("Set level"), fields, line)
+    form(ctx, path, Button::Normal("Set level"), fields, line)
 }
 
 pub async fn change(
-    visit: &PageContext,
+    ctx: &PageContext,
     api: &Api,
     subject: Option<&str>,
     path: &str,
 ) -> Result<PageResponse, PageError> {
-    let level = visit.field("level");
+    let level = ctx.field("level");
     if !LEVELS.contains(&level) {
-        return Err(PageError::wrong(format!(
+        return Err(PageError::bad_request(format!(
             "{level:?} is not a compatibility level."
         )));
     }
     let request = Json::object([("compatibility", level.into())]);
     api.send("PUT", &config_path(subject), Some(request))
         .await?;
-    visit.done(format!("The compatibility level was set to {level}."), path)
+    ctx.redirect(format!("The compatibility level was set to {level}."), path)
 }
 
 #[cfg(test)]

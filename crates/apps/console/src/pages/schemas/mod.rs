@@ -10,22 +10,22 @@ use milena_web::path;
 
 use super::records::render::indented_within;
 use crate::parts::{
-    self, ROWS_MAX, choice, field, left, many, other_pages, right, search, table, tiles,
+    self, ROWS_MAX, choice, field, left, pluralize, pagination, right, search, table, tiles,
 };
 use crate::schemas::Api;
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const LIST: Page = Page {
     path: "/schemas",
     name: Some("Schemas"),
-    show: |visit| Box::pin(list(visit)),
+    show: |ctx| Box::pin(list(ctx)),
 };
 
 pub const SUBJECT: Page = Page {
     path: "/schemas/{}",
     name: None,
-    show: |visit| Box::pin(subject(visit)),
+    show: |ctx| Box::pin(subject(ctx)),
 };
 
 /// Larger schemas are shown as they are stored.
@@ -36,24 +36,24 @@ const PAIRS_MAX: usize = 1 << 20;
 const JSON_HEADER: &str = "-H 'Content-Type: application/json'";
 const TABS: [(&str, &str); 2] = [("", "Versions"), (register::TAB, "New version")];
 
-fn tabs(subject: &str, here: &str) -> Markup {
-    parts::tabs("This subject", &["schemas", subject], &TABS, here)
+fn tabs(subject: &str, active: &str) -> Markup {
+    parts::tabs("This subject", &["schemas", subject], &TABS, active)
 }
 
-async fn list(visit: PageContext) -> Result<PageResponse, PageError> {
-    let api = Api::required(&visit.session)?;
-    if visit.form.is_some() {
-        return compatibility::change(&visit, &api, None, LIST.path).await;
+async fn list(ctx: PageContext) -> Result<PageResponse, PageError> {
+    let api = Api::required(&ctx.session)?;
+    if ctx.form.is_some() {
+        return compatibility::change(&ctx, &api, None, LIST.path).await;
     }
     let all = api.get("/subjects").await?;
-    let filter = visit.field("name").to_lowercase();
+    let filter = ctx.field("name").to_lowercase();
     let names = all.items().iter().filter_map(Json::as_str);
     let names: Vec<&str> = names
         .filter(|it| it.to_lowercase().contains(&filter))
         .collect();
-    let from = visit.field("from").parse().unwrap_or(0);
+    let start = ctx.field("from").parse().unwrap_or(0);
     let mut rows = Vec::new();
-    for name in names.iter().skip(from).take(ROWS_MAX) {
+    for name in names.iter().skip(start).take(ROWS_MAX) {
         rows.push(row(&api, name).await);
     }
     let columns = [
@@ -65,16 +65,16 @@ async fn list(visit: PageContext) -> Result<PageResponse, PageError> {
     ];
     let body = html! {
         div.toolbar {
-            (search(LIST.path, "Search", field("Subject contains", "name", visit.field("name"), "")))
-            span.soft { (many(names.len(), "subject")) }
+            (search(LIST.path, "Search", field("Subject contains", "name", ctx.field("name"), "")))
+            span.soft { (pluralize(names.len(), "subject")) }
             a.button href=(register::NEW_SUBJECT.path) { "Register a schema" }
         }
         (table(&columns, rows))
-        (other_pages(&visit.query, LIST.path, from, names.len()))
+        (pagination(&ctx.query, LIST.path, start, names.len()))
         @if let Ok(level) = compatibility::level(&api, None).await {
             h2 { "Default compatibility" }
             p.soft { "This level applies to subjects that have none of their own." }
-            (compatibility::level_form(&visit, &api, None, &level, LIST.path))
+            (compatibility::level_form(&ctx, &api, None, &level, LIST.path))
         }
     };
     PageResponse::page("Schemas", body)
@@ -92,37 +92,37 @@ async fn row(api: &Api, subject: &str) -> Vec<Markup> {
     ]
 }
 
-async fn subject(visit: PageContext) -> Result<PageResponse, PageError> {
-    let (api, name) = (Api::required(&visit.session)?, &visit.names[0]);
+async fn subject(ctx: PageContext) -> Result<PageResponse, PageError> {
+    let (api, name) = (Api::required(&ctx.session)?, &ctx.params[0]);
     let page = path(&["schemas", name]);
-    if visit.form.is_some() {
-        return compatibility::change(&visit, &api, Some(name), &page).await;
+    if ctx.form.is_some() {
+        return compatibility::change(&ctx, &api, Some(name), &page).await;
     }
     let numbers = api.get(&format!("{}/versions", subject_path(name))).await?;
     let numbers: Vec<String> = numbers.items().iter().rev().map(Json::to_string).collect();
     let options: Vec<(&str, &str)> = numbers.iter().map(|it| (&**it, &**it)).collect();
-    let shown = version(&api, name, visit.field("version")).await?;
+    let selected = version(&api, name, ctx.field("version")).await?;
     let level = compatibility::level(&api, Some(name)).await?;
-    let text = match visit.field("against") {
-        "" => html! { (lines(&shown)) },
-        other => difference(&lines(&version(&api, name, other).await?), &lines(&shown)),
+    let text = match ctx.field("against") {
+        "" => html! { (lines(&selected)) },
+        other => difference(&lines(&version(&api, name, other).await?), &lines(&selected)),
     };
     let fields = html! {
-        (choice("Version", "version", &options, &member(&shown, "version")))
-        (choice("Compare with", "against", &[&[("", "none")], &options[..]].concat(), visit.field("against")))
+        (choice("Version", "version", &options, &member(&selected, "version")))
+        (choice("Compare with", "against", &[&[("", "none")], &options[..]].concat(), ctx.field("against")))
     };
     let body = html! {
         (tabs(name, ""))
         (tiles(&[
-            ("Type", html! { (format(&shown)) }),
-            ("Version", html! { (member(&shown, "version")) }),
-            ("Id", html! { (member(&shown, "id")) }),
+            ("Type", html! { (format(&selected)) }),
+            ("Version", html! { (member(&selected, "version")) }),
+            ("Id", html! { (member(&selected, "id")) }),
             ("Compatibility", html! { (level) }),
         ]))
         (search(&page, "Show", fields))
         pre.schema { (text) }
         h2 { "Compatibility" }
-        (compatibility::level_form(&visit, &api, Some(name), &level, &page))
+        (compatibility::level_form(&ctx, &api, Some(name), &level, &page))
     };
     PageResponse::page(name, body)
 }
@@ -134,7 +134,7 @@ async fn version(api: &Api, subject: &str, number: &str) -> Result<Json, PageErr
     } else {
         number.parse::<i32>()
     };
-    let number = number.map_err(|_| PageError::wrong("The version must be a number."))?;
+    let number = number.map_err(|_| PageError::bad_request("The version must be a number."))?;
     api.get(&format!("{}/versions/{number}", subject_path(subject)))
         .await
 }

@@ -9,19 +9,19 @@ use super::{JSON_HEADER, format, schema_text, tabs, version};
 use crate::parts::{Button, choice, field, form, long_field, second_button, error_banner};
 use crate::schemas::Api;
 use crate::page_error::PageError;
-use crate::visit::{Page, PageResponse, PageContext};
+use crate::page::{Page, PageResponse, PageContext};
 
 pub const TAB: &str = "new-version";
 pub const NEW_VERSION: Page = Page {
     path: "/schemas/{}/new-version",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 pub const NEW_SUBJECT: Page = Page {
     path: "/new-schema",
     name: None,
-    show: |visit| Box::pin(show(visit)),
+    show: |ctx| Box::pin(show(ctx)),
 };
 
 const FORMATS: [(&str, &str); 3] = [
@@ -41,16 +41,16 @@ struct Draft {
 }
 
 impl Draft {
-    fn submitted(visit: &PageContext) -> Draft {
-        let subject = visit
-            .names
+    fn submitted(ctx: &PageContext) -> Draft {
+        let subject = ctx
+            .params
             .first()
-            .map_or(visit.field("subject"), String::as_str);
+            .map_or(ctx.field("subject"), String::as_str);
         Draft {
             subject: subject.to_owned(),
-            format: visit.field("type").to_owned(),
-            schema: visit.text_area("schema"),
-            references: visit.field("references").to_owned(),
+            format: ctx.field("type").to_owned(),
+            schema: ctx.text_area("schema"),
+            references: ctx.field("references").to_owned(),
         }
     }
 
@@ -69,7 +69,7 @@ impl Draft {
 
     fn request(&self) -> Result<Json, PageError> {
         if self.subject.is_empty() || self.schema.trim().is_empty() {
-            return Err(PageError::wrong("A subject and a schema are required."));
+            return Err(PageError::bad_request("A subject and a schema are required."));
         }
         let references = match self.references.as_str() {
             "" => Json::Array(Vec::new()),
@@ -77,7 +77,7 @@ impl Draft {
                 .ok()
                 .filter(|it| matches!(it, Json::Array(_)))
                 .ok_or_else(|| {
-                    PageError::wrong(format!(
+                    PageError::bad_request(format!(
                         "The references must be a JSON array such as {REFERENCES_HINT}."
                     ))
                 })?,
@@ -91,26 +91,26 @@ impl Draft {
     }
 }
 
-async fn show(visit: PageContext) -> Result<PageResponse, PageError> {
-    let api = Api::required(&visit.session)?;
-    let draft = match visit.names.first() {
-        Some(subject) if visit.form.is_none() => Draft::latest(&api, subject).await?,
-        _ => Draft::submitted(&visit),
+async fn show(ctx: PageContext) -> Result<PageResponse, PageError> {
+    let api = Api::required(&ctx.session)?;
+    let draft = match ctx.params.first() {
+        Some(subject) if ctx.form.is_none() => Draft::latest(&api, subject).await?,
+        _ => Draft::submitted(&ctx),
     };
-    let result = match (&visit.form, visit.field("test")) {
+    let result = match (&ctx.form, ctx.field("test")) {
         (None, _) => Ok(html! {}),
         (Some(_), "") => match register(&api, &draft).await {
-            Ok(notice) => return visit.done(notice, &path(&["schemas", &draft.subject])),
+            Ok(notice) => return ctx.redirect(notice, &path(&["schemas", &draft.subject])),
             Err(error) => Err(error),
         },
         (Some(_), _) => test(&api, &draft).await,
     };
-    let title = visit.names.first().map_or("New schema", String::as_str);
+    let title = ctx.params.first().map_or("New schema", String::as_str);
     let body = |message: Markup| {
         html! {
-            @if let Some(subject) = visit.names.first() { (tabs(subject, TAB)) }
+            @if let Some(subject) = ctx.params.first() { (tabs(subject, TAB)) }
             (message)
-            (editor(&visit, &api, &draft))
+            (editor(&ctx, &api, &draft))
         }
     };
     match result {
@@ -123,13 +123,13 @@ async fn show(visit: PageContext) -> Result<PageResponse, PageError> {
     }
 }
 
-fn editor(visit: &PageContext, api: &Api, draft: &Draft) -> Markup {
-    let (action, subject) = match visit.names.first() {
+fn editor(ctx: &PageContext, api: &Api, draft: &Draft) -> Markup {
+    let (action, subject) = match ctx.params.first() {
         Some(subject) => (path(&["schemas", subject, TAB]), subject.as_str()),
         None => (NEW_SUBJECT.path.to_owned(), "SUBJECT"),
     };
     let fields = html! {
-        @if visit.names.is_empty() { (field("Subject", "subject", &draft.subject, "orders-value")) }
+        @if ctx.params.is_empty() { (field("Subject", "subject", &draft.subject, "orders-value")) }
         (choice("Type", "type", &FORMATS, &draft.format))
         div.wide { (field("References", "references", &draft.references, REFERENCES_HINT)) }
         div.tall { (long_field("Schema", "schema", &draft.schema, "")) }
@@ -138,7 +138,7 @@ fn editor(visit: &PageContext, api: &Api, draft: &Draft) -> Markup {
     };
     let target = format!("{}/versions", subject_path(subject));
     let line = api.curl(&format!("{JSON_HEADER} -d @request.json"), &target);
-    form(visit, &action, Button::Normal("Register"), fields, line)
+    form(ctx, &action, Button::Normal("Register"), fields, line)
 }
 
 async fn register(api: &Api, draft: &Draft) -> Result<String, PageError> {

@@ -29,20 +29,20 @@ pub struct Parsed {
     pub root: Expression,
     pub classes: Vec<ClassUnicode>,
     /// The look-arounds, each after those that it contains, and whether it looks ahead.
-    pub looks: Vec<(Expression, bool)>,
+    pub look_arounds: Vec<(Expression, bool)>,
 }
 
 pub fn parse(source: &str) -> Option<Parsed> {
     let mut parser = Parser {
         rest: source,
         classes: Vec::new(),
-        looks: Vec::new(),
+        look_arounds: Vec::new(),
     };
     let root = parser.alternatives(0)?;
     parser.rest.is_empty().then_some(Parsed {
         root,
         classes: parser.classes,
-        looks: parser.looks,
+        look_arounds: parser.look_arounds,
     })
 }
 
@@ -102,7 +102,7 @@ impl Item {
 struct Parser<'a> {
     rest: &'a str,
     classes: Vec<ClassUnicode>,
-    looks: Vec<(Expression, bool)>,
+    look_arounds: Vec<(Expression, bool)>,
 }
 
 impl<'a> Parser<'a> {
@@ -185,21 +185,21 @@ impl<'a> Parser<'a> {
     }
 
     fn group(&mut self, depth: usize) -> Option<Expression> {
-        let look = ["?=", "?!", "?<=", "?<!"]
+        let look_around = ["?=", "?!", "?<=", "?<!"]
             .into_iter()
             .find(|it| self.eat(it));
-        if look.is_none() && !self.eat("?:") && (self.eat("?<") || self.eat("?P<")) {
+        if look_around.is_none() && !self.eat("?:") && (self.eat("?<") || self.eat("?P<")) {
             self.until('>')?;
         }
         let inner = self.alternatives(depth)?;
         self.eat(")").then_some(())?;
-        let Some(look) = look else {
+        let Some(look_around) = look_around else {
             return Some(inner);
         };
-        self.looks.push((inner, !look.contains('<')));
+        self.look_arounds.push((inner, !look_around.contains('<')));
         Some(Expression::Assertion(Assertion::LookAround(
-            self.looks.len() - 1,
-            look.ends_with('='),
+            self.look_arounds.len() - 1,
+            look_around.ends_with('='),
         )))
     }
 

@@ -14,7 +14,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
     let bootstrap = &cluster.bootstrap;
     for broker in cluster.snapshot.live_brokers() {
         let (id, address) = (broker.id, &broker.address);
-        if is_loopback(&address.host) && !is_loopback(&bootstrap.host) && broker.reached.is_ok() {
+        if is_loopback(&address.host) && !is_loopback(&bootstrap.host) && broker.connectivity.is_ok() {
             report.problem(
                 SUBJECT,
                 format!("Broker {id} advertises the loopback address {address}, which remote clients cannot use."),
@@ -31,11 +31,11 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
             );
         }
     }
-    ipv6_only(cluster, report);
-    other_listeners(cluster, report);
+    check_ipv6_only(cluster, report);
+    check_other_listeners(cluster, report);
 }
 
-fn ipv6_only(cluster: &Cluster, report: &mut Report) {
+fn check_ipv6_only(cluster: &Cluster, report: &mut Report) {
     for (id, probe) in &cluster.probes {
         for probed in probe
             .listeners
@@ -74,7 +74,7 @@ pub fn is_loopback(host: &str) -> bool {
 }
 
 /// Listeners for other networks, such as the one between containers, need not be reachable from here.
-fn other_listeners(cluster: &Cluster, report: &mut Report) {
+fn check_other_listeners(cluster: &Cluster, report: &mut Report) {
     let mut unreachable = Vec::new();
     for (id, probe) in &cluster.probes {
         let failed = probe

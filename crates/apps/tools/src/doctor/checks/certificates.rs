@@ -23,7 +23,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
             match &probed.certificates {
                 Some(Ok(certificates)) => certificates
                     .iter()
-                    .for_each(|one| check_validity(&listener, one, now, report)),
+                    .for_each(|certificate| check_validity(&listener, certificate, now, report)),
                 Some(Err(reason)) => report.not_checked(SUBJECT, format!("{listener}: {reason}")),
                 None => {}
             }
@@ -40,7 +40,7 @@ fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &
     let remedy = "Put a new certificate into the keystore. Then set ssl.keystore.location again with kafka-configs, or restart the broker.";
     if certificate.expires_at < now {
         report.problem(SUBJECT, format!("The certificate {subject} of listener {listener} expired on {end_date}: clients reject it."), remedy);
-    } else if certificate.begins > now {
+    } else if certificate.not_before > now {
         let message = format!(
             "The certificate {subject} of listener {listener} is not valid yet: clients reject it."
         );
@@ -62,14 +62,14 @@ fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &
 }
 
 /// Checks the certificates in the keystores that a properties file names.
-pub fn of_file(config: &NodeConfig, report: &mut Report) {
+pub fn check_file(config: &NodeConfig, report: &mut Report) {
     let now = now_millis() / 1000;
-    for (endpoint, certificates) in crate::certs::of_config(config) {
+    for (endpoint, certificates) in crate::certs::from_config(config) {
         let listener = &endpoint.listener;
         match certificates {
             Ok(certificates) => certificates
                 .iter()
-                .for_each(|one| check_validity(listener, one, now, report)),
+                .for_each(|certificate| check_validity(listener, certificate, now, report)),
             Err(reason) => report.problem(
                 SUBJECT,
                 format!("Listener {listener} has no readable certificate: {reason}."),
@@ -90,7 +90,7 @@ mod tests {
             subject: "CN=kafka".into(),
             issuer: "CN=ca".into(),
             names: ["DNS:a".to_owned()].into(),
-            begins: DAY_SECONDS,
+            not_before: DAY_SECONDS,
             expires_at: 100 * DAY_SECONDS,
             end_date: "1970-04-11".into(),
         };

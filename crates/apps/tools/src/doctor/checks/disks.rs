@@ -10,7 +10,7 @@ const DAYS_LEFT_MIN: f64 = 7.0;
 pub fn check(cluster: &Cluster, report: &mut Report) {
     for (id, metrics) in cluster.metrics() {
         for (dir, days) in metrics
-            .each(DAYS_LEFT)
+            .series_of(DAYS_LEFT)
             .filter(|(_, days)| *days < DAYS_LEFT_MIN)
         {
             let message = format!(

@@ -1,6 +1,6 @@
 //! Consumer groups that rebalance so often that they hardly consume, or whose offsets are beyond the end.
 
-use milena_admin::health::{Report, counted};
+use milena_admin::health::{Report, pluralize};
 
 use crate::doctor::cluster::Cluster;
 use crate::doctor::metrics::{BEYOND_END, REBALANCES};
@@ -11,7 +11,7 @@ const REBALANCES_MAX: f64 = 10.0;
 pub fn check(cluster: &Cluster, report: &mut Report) {
     for (_, metrics) in cluster.metrics() {
         for (group, count) in metrics
-            .each(REBALANCES)
+            .series_of(REBALANCES)
             .filter(|(_, count)| *count >= REBALANCES_MAX)
         {
             report.problem(
@@ -21,8 +21,8 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
                  max.poll.records.",
             );
         }
-        for (group, count) in metrics.each(BEYOND_END).filter(|(_, count)| *count > 0.0) {
-            let partitions = counted(count as usize, "partition", "partitions");
+        for (group, count) in metrics.series_of(BEYOND_END).filter(|(_, count)| *count > 0.0) {
+            let partitions = pluralize(count as usize, "partition", "partitions");
             report.problem(
                 "groups",
                 format!("Group {group} has an offset beyond the end of {partitions}, so it can skip records."),

@@ -24,7 +24,7 @@ use super::cluster::Cluster;
 use super::probe::Partial;
 
 /// Runs all checks of a running cluster.
-pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+pub fn check_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     health::check(&cluster.snapshot, command, report);
     quorums::check(cluster, report);
     addresses::check(cluster, report);
@@ -36,13 +36,13 @@ pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Repo
     files::check(cluster, report);
     groups::check(cluster, report);
     overridden::check(cluster, command, report);
-    properties::stored_without_effect(cluster, command, report);
+    properties::check_ineffective_dynamic_configs(cluster, command, report);
     services::check(cluster, report);
-    missing_metrics(cluster, report);
+    report_missing_metrics(cluster, report);
 }
 
 /// Some checks need Milena's metrics endpoint, which Apache Kafka does not have.
-fn missing_metrics(cluster: &Cluster, report: &mut Report) {
+fn report_missing_metrics(cluster: &Cluster, report: &mut Report) {
     let mut by_reason: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (id, probe) in &cluster.probes {
         if let Err(reason) = &probe.metrics {
@@ -60,7 +60,7 @@ fn missing_metrics(cluster: &Cluster, report: &mut Report) {
 
 /// Returns the results that succeeded, and reports the others as not checked.
 fn successes<'a, T>(
-    about: &'static str,
+    subject: &'static str,
     results: &'a Partial<T>,
     report: &mut Report,
 ) -> Vec<&'a T> {
@@ -69,7 +69,7 @@ fn successes<'a, T>(
         .flatten()
         .filter_map(|result| result.as_ref().err());
     for reason in errors.chain(results.as_ref().err()) {
-        report.not_checked(about, reason);
+        report.not_checked(subject, reason);
     }
     results.iter().flatten().flatten().collect()
 }

@@ -32,7 +32,7 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
             let mut synonyms = config.synonyms.iter();
             let in_file = synonyms.find(|it| it.source == ConfigSource::StaticBroker.id());
             let in_file = in_file.map(|it| (&*it.name, it.value.as_deref()));
-            if let Some(it) = in_file.and_then(|in_file| overriding(config, in_file, broker.id)) {
+            if let Some(it) = in_file.and_then(|in_file| find_override(config, in_file, broker.id)) {
                 found.entry(it).or_default().push(broker.id);
             }
         }
@@ -62,14 +62,14 @@ pub fn check_file(path: &str, cluster: &Cluster, command: CommandLine<'_>, repor
             .into_iter()
             .chain(synonyms.map(|it| it.name));
         let in_file = names.find_map(|name| Some((name, Some(file.get(name)?))));
-        if let Some(found) = in_file.and_then(|in_file| overriding(config, in_file, id)) {
+        if let Some(found) = in_file.and_then(|in_file| find_override(config, in_file, id)) {
             advise(&found, path, command, report);
         }
     }
 }
 
 /// Sensitive values cannot be compared, so they are assumed to differ.
-fn overriding<'a>(
+fn find_override<'a>(
     config: &'a DescribeConfigsResourceResult,
     (key, value): (&'a str, Option<&'a str>),
     node: i32,
@@ -77,8 +77,8 @@ fn overriding<'a>(
     let is_cluster_wide = config.config_source == ConfigSource::DynamicDefaultBroker.id();
     let is_dynamic = is_cluster_wide || config.config_source == ConfigSource::DynamicBroker.id();
     let value = value.filter(|_| !config.is_sensitive).map(str::trim);
-    let both = value.zip(config.value.as_deref());
-    let is_same = both.is_some_and(|(value, dynamic)| is_same(dynamic, key, value));
+    let values = value.zip(config.value.as_deref());
+    let is_same = values.is_some_and(|(value, dynamic)| is_same(dynamic, key, value));
     (is_dynamic && !is_same).then_some(Override {
         key,
         value,
@@ -130,7 +130,7 @@ mod tests {
                 config_source: ConfigSource::DynamicBroker.id(),
                 ..Default::default()
             };
-            overriding(&config, in_file, 1).is_some()
+            find_override(&config, in_file, 1).is_some()
         };
         let hour = ("log.retention.hours", Some("1"));
         assert!(!is_reported("log.retention.ms", Some("3600000"), hour));

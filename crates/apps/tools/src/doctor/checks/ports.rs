@@ -19,7 +19,7 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
             continue;
         }
         let is_listening = match server {
-            Server::Stopped => is_taken(host, port),
+            Server::Stopped => is_in_use(host, port),
             Server::Running(_) => is_listening(host, port),
         };
         match (server, is_listening) {
@@ -37,12 +37,12 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
         }
     }
     if server == Server::Stopped {
-        http_ports(config, report);
+        check_http_ports(config, report);
     }
 }
 
 /// The node starts without a service whose port is in use.
-fn http_ports(config: &NodeConfig, report: &mut Report) {
+fn check_http_ports(config: &NodeConfig, report: &mut Report) {
     for key in [
         "console.listener",
         "metrics.listener",
@@ -58,7 +58,7 @@ fn http_ports(config: &NodeConfig, report: &mut Report) {
             continue;
         };
         let host = local_host(host.trim_matches(['[', ']']));
-        if let Some(port) = port.parse().ok().filter(|port| is_taken(host, *port)) {
+        if let Some(port) = port.parse().ok().filter(|port| is_in_use(host, *port)) {
             report.advice(
                 SUBJECT,
                 format!("Port {port} of {key} is in use by another program, so the node would start without that service."),
@@ -69,7 +69,7 @@ fn http_ports(config: &NodeConfig, report: &mut Report) {
 }
 
 /// A listener on `localhost` needs both loopback addresses, even if the hosts file has only one.
-fn is_taken(host: &str, port: u16) -> bool {
+fn is_in_use(host: &str, port: u16) -> bool {
     let hosts: &[&str] = if host.eq_ignore_ascii_case("localhost") {
         &["127.0.0.1", "::1"]
     } else {
@@ -96,7 +96,7 @@ pub fn local_host(host: &str) -> &str {
 }
 
 fn is_listening(host: &str, port: u16) -> bool {
-    milena_client::run(milena_client::reach(host, port, CONNECT_TIMEOUT)).is_ok()
+    milena_client::run(milena_client::connect(host, port, CONNECT_TIMEOUT)).is_ok()
 }
 
 #[cfg(test)]
@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn a_port_is_used_by_its_server_or_by_another_program() {
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = taken.local_addr().unwrap().port();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=localhost:1\n\
              listener.security.protocol.map=C:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlisteners=PLAINTEXT://127.0.0.1:{port},C://127.0.0.1:0\n"
@@ -125,7 +125,7 @@ mod tests {
         let other = messages(Server::Stopped).expect("the port is in use");
         assert!(other.contains("in use by another program"), "{other}");
         assert_eq!(messages(Server::Running(7)), None);
-        drop(taken);
+        drop(listener);
         assert_eq!(messages(Server::Stopped), None);
         assert!(messages(Server::Running(7)).is_some());
     }

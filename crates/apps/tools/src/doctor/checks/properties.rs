@@ -18,7 +18,7 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
             continue;
         };
         let remedy = match nearest(key) {
-            Some(near) => format!("Did you mean {near}?"),
+            Some(suggestion) => format!("Did you mean {suggestion}?"),
             None => "Correct or remove it.".to_owned(),
         };
         report.advice(
@@ -27,27 +27,27 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
             remedy,
         );
     }
-    let set = config.originals();
+    let originals = config.originals();
     let inert = keys(Scope::Broker).iter().filter(|key| {
         let default = key.default_text();
         key.support == Support::Inert
-            && set
+            && originals
                 .get(key.name)
                 .is_some_and(|value| Some(value) != default.as_ref())
     });
     let inert: Vec<&str> = inert.map(|key| key.name).collect();
     if !inert.is_empty() {
-        let has = if inert.len() == 1 { "has" } else { "have" };
+        let verb = if inert.len() == 1 { "has" } else { "have" };
         report.advice(
             SUBJECT,
-            format!("{} {has} no effect: Milena does not use this part of Apache Kafka's configuration.", abbreviated(inert)),
+            format!("{} {verb} no effect: Milena does not use this part of Apache Kafka's configuration.", abbreviated(inert)),
             "Remove the keys, unless you may switch back to Apache Kafka.",
         );
     }
-    for (weak, strong) in shadowed(set) {
+    for (ignored, effective) in shadowed(originals) {
         report.advice(
             SUBJECT,
-            format!("{weak} has no effect because {strong} is also set."),
+            format!("{ignored} has no effect because {effective} is also set."),
             "Remove one of them.",
         );
     }
@@ -55,16 +55,16 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
 
 /// Finds synonyms that are both set, such as `log.retention.hours` and `log.retention.ms`. The second of each
 /// pair applies.
-fn shadowed(set: &BTreeMap<String, String>) -> BTreeSet<(&'static str, &'static str)> {
+fn shadowed(originals: &BTreeMap<String, String>) -> BTreeSet<(&'static str, &'static str)> {
     let mut found = BTreeSet::new();
     for key in keys(Scope::Broker).iter() {
-        let given = key
+        let configured = key
             .synonyms
             .iter()
-            .filter(|synonym| set.contains_key(synonym.name));
-        let mut given = given.map(|synonym| synonym.name);
-        if let Some(strong) = given.next() {
-            found.extend(given.map(|weak| (weak, strong)));
+            .filter(|synonym| originals.contains_key(synonym.name));
+        let mut configured = configured.map(|synonym| synonym.name);
+        if let Some(effective) = configured.next() {
+            found.extend(configured.map(|ignored| (ignored, effective)));
         }
     }
     found
@@ -80,22 +80,22 @@ fn nearest(key: &str) -> Option<&'static str> {
 }
 
 /// The Levenshtein distance.
-fn distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (at, a) in one.bytes().enumerate() {
-        let mut corner = row[0];
+fn distance(left: &str, right: &str) -> usize {
+    let mut row: Vec<usize> = (0..=right.len()).collect();
+    for (at, a) in left.bytes().enumerate() {
+        let mut diagonal = row[0];
         row[0] = at + 1;
-        for (to, b) in other.bytes().enumerate() {
-            let changed = corner + usize::from(a != b);
-            corner = row[to + 1];
-            row[to + 1] = changed.min(corner + 1).min(row[to] + 1);
+        for (to, b) in right.bytes().enumerate() {
+            let substitution = diagonal + usize::from(a != b);
+            diagonal = row[to + 1];
+            row[to + 1] = substitution.min(diagonal + 1).min(row[to] + 1);
         }
     }
-    row[other.len()]
+    row[right.len()]
 }
 
 /// Reports dynamic configs that brokers read only from their properties files.
-pub fn stored_without_effect(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+pub fn check_ineffective_dynamic_configs(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     let mut found = BTreeSet::new();
     for broker in cluster.snapshot.brokers.values() {
         let Ok(configs) = &broker.configs else {

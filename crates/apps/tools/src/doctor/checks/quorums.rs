@@ -27,10 +27,10 @@ pub async fn describe_others(
         addresses.retain(|it| (it.host.as_str(), it.port) != (&*listener.host, listener.port));
     }
     addresses.extend(config.bootstrap.iter().filter(|it| *it != used).cloned());
-    let mut describing = JoinSet::new();
+    let mut tasks = JoinSet::new();
     for address in addresses {
         let (config, id) = (config.clone(), snapshot.cluster_id.clone());
-        describing.spawn(async move {
+        tasks.spawn(async move {
             let opened = open(&address, ("node", false), &config, deadline).await;
             let connection = opened.ok()?;
             cluster_id(&connection, deadline)
@@ -40,7 +40,7 @@ pub async fn describe_others(
             Some((address, quorum))
         });
     }
-    let mut others = Vec::from_iter(describing.join_all().await.into_iter().flatten());
+    let mut others = Vec::from_iter(tasks.join_all().await.into_iter().flatten());
     others.sort_by_key(|(address, _)| address.to_string());
     others
 }
@@ -60,11 +60,11 @@ fn configured_controllers(snapshot: &Snapshot) -> Vec<Address> {
 }
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
-    let Ok(own) = &cluster.snapshot.quorum else {
+    let Ok(quorum) = &cluster.snapshot.quorum else {
         return;
     };
     let mut others = cluster.other_quorums.iter();
-    if let Some((address, other)) = others.find(|(_, other)| are_different(own, other)) {
+    if let Some((address, other)) = others.find(|(_, other)| are_different(quorum, other)) {
         report.problem(
             "quorum",
             format!(
@@ -72,7 +72,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
                  their records differ.",
                 cluster.snapshot.cluster_id,
                 cluster.bootstrap,
-                describe(own),
+                describe(quorum),
                 describe(other)
             ),
             "Run restore or recover-quorum on one node only. Stop the nodes of the other quorum, save the records that \

@@ -13,9 +13,9 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
             continue;
         };
         let setting = |listener: Option<&str>, key: &str| {
-            let own = listener.map(|name| format!("listener.name.{}.{key}", name.to_lowercase()));
-            let value = own
-                .and_then(|own| configs.value(&own))
+            let listener_key = listener.map(|name| format!("listener.name.{}.{key}", name.to_lowercase()));
+            let value = listener_key
+                .and_then(|listener_key| configs.value(&listener_key))
                 .or(configs.value(key));
             value.map(str::to_owned)
         };
@@ -23,7 +23,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
     }
 }
 
-pub fn of_file(config: &NodeConfig, report: &mut Report) {
+pub fn check_file(config: &NodeConfig, report: &mut Report) {
     check_node(
         config.node_id().0,
         |listener, key| config.setting(listener, key),

@@ -1,7 +1,7 @@
 //! Records with future timestamps. Lookups by time skip the records after them, and Apache Kafka retains their segments
 //! until that time.
 
-use milena_admin::health::{Report, abbreviated, counted};
+use milena_admin::health::{Report, abbreviated, pluralize};
 
 use crate::doctor::cluster::Cluster;
 use crate::output::timestamp;
@@ -25,7 +25,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
         format!(
             "{} records with future timestamps ({}), up to {} UTC. Lookups by time return wrong offsets, and \
              retention.ms may keep the records until then.",
-            counted(future.len(), "partition has", "partitions have"),
+            pluralize(future.len(), "partition has", "partitions have"),
             abbreviated(future.iter().map(|(partition, _)| partition)),
             timestamp(*latest)
         ),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::Snapshot;
-use milena_admin::health::{CommandLine, Report, abbreviated, counted};
+use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
 use milena_base::TopicPartition;
 use milena_client::Error;
 use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
@@ -83,15 +83,15 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     let Some(first) = hanging.first() else {
         return;
     };
-    let TopicPartition { topic, partition } = &first.at;
+    let TopicPartition { topic, partition } = &first.topic_partition;
     let start = first.producer.current_txn_start_offset;
     let abort = format!("abort --topic {topic} --partition {partition} --start-offset {start}");
     report.problem(
         SUBJECT,
         format!(
             "{} a hanging transaction ({}), which blocks read_committed consumers.",
-            counted(hanging.len(), "partition has", "partitions have"),
-            abbreviated(hanging.iter().map(|open| &open.at))
+            pluralize(hanging.len(), "partition has", "partitions have"),
+            abbreviated(hanging.iter().map(|open| &open.topic_partition))
         ),
         format!("Abort it with `{}`.", command("kafka-transactions", &abort)),
     );

@@ -38,33 +38,33 @@ impl Script {
             }
         }
         let results = response.results.iter();
-        let facts = results.map(|r| error(r.error_code, r.error_message.as_ref()));
-        self.decision_text(&facts.collect::<Vec<_>>(), &decision)
+        let lines = results.map(|r| error(r.error_code, r.error_message.as_ref()));
+        self.decision_text(&lines.collect::<Vec<_>>(), &decision)
     }
 
     /// A filter: `type=TOPIC pattern=MATCH name=t principal=User:a host=* operation=READ permission=DENY`.
-    pub(super) fn delete_acls(&mut self, words: &Args) -> String {
-        let text = |key| words.keyed.get(key).map(|text| Str::copy(text));
-        let given = |key| words.keyed.get(key).copied().unwrap_or("ANY");
+    pub(super) fn delete_acls(&mut self, args: &Args) -> String {
+        let text = |key| args.keyed.get(key).map(|text| Str::copy(text));
+        let value_of = |key| args.keyed.get(key).copied().unwrap_or("ANY");
         let filter = delete_acls_request::DeleteAclsFilter {
-            resource_type_filter: code!(ResourceType, given("type")),
+            resource_type_filter: code!(ResourceType, value_of("type")),
             resource_name_filter: text("name"),
-            pattern_type_filter: code!(PatternType, given("pattern")),
+            pattern_type_filter: code!(PatternType, value_of("pattern")),
             principal_filter: text("principal"),
             host_filter: text("host"),
-            operation: code!(AclOperation, given("operation")),
-            permission_type: code!(Permission, given("permission")),
+            operation: code!(AclOperation, value_of("operation")),
+            permission_type: code!(Permission, value_of("permission")),
         };
         let filters = vec![filter];
         let decision = self.harness.send(DeleteAclsRequest { filters }, 3);
         let response: DeleteAclsResponse = response_of(decision.clone());
         let result = &response.filter_results[0];
         let outcome = error(result.error_code, result.error_message.as_ref());
-        let facts = [format!("{outcome}, {} matching", result.matching_acls.len())];
-        self.decision_text(&facts, &decision)
+        let lines = [format!("{outcome}, {} matching", result.matching_acls.len())];
+        self.decision_text(&lines, &decision)
     }
 
-    pub(super) fn create_token(&mut self, words: &Args) -> String {
+    pub(super) fn create_token(&mut self, args: &Args) -> String {
         let renewer = |name: &str| {
             let (kind, name) = name.split_once(':').unwrap();
             create_delegation_token_request::CreatableRenewers {
@@ -72,61 +72,61 @@ impl Script {
                 principal_name: Str::copy(name),
             }
         };
-        let renewers = words.list("renewers").unwrap_or_default();
-        let owner = words.keyed.get("owner").map(|name| Str::copy(name));
+        let renewers = args.list("renewers").unwrap_or_default();
+        let owner = args.keyed.get("owner").map(|name| Str::copy(name));
         let request = CreateDelegationTokenRequest {
             owner_principal_type: owner.as_ref().map(|_| "User".into()),
             owner_principal_name: owner,
             renewers: renewers.into_iter().map(renewer).collect(),
-            max_lifetime_ms: words.number("life").unwrap_or(-1),
+            max_lifetime_ms: args.number("life").unwrap_or(-1),
         };
         let decision = self.harness.send(request, 3);
-        let made: CreateDelegationTokenResponse = response_of(decision.clone());
-        let mut fact = error(made.error_code, None);
-        if made.error_code == 0 {
+        let created: CreateDelegationTokenResponse = response_of(decision.clone());
+        let mut line = error(created.error_code, None);
+        if created.error_code == 0 {
             let name = format!("@token{}", self.tokens.len());
-            self.names.insert(made.token_id.to_string(), name);
-            self.tokens.push(made.hmac.clone());
-            fact = format!(
+            self.names.insert(created.token_id.to_string(), name);
+            self.tokens.push(created.hmac.clone());
+            line = format!(
                 "{} of {}:{}, asked for by {}:{}, {} bytes of HMAC",
-                made.token_id,
-                made.principal_type,
-                made.principal_name,
-                made.token_requester_principal_type,
-                made.token_requester_principal_name,
-                made.hmac.len()
+                created.token_id,
+                created.principal_type,
+                created.principal_name,
+                created.token_requester_principal_type,
+                created.token_requester_principal_name,
+                created.hmac.len()
             );
         }
-        self.decision_text(&[fact], &decision)
+        self.decision_text(&[line], &decision)
     }
 
     /// `renew 0 for=1000`; the number is that of the token.
-    pub(super) fn renew_token(&mut self, words: &Args) -> String {
+    pub(super) fn renew_token(&mut self, args: &Args) -> String {
         let request = RenewDelegationTokenRequest {
-            hmac: self.hmac(words),
-            renew_period_ms: words.number("for").unwrap_or(-1),
+            hmac: self.hmac(args),
+            renew_period_ms: args.number("for").unwrap_or(-1),
         };
         let decision = self.harness.send(request, 2);
         let renewed: RenewDelegationTokenResponse = response_of(decision.clone());
         let outcome = error(renewed.error_code, None);
-        let fact = format!("{outcome} {}", renewed.expiry_timestamp_ms);
-        self.decision_text(&[fact], &decision)
+        let line = format!("{outcome} {}", renewed.expiry_timestamp_ms);
+        self.decision_text(&[line], &decision)
     }
 
-    pub(super) fn expire_token(&mut self, words: &Args) -> String {
+    pub(super) fn expire_token(&mut self, args: &Args) -> String {
         let request = ExpireDelegationTokenRequest {
-            hmac: self.hmac(words),
-            expiry_time_period_ms: words.number("for").unwrap_or(-1),
+            hmac: self.hmac(args),
+            expiry_time_period_ms: args.number("for").unwrap_or(-1),
         };
         let decision = self.harness.send(request, 2);
         let expired: ExpireDelegationTokenResponse = response_of(decision.clone());
         let outcome = error(expired.error_code, None);
-        let fact = format!("{outcome} {}", expired.expiry_timestamp_ms);
-        self.decision_text(&[fact], &decision)
+        let line = format!("{outcome} {}", expired.expiry_timestamp_ms);
+        self.decision_text(&[line], &decision)
     }
 
-    fn hmac(&self, words: &Args) -> bytes::Bytes {
-        let number: usize = words.plain[0].parse().unwrap();
+    fn hmac(&self, args: &Args) -> bytes::Bytes {
+        let number: usize = args.positional[0].parse().unwrap();
         let known = self.tokens.get(number).cloned();
         known.unwrap_or_else(|| bytes::Bytes::from_static(b"no such token"))
     }

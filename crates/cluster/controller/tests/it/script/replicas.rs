@@ -5,11 +5,11 @@ use milena_protocol::*;
 use super::{Script, Args, response_of, error, ids, topic_partition};
 
 impl Script {
-    pub(super) fn assign_dir(&mut self, words: &Args) -> String {
+    pub(super) fn assign_dir(&mut self, args: &Args) -> String {
         use assign_replicas_to_dirs_request::*;
-        let broker_id = words.number("broker").unwrap() as i32;
+        let broker_id = args.number("broker").unwrap() as i32;
         let mut topics = Vec::new();
-        for word in &words.plain {
+        for word in &args.positional {
             let (topic, partition_index) = topic_partition(word);
             topics.push(TopicData {
                 topic_id: self.topic_id(topic),
@@ -18,30 +18,30 @@ impl Script {
         }
         let request = AssignReplicasToDirsRequest {
             broker_id,
-            broker_epoch: self.epoch(words, broker_id),
+            broker_epoch: self.epoch(args, broker_id),
             directories: vec![DirectoryData {
-                id: self.id(words.keyed["dir"]),
+                id: self.id(args.keyed["dir"]),
                 topics,
             }],
         };
         let decision = self.harness.send(request, 0);
         let response: AssignReplicasToDirsResponse = response_of(decision.clone());
-        let mut facts = vec![error(response.error_code, None)];
+        let mut lines = vec![error(response.error_code, None)];
         for topic in response.directories.iter().flat_map(|d| &d.topics) {
             for partition in &topic.partitions {
                 let outcome = error(partition.error_code, None);
-                facts.push(format!(
+                lines.push(format!(
                     "{}-{} {outcome}",
                     topic.topic_id, partition.partition_index
                 ));
             }
         }
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 
-    pub(super) fn elect_leaders(&mut self, words: &Args) -> String {
+    pub(super) fn elect_leaders(&mut self, args: &Args) -> String {
         use elect_leaders_request::TopicPartitions;
-        let requested = words.plain.iter().filter(|w| w.contains('-'));
+        let requested = args.positional.iter().filter(|w| w.contains('-'));
         let topics = requested.map(|word| {
             let (topic, partition) = topic_partition(word);
             TopicPartitions {
@@ -50,36 +50,36 @@ impl Script {
             }
         });
         let request = ElectLeadersRequest {
-            election_type: match words.plain[0] {
+            election_type: match args.positional[0] {
                 "preferred" => 0,
                 "unclean" => 1,
                 other => other.parse().unwrap(),
             },
-            topic_partitions: (!words.has("all")).then(|| topics.collect()),
+            topic_partitions: (!args.has("all")).then(|| topics.collect()),
             timeout_ms: 0,
         };
         let decision = self.harness.send(request, 2);
         let response: ElectLeadersResponse = response_of(decision.clone());
-        let mut facts = vec![error(response.error_code, None)];
+        let mut lines = vec![error(response.error_code, None)];
         for topic in &response.replica_election_results {
             for p in &topic.partition_result {
                 let outcome = error(p.error_code, p.error_message.as_ref());
-                facts.push(format!("{}-{} {outcome}", topic.topic, p.partition_id));
+                lines.push(format!("{}-{} {outcome}", topic.topic, p.partition_id));
             }
         }
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 
     /// `alpha-0 to=2,3` or `alpha-0 cancel`.
-    pub(super) fn reassign(&mut self, words: &Args) -> String {
+    pub(super) fn reassign(&mut self, args: &Args) -> String {
         use alter_partition_reassignments_request::*;
-        let (topic, partition_index) = topic_partition(words.plain[0]);
+        let (topic, partition_index) = topic_partition(args.positional[0]);
         let partition = ReassignablePartition {
             partition_index,
-            replicas: words.keyed.get("to").map(|list| ids(list, ',')),
+            replicas: args.keyed.get("to").map(|list| ids(list, ',')),
         };
         let request = AlterPartitionReassignmentsRequest {
-            allow_replication_factor_change: !words.has("same-factor"),
+            allow_replication_factor_change: !args.has("same-factor"),
             topics: vec![ReassignableTopic {
                 name: Str::copy(topic),
                 partitions: vec![partition],
@@ -96,10 +96,10 @@ impl Script {
         let request = ListPartitionReassignmentsRequest::default();
         let decision = self.harness.send(request, 0);
         let response: ListPartitionReassignmentsResponse = response_of(decision.clone());
-        let mut facts = Vec::new();
+        let mut lines = Vec::new();
         for topic in &response.topics {
             for p in &topic.partitions {
-                facts.push(format!(
+                lines.push(format!(
                     "{}-{} replicas={:?} adding={:?} removing={:?}",
                     topic.name,
                     p.partition_index,
@@ -109,6 +109,6 @@ impl Script {
                 ));
             }
         }
-        self.decision_text(&facts, &decision)
+        self.decision_text(&lines, &decision)
     }
 }

@@ -40,13 +40,13 @@ impl Regex {
     /// Whether the whole text matches.
     pub fn matches(&self, text: &str) -> bool {
         let bytes = text.as_bytes();
-        let mut now = StateSet::new(self.0.len());
+        let mut current = StateSet::new(self.0.len());
         let mut next = StateSet::new(self.0.len());
-        self.enter(&mut now, 0, bytes, 0);
+        self.enter(&mut current, 0, bytes, 0);
         for (at, &byte) in bytes.iter().enumerate() {
             next.clear();
-            for i in 0..now.list.len() {
-                let state = now.list[i];
+            for i in 0..current.list.len() {
+                let state = current.list[i];
                 if let State::Class(mask) = self.0[state]
                     && byte < 128
                     && mask >> byte & 1 == 1
@@ -54,31 +54,31 @@ impl Regex {
                     self.enter(&mut next, state + 1, bytes, at + 1);
                 }
             }
-            std::mem::swap(&mut now, &mut next);
+            std::mem::swap(&mut current, &mut next);
         }
-        now.has(self.0.len() - 1)
+        current.contains(self.0.len() - 1)
     }
 
     /// Adds a state and its epsilon closure.
     fn enter(&self, active: &mut StateSet, state: usize, text: &[u8], at: usize) {
-        let mut waiting = vec![state];
-        while let Some(state) = waiting.pop() {
+        let mut stack = vec![state];
+        while let Some(state) = stack.pop() {
             if !active.add(state) {
                 continue;
             }
             match self.0[state] {
                 State::Class(_) | State::Match => {}
-                State::Fork(one, other) => waiting.extend([other, one]),
-                State::Begin if at == 0 => waiting.push(state + 1),
-                State::End if at == text.len() => waiting.push(state + 1),
-                State::Word(required) if is_edge(text, at) == required => waiting.push(state + 1),
+                State::Fork(first, other) => stack.extend([other, first]),
+                State::Begin if at == 0 => stack.push(state + 1),
+                State::End if at == text.len() => stack.push(state + 1),
+                State::Word(required) if is_word_boundary(text, at) == required => stack.push(state + 1),
                 State::Begin | State::End | State::Word(_) => {}
             }
         }
     }
 }
 
-fn is_edge(text: &[u8], at: usize) -> bool {
+fn is_word_boundary(text: &[u8], at: usize) -> bool {
     let word = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
     word(at.checked_sub(1).and_then(|at| text.get(at))) != word(text.get(at))
 }
@@ -86,32 +86,32 @@ fn is_edge(text: &[u8], at: usize) -> bool {
 /// A set of states in insertion order.
 struct StateSet {
     list: Vec<usize>,
-    there: Vec<bool>,
+    present: Vec<bool>,
 }
 
 impl StateSet {
     fn new(len: usize) -> StateSet {
         StateSet {
             list: Vec::new(),
-            there: vec![false; len],
+            present: vec![false; len],
         }
     }
 
     fn add(&mut self, state: usize) -> bool {
-        let new = !std::mem::replace(&mut self.there[state], true);
+        let new = !std::mem::replace(&mut self.present[state], true);
         if new {
             self.list.push(state);
         }
         new
     }
 
-    fn has(&self, state: usize) -> bool {
-        self.there[state]
+    fn contains(&self, state: usize) -> bool {
+        self.present[state]
     }
 
     fn clear(&mut self) {
         for state in self.list.drain(..) {
-            self.there[state] = false;
+            self.present[state] = false;
         }
     }
 }
@@ -131,13 +131,13 @@ fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), String> {
                 compile(node, states)?;
             }
         }
-        Node::Alternation(nodes) => compile_either(nodes, states)?,
+        Node::Alternation(nodes) => compile_alternation(nodes, states)?,
         Node::Repeat(node, min, max) => compile_repeat(node, *min, *max, states)?,
     }
     Ok(())
 }
 
-fn compile_either(nodes: &[Node], states: &mut Vec<State>) -> Result<(), String> {
+fn compile_alternation(nodes: &[Node], states: &mut Vec<State>) -> Result<(), String> {
     let mut jumps = Vec::new();
     for (i, node) in nodes.iter().enumerate() {
         if i + 1 == nodes.len() {
@@ -221,12 +221,12 @@ mod tests {
 
     #[test]
     fn names_match_as_a_whole() {
-        for (regex, yes, no) in MATCHES {
+        for (regex, matching, non_matching) in MATCHES {
             let parsed = Regex::parse(regex).unwrap_or_else(|reason| panic!("{regex}: {reason}"));
-            for name in *yes {
+            for name in *matching {
                 assert!(parsed.matches(name), "{regex} matches {name}");
             }
-            for name in *no {
+            for name in *non_matching {
                 assert!(!parsed.matches(name), "{regex} does not match {name}");
             }
         }
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn invalid_expressions_are_rejected() {
-        let wrong = [
+        let invalid = [
             "(",
             ")",
             "a)",
@@ -267,7 +267,7 @@ mod tests {
             "a*+",
             "(?<n>a)(?<n>b)",
         ];
-        for regex in wrong {
+        for regex in invalid {
             assert!(Regex::parse(regex).is_err(), "{regex:?} is refused");
         }
         let large = format!("({}){{1000}}", "a".repeat(100));

@@ -24,11 +24,11 @@ pub(super) fn parse(text: &str) -> Result<Node, String> {
     let mut parser = Parser {
         rest: text.chars().peekable(),
         depth: 0,
-        fold: false,
-        newline: false,
+        case_insensitive: false,
+        dot_all: false,
         names: BTreeSet::new(),
     };
-    let node = parser.either()?;
+    let node = parser.alternation()?;
     match parser.rest.next() {
         None => Ok(node),
         Some(_) => Err("unexpected )".into()),
@@ -39,9 +39,9 @@ struct Parser<'a> {
     rest: Peekable<Chars<'a>>,
     depth: usize,
     /// Flag `i`.
-    fold: bool,
+    case_insensitive: bool,
     /// Flag `s`.
-    newline: bool,
+    dot_all: bool,
     names: BTreeSet<String>,
 }
 
@@ -53,15 +53,15 @@ impl Parser<'_> {
     /// Consumes the text if it comes next.
     fn eat_all(&mut self, expected: &str) -> bool {
         let mut ahead = self.rest.clone();
-        let there = expected.chars().all(|c| ahead.next() == Some(c));
-        if there {
+        let matched = expected.chars().all(|c| ahead.next() == Some(c));
+        if matched {
             self.rest = ahead;
         }
-        there
+        matched
     }
 
     /// Parses alternatives up to the required closing parenthesis, which also ends the scope of flags.
-    fn either(&mut self) -> Result<Node, String> {
+    fn alternation(&mut self) -> Result<Node, String> {
         if self.depth > DEPTH_MAX {
             return Err("expression nests too deeply".into());
         }
@@ -91,8 +91,8 @@ impl Parser<'_> {
                     return Err("invalid nested repetition operator".into());
                 }
                 let mut ahead = self.rest.clone();
-                let again = self.repetition()?.is_some();
-                if again {
+                let nested = self.repetition()?.is_some();
+                if nested {
                     return Err("invalid nested repetition operator".into());
                 }
                 std::mem::swap(&mut self.rest, &mut ahead);
@@ -104,7 +104,7 @@ impl Parser<'_> {
                 continue;
             }
             let before = nodes.len();
-            self.one(&mut nodes)?;
+            self.atom(&mut nodes)?;
             may_repeat = nodes.len() > before;
         }
         Ok(Node::Sequence(nodes))
@@ -150,7 +150,7 @@ impl Parser<'_> {
     }
 
     /// Parses one repeatable atom. A flags group yields none.
-    fn one(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
+    fn atom(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
         let Some(c) = self.rest.next() else {
             return Ok(());
         };
@@ -159,7 +159,7 @@ impl Parser<'_> {
             '[' => Node::Class(self.class()?),
             '^' => Node::Begin,
             '$' => Node::End,
-            '.' => Node::Class(if self.newline { u128::MAX } else { !bit('\n') }),
+            '.' => Node::Class(if self.dot_all { u128::MAX } else { !bit('\n') }),
             '\\' => return self.escape(nodes),
             c => Node::Class(self.literal(c)),
         };
@@ -168,7 +168,7 @@ impl Parser<'_> {
     }
 
     fn literal(&self, c: char) -> u128 {
-        if self.fold {
+        if self.case_insensitive {
             folded(bit(c) | beyond_ascii(c))
         } else {
             bit(c)
@@ -176,7 +176,7 @@ impl Parser<'_> {
     }
 
     fn group(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
-        let flags = (self.fold, self.newline);
+        let flags = (self.case_insensitive, self.dot_all);
         if self.eat('?') {
             if self.eat_all("P<") || self.eat('<') {
                 self.name()?;
@@ -186,12 +186,12 @@ impl Parser<'_> {
             }
         }
         self.depth += 1;
-        let node = self.either()?;
+        let node = self.alternation()?;
         self.depth -= 1;
         if !self.eat(')') {
             return Err("missing closing )".into());
         }
-        (self.fold, self.newline) = flags;
+        (self.case_insensitive, self.dot_all) = flags;
         nodes.push(node);
         Ok(())
     }
@@ -220,8 +220,8 @@ impl Parser<'_> {
         let (mut on, mut any) = (true, false);
         loop {
             match self.rest.next() {
-                Some('i') => self.fold = on,
-                Some('s') => self.newline = on,
+                Some('i') => self.case_insensitive = on,
+                Some('s') => self.dot_all = on,
                 // Names have a single line, and captures are not used.
                 Some('m' | 'U') => {}
                 Some('-') if on => {
@@ -300,7 +300,7 @@ impl Parser<'_> {
             None => (c == 'P', name.as_str()),
         };
         let mask = unicode(name).ok_or("invalid character class range")?;
-        let mask = if self.fold { folded(mask) } else { mask };
+        let mask = if self.case_insensitive { folded(mask) } else { mask };
         Ok(Some(if negated { !mask } else { mask }))
     }
 
@@ -398,7 +398,7 @@ impl Parser<'_> {
             return Err("invalid character class range".into());
         }
         let mask = (low..=high.min('\x7f')).map(bit).fold(0, |a, b| a | b);
-        Ok(if self.fold {
+        Ok(if self.case_insensitive {
             let kelvin = (low..=high).contains(&'\u{212a}').then_some(bit('k'));
             let long_s = (low..=high).contains(&'\u{17f}').then_some(bit('s'));
             folded(mask | kelvin.unwrap_or(0) | long_s.unwrap_or(0))
@@ -515,23 +515,23 @@ fn posix_mask(name: &str) -> Option<u128> {
 
 /// The ASCII part of a general category or script.
 fn unicode(name: &str) -> Option<u128> {
-    let of = |text: &str| text.chars().map(bit).fold(0, |a, b| a | b);
+    let mask_of_chars = |text: &str| text.chars().map(bit).fold(0, |a, b| a | b);
     Some(match name {
         "Any" => u128::MAX,
         "L" | "Latin" => mask_of(char::is_ascii_alphabetic),
         "Lu" => mask_of(char::is_ascii_uppercase),
         "Ll" => mask_of(char::is_ascii_lowercase),
         "N" | "Nd" => mask_of(char::is_ascii_digit),
-        "P" => of("!\"#%&'()*,-./:;?@[\\]_{}"),
+        "P" => mask_of_chars("!\"#%&'()*,-./:;?@[\\]_{}"),
         "Pc" => bit('_'),
         "Pd" => bit('-'),
-        "Ps" => of("([{"),
-        "Pe" => of(")]}"),
-        "Po" => of("!\"#%&'*,./:;?@\\"),
-        "S" => of("$+<=>^`|~"),
-        "Sm" => of("+<=>|~"),
+        "Ps" => mask_of_chars("([{"),
+        "Pe" => mask_of_chars(")]}"),
+        "Po" => mask_of_chars("!\"#%&'*,./:;?@\\"),
+        "S" => mask_of_chars("$+<=>^`|~"),
+        "Sm" => mask_of_chars("+<=>|~"),
         "Sc" => bit('$'),
-        "Sk" => of("^`"),
+        "Sk" => mask_of_chars("^`"),
         "Z" | "Zs" => bit(' '),
         "C" | "Cc" => mask_of(char::is_ascii_control),
         "Common" => !mask_of(char::is_ascii_alphabetic),

@@ -14,11 +14,11 @@ use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot};
 pub(super) struct PendingAppend {
     pub partition: TopicIdPartition,
     /// The indexes of its topic and partition in the response.
-    pub place: (usize, usize),
+    pub position: (usize, usize),
     /// The leader epoch of the append. In another epoch, the offset may refer to different records.
     pub epoch: Epoch,
     /// The high watermark that completes it.
-    pub until: Offset,
+    pub required_offset: Offset,
 }
 
 impl PendingAppend {
@@ -27,7 +27,7 @@ impl PendingAppend {
         let Some(hosted) = partitions.hosted(self.partition) else {
             return Some(ErrorCode::NotLeaderOrFollower);
         };
-        match hosted.partition.replicated(self.until, self.epoch) {
+        match hosted.partition.replicated(self.required_offset, self.epoch) {
             Some(Ok(())) => Some(ErrorCode::None),
             Some(Err(ErrorCode::NotEnoughReplicasAfterAppend)) => {
                 reached("too few replicas are in sync after an append");
@@ -51,20 +51,20 @@ pub(super) struct ParkedProduce {
 }
 
 impl Parked for ParkedProduce {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        let partitions = &place.waiting.partitions;
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        let partitions = &slot.waiting.partitions;
         let mut state = self.state.lock().expect("no panic while held");
         let (response, pending) = &mut *state;
-        pending.retain(|waiting| {
-            let outcome = waiting.outcome(partitions, place.expired);
+        pending.retain(|append| {
+            let outcome = append.outcome(partitions, slot.expired);
             if let Some(code) = outcome.filter(|code| !code.is_none()) {
-                refuse(response, waiting.place, code);
+                set_error(response, append.position, code);
             }
             outcome.is_none()
         });
-        if pending.is_empty() && place.leave() {
-            if place.expired {
-                partitions.view.counts.waits.expired_produces.one();
+        if pending.is_empty() && slot.unpark() {
+            if slot.expired {
+                partitions.view.counts.waits.expired_produces.increment();
             }
             out.reply(self.to, response);
         }
@@ -75,7 +75,7 @@ impl Parked for ParkedProduce {
     }
 }
 
-fn refuse(response: &mut ProduceResponse, (topic, partition): (usize, usize), code: ErrorCode) {
+fn set_error(response: &mut ProduceResponse, (topic, partition): (usize, usize), code: ErrorCode) {
     let partition = &mut response.responses[topic].partition_responses[partition];
     partition.error_code = code.code();
     partition.base_offset = -1;

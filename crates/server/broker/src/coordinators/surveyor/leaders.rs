@@ -38,17 +38,17 @@ enum Call {
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     by_tag: BTreeMap<u64, Call>,
-    last: u64,
+    last_tag: u64,
 }
 
 impl Calls {
-    pub fn are_over(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.by_tag.is_empty()
     }
 
-    pub fn request_end_offsets(&mut self, of: BrokerId, partitions: Vec<NamedPartition>, now: Now, out: &mut Outbox) {
+    pub fn request_end_offsets(&mut self, leader: BrokerId, partitions: Vec<NamedPartition>, now: Now, out: &mut Outbox) {
         let request = list_offsets(partitions, LATEST);
-        self.call(of, request, Call::EndOffsets, now, out);
+        self.call(leader, request, Call::EndOffsets, now, out);
     }
 
     /// A request names a partition only once. Later surveys request its other positions.
@@ -82,7 +82,7 @@ impl Calls {
 
     fn call(
         &mut self,
-        of: BrokerId,
+        leader: BrokerId,
         request: impl Request,
         call: Call,
         now: Now,
@@ -92,16 +92,16 @@ impl Calls {
             Call::EndOffsets | Call::Lookups(Lookup::LogStart, _) => i16::MAX,
             Call::Lookups(..) => FETCH_BY_NAME,
         };
-        self.last += 1;
-        self.by_tag.insert(self.last, call);
-        let (to, deadline) = (PeerAddress::Broker(of), now.mono + TIMEOUT);
+        self.last_tag += 1;
+        self.by_tag.insert(self.last_tag, call);
+        let (to, deadline) = (PeerAddress::Broker(leader), now.mono + TIMEOUT);
         let call = PeerCall::new(
             to,
             PeerChannel::Survey,
             request,
             deadline,
             Requester::SURVEY,
-            self.last,
+            self.last_tag,
         );
         out.call(PeerCall {
             version_max,
@@ -116,7 +116,7 @@ impl Calls {
             Some(Call::EndOffsets) => {
                 for (name, end) in offsets(response) {
                     let growth = survey.partitions.entry(name).or_default();
-                    growth.saw(end, now.wall.0);
+                    growth.record(end, now.wall.0);
                 }
             }
             Some(Call::Lookups(Lookup::LogStart, chosen)) => {
@@ -129,7 +129,7 @@ impl Calls {
                 }
             }
             Some(Call::Lookups(_, chosen)) => {
-                for (name, data) in fetched(response) {
+                for (name, data) in fetched_partitions(response) {
                     if let Some(offset) = chosen.get(&name) {
                         survey.search(&(name, *offset), |next| advance(next, data));
                     }
@@ -191,13 +191,13 @@ fn offsets(response: PeerResponse) -> Vec<(NamedPartition, i64)> {
         .unwrap_or_default()
         .topics
     {
-        let known = topic.partitions.iter().filter(|p| p.error_code == 0);
-        offsets.extend(known.map(|p| ((topic.name.detached(), p.partition_index), p.offset)));
+        let valid = topic.partitions.iter().filter(|p| p.error_code == 0);
+        offsets.extend(valid.map(|p| ((topic.name.detached(), p.partition_index), p.offset)));
     }
     offsets
 }
 
-fn fetched(response: PeerResponse) -> Vec<(NamedPartition, PartitionData)> {
+fn fetched_partitions(response: PeerResponse) -> Vec<(NamedPartition, PartitionData)> {
     let mut fetched = Vec::new();
     for topic in response
         .decode::<FetchRequest>()
@@ -235,10 +235,10 @@ fn advance(next: &mut NextRecord, data: PartitionData) -> Option<i64> {
 /// Groups consecutive partitions of the same topic.
 fn by_topic<A, P>(
     items: impl IntoIterator<Item = A>,
-    one: impl Fn(A) -> (Str, P),
+    split: impl Fn(A) -> (Str, P),
 ) -> Vec<(Str, Vec<P>)> {
     let mut topics: Vec<(Str, Vec<P>)> = Vec::new();
-    for (topic, partition) in items.into_iter().map(one) {
+    for (topic, partition) in items.into_iter().map(split) {
         match topics.last_mut().filter(|(name, _)| *name == topic) {
             Some((_, partitions)) => partitions.push(partition),
             None => topics.push((topic, vec![partition])),

@@ -51,10 +51,10 @@ pub struct LagSampler {
     next_shares: Instant,
     next_load_sample: Instant,
     shares: Vec<SharePosition>,
-    open_since: Option<Timestamp>,
+    oldest_txn_start: Option<Timestamp>,
     /// The groups of a survey that is waiting for the share coordinators, and its deadline.
-    held: Option<(Instant, Box<SampledGroups>)>,
-    begun: Option<PendingSurvey>,
+    awaiting_shares: Option<(Instant, Box<SampledGroups>)>,
+    in_progress: Option<PendingSurvey>,
     calls: Calls,
     stopped: bool,
 }
@@ -63,7 +63,7 @@ pub struct LagSampler {
 struct PendingSurvey {
     survey: Survey,
     /// The previous survey, until the end offsets are known.
-    before: Option<Arc<Survey>>,
+    previous: Option<Arc<Survey>>,
     /// Whether the end offsets are known, so that the pending requests are for the next records.
     has_end_offsets: bool,
 }
@@ -87,9 +87,9 @@ impl LagSampler {
             next_shares: Instant::ZERO,
             next_load_sample: next,
             shares: Vec::new(),
-            open_since: None,
-            held: None,
-            begun: None,
+            oldest_txn_start: None,
+            awaiting_shares: None,
+            in_progress: None,
             calls: Calls::default(),
             stopped: false,
         }
@@ -115,30 +115,30 @@ impl LagSampler {
     fn sample_load(&mut self, now: Now) {
         if now.mono < self.history_until {
             let reading = load::read(&self.broker, now.mono);
-            self.broker.surveyed.load().record(reading, now.mono);
+            self.broker.samples.load().record(reading, now.mono);
             self.next_load_sample = now.mono + SAMPLE_INTERVAL;
         } else {
-            *self.broker.surveyed.load() = LoadHistory::default();
+            *self.broker.samples.load() = LoadHistory::default();
             self.next_load_sample = Instant::NEVER;
         }
     }
 
     /// Drops data that was not requested recently, and starts a survey for the rest.
-    fn due(&mut self, now: Now, out: &mut Outbox) {
+    fn start_survey(&mut self, now: Now, out: &mut Outbox) {
         let for_metrics = now.mono < self.metrics_until;
         if !for_metrics {
             self.shares.clear();
-            self.broker.surveyed.set(None);
+            self.broker.samples.set(None);
         }
         self.next = match (for_metrics, now.mono < self.history_until) {
             (true, _) => now.mono + SURVEY_INTERVAL,
             (false, true) => now.mono + HISTORY_INTERVAL,
             (false, false) => {
                 (self.next, self.last) = (Instant::NEVER, None);
-                return self.broker.surveyed.forget_history();
+                return self.broker.samples.clear_history();
             }
         };
-        if self.held.is_some() || self.begun.is_some() {
+        if self.awaiting_shares.is_some() || self.in_progress.is_some() {
             return;
         }
         let shares = for_metrics && now.mono >= self.next_shares;
@@ -147,19 +147,19 @@ impl LagSampler {
         }
         out.post(TxnEvent::Survey);
         out.post(GroupsEvent::Survey {
-            shares,
+            include_shares: shares,
             mailbox: 0,
-            seen: Box::default(),
+            sampled: Box::default(),
         });
     }
 
-    fn take_shares(&mut self, response: &DescribeShareGroupOffsetsResponse) {
+    fn update_shares(&mut self, response: &DescribeShareGroupOffsetsResponse) {
         self.shares.clear();
         for group in &response.groups {
             for topic in &group.topics {
-                let known = topic.partitions.iter();
-                let known = known.filter(|p| p.error_code == 0 && p.start_offset >= 0);
-                self.shares.extend(known.map(|partition| SharePosition {
+                let valid = topic.partitions.iter();
+                let valid = valid.filter(|p| p.error_code == 0 && p.start_offset >= 0);
+                self.shares.extend(valid.map(|partition| SharePosition {
                     group: group.group_id.clone(),
                     partition: (topic.topic_name.clone(), partition.partition_index),
                     offset: partition.start_offset,
@@ -169,71 +169,71 @@ impl LagSampler {
         }
     }
 
-    fn begin(&mut self, seen: SampledGroups, now: Now, out: &mut Outbox) {
-        let read = seen.offsets.iter().map(OffsetTable::len).sum::<usize>();
-        self.next += Duration::from_secs((read / OFFSETS_PER_SECOND) as u64);
+    fn begin(&mut self, sampled: SampledGroups, now: Now, out: &mut Outbox) {
+        let offset_count = sampled.offsets.iter().map(OffsetTable::len).sum::<usize>();
+        self.next += Duration::from_secs((offset_count / OFFSETS_PER_SECOND) as u64);
         // Without share groups no request is sent, so no response would replace the previous results.
-        if !seen.groups.iter().any(|group| group.kind == "share") {
+        if !sampled.groups.iter().any(|group| group.kind == "share") {
             self.shares.clear();
         }
         let shares = self.shares.clone();
         let mut survey = Survey {
-            groups: seen.groups,
-            offsets: seen.offsets,
+            groups: sampled.groups,
+            offsets: sampled.offsets,
             shares,
             partitions: BTreeMap::new(),
-            open_since: self.open_since,
+            oldest_txn_start: self.oldest_txn_start,
             started_ms: now.wall.0,
             next_records: BTreeMap::new(),
         };
-        let before = self.last.take();
+        let previous = self.last.take();
         let image = self.broker.view.image();
-        let mut elsewhere: BTreeMap<BrokerId, Vec<NamedPartition>> = BTreeMap::new();
-        for (name, least) in least_offsets(&survey) {
+        let mut by_leader: BTreeMap<BrokerId, Vec<NamedPartition>> = BTreeMap::new();
+        for (name, min_offset) in min_offsets(&survey) {
             let Some((id, leader)) = leader_of(&image, &name) else {
                 continue;
             };
-            let known = before.as_ref().and_then(|b| b.partitions.get(&name));
-            let mut growth = known.cloned().unwrap_or_default();
-            growth.forget_before(least);
+            let previous_growth = previous.as_ref().and_then(|b| b.partitions.get(&name));
+            let mut growth = previous_growth.cloned().unwrap_or_default();
+            growth.drop_before(min_offset);
             match leader == self.broker.view.node() {
-                true => self.look_at(id, &mut growth, now),
-                false if leader.0 >= 0 => elsewhere.entry(leader).or_default().push(name.clone()),
+                true => self.record_local_end(id, &mut growth, now),
+                false if leader.0 >= 0 => by_leader.entry(leader).or_default().push(name.clone()),
                 false => {}
             }
             survey.partitions.insert(name, growth);
         }
-        for (leader, partitions) in elsewhere {
+        for (leader, partitions) in by_leader {
             self.calls.request_end_offsets(leader, partitions, now, out);
         }
-        self.begun = Some(PendingSurvey {
+        self.in_progress = Some(PendingSurvey {
             survey,
-            before,
+            previous,
             has_end_offsets: false,
         });
-        self.go_on(now, out);
+        self.advance(now, out);
     }
 
-    fn look_at(&self, id: TopicIdPartition, growth: &mut EndOffsetHistory, now: Now) {
+    fn record_local_end(&self, id: TopicIdPartition, growth: &mut EndOffsetHistory, now: Now) {
         if let Some(hosted) = self.broker.partitions.hosted(id) {
-            growth.saw(hosted.partition.high_watermark().0, now.wall.0);
+            growth.record(hosted.partition.high_watermark().0, now.wall.0);
         }
     }
 
     /// Advances the survey while it has no pending requests.
-    fn go_on(&mut self, now: Now, out: &mut Outbox) {
-        while self.calls.are_over()
-            && let Some(mut begun) = self.begun.take()
+    fn advance(&mut self, now: Now, out: &mut Outbox) {
+        while self.calls.is_empty()
+            && let Some(mut in_progress) = self.in_progress.take()
         {
-            if begun.has_end_offsets {
-                return self.finish(Arc::new(begun.survey), now);
+            if in_progress.has_end_offsets {
+                return self.finish(Arc::new(in_progress.survey), now);
             }
-            begun.has_end_offsets = true;
-            if let Some(before) = begun.before.take() {
-                begun.survey.next_records = next_records::continued(&begun.survey, &before);
+            in_progress.has_end_offsets = true;
+            if let Some(previous) = in_progress.previous.take() {
+                in_progress.survey.next_records = next_records::carry_over(&in_progress.survey, &previous);
             }
-            next_records::look_up(&self.broker, &mut begun.survey, &mut self.calls, now, out);
-            self.begun = Some(begun);
+            next_records::look_up(&self.broker, &mut in_progress.survey, &mut self.calls, now, out);
+            self.in_progress = Some(in_progress);
         }
     }
 
@@ -241,36 +241,36 @@ impl LagSampler {
         if self.next == Instant::NEVER {
             return;
         }
-        self.broker.surveyed.add_to_history(&survey, now);
+        self.broker.samples.add_to_history(&survey, now);
         // Clear the result when scraping stops, so that a later scrape does not see stale values.
         let is_scraped = now.mono < self.metrics_until;
-        self.broker.surveyed.set(is_scraped.then(|| survey.clone()));
+        self.broker.samples.set(is_scraped.then(|| survey.clone()));
         self.last = Some(survey);
     }
 
     fn on_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
-        if let Some(begun) = &mut self.begun {
-            self.calls.on_response(response, &mut begun.survey, now);
+        if let Some(in_progress) = &mut self.in_progress {
+            self.calls.on_response(response, &mut in_progress.survey, now);
         }
-        self.go_on(now, out);
+        self.advance(now, out);
     }
 }
 
 /// The start time of the oldest open transaction. A transaction that is completing still blocks consumers.
-fn open_since(shards: &[Transactions]) -> Option<Timestamp> {
+fn oldest_txn_start(shards: &[Transactions]) -> Option<Timestamp> {
     let transactions = shards.iter().flat_map(|shard| shard.values());
     let open = transactions.filter(|txn| txn.state == State::Ongoing || txn.state.is_prepared());
     open.map(|txn| Timestamp(txn.start_ms)).min()
 }
 
 /// The partitions that groups consume, each with the lowest offset that any group still has to read.
-fn least_offsets(survey: &Survey) -> BTreeMap<NamedPartition, i64> {
-    let mut least = BTreeMap::new();
+fn min_offsets(survey: &Survey) -> BTreeMap<NamedPartition, i64> {
+    let mut min_offsets = BTreeMap::new();
     for (name, offset) in survey.positions() {
-        let known = least.entry(name).or_insert(offset);
-        *known = offset.min(*known);
+        let min = min_offsets.entry(name).or_insert(offset);
+        *min = offset.min(*min);
     }
-    least
+    min_offsets
 }
 
 /// The leader is −1 if the partition has none.
@@ -290,37 +290,37 @@ impl Mailbox for LagSampler {
         match event {
             SurveyEvent::MetricsRequested => self.on_metrics_requested(now),
             SurveyEvent::HistoryRequested => self.on_history_requested(now),
-            SurveyEvent::Groups(seen) if seen.awaits_shares => {
-                self.held = Some((now.mono + SHARES_TIMEOUT, seen));
+            SurveyEvent::Groups(sampled) if sampled.awaits_shares => {
+                self.awaiting_shares = Some((now.mono + SHARES_TIMEOUT, sampled));
             }
-            SurveyEvent::Groups(seen) => self.begin(*seen, now, out),
+            SurveyEvent::Groups(sampled) => self.begin(*sampled, now, out),
             SurveyEvent::Shares(response) => {
-                self.take_shares(&response);
-                if let Some((_, seen)) = self.held.take() {
-                    self.begin(*seen, now, out);
+                self.update_shares(&response);
+                if let Some((_, sampled)) = self.awaiting_shares.take() {
+                    self.begin(*sampled, now, out);
                 }
             }
-            SurveyEvent::Transactions(shards) => self.open_since = open_since(&shards),
+            SurveyEvent::Transactions(shards) => self.oldest_txn_start = oldest_txn_start(&shards),
             SurveyEvent::Response(response) => self.on_response(response, now, out),
             SurveyEvent::Stop => self.stopped = true,
         }
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        if let Some((_, seen)) = self.held.take_if(|(until, _)| *until <= now.mono) {
-            self.begin(*seen, now, out);
+        if let Some((_, sampled)) = self.awaiting_shares.take_if(|(until, _)| *until <= now.mono) {
+            self.begin(*sampled, now, out);
         }
         if self.next_load_sample <= now.mono {
             self.sample_load(now);
         }
         if self.next <= now.mono {
-            self.due(now, out);
+            self.start_survey(now, out);
         }
     }
 
     fn deadline(&self) -> Instant {
-        let held = self.held.as_ref().map_or(Instant::NEVER, |held| held.0);
-        self.next.min(held).min(self.next_load_sample)
+        let shares_deadline = self.awaiting_shares.as_ref().map_or(Instant::NEVER, |shares_deadline| shares_deadline.0);
+        self.next.min(shares_deadline).min(self.next_load_sample)
     }
 
     fn is_finished(&self) -> bool {

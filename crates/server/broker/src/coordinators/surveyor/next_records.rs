@@ -23,32 +23,32 @@ const READ_BYTES: u32 = 4096;
 const READS_PER_LOOKUP_MAX: usize = 32;
 
 /// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
-pub(super) fn continued(survey: &Survey, before: &Survey) -> BTreeMap<Position, NextRecord> {
+pub(super) fn carry_over(survey: &Survey, previous: &Survey) -> BTreeMap<Position, NextRecord> {
     let end = |survey: &Survey, name: &NamedPartition| survey.partitions.get(name)?.end();
-    let kept = survey.positions().filter_map(|position| {
-        let next = *before.next_records.get(&position)?;
-        (end(survey, &position.0) >= end(before, &position.0)).then_some((position, next))
+    let retained = survey.positions().filter_map(|position| {
+        let next = *previous.next_records.get(&position)?;
+        (end(survey, &position.0) >= end(previous, &position.0)).then_some((position, next))
     });
-    kept.collect()
+    retained.collect()
 }
 
 /// The positions that need a lookup, those with the fewest attempts first.
-fn due(survey: &mut Survey, now: Now) -> Vec<(Position, NextRecord)> {
+fn due_lookups(survey: &mut Survey, now: Now) -> Vec<(Position, NextRecord)> {
     let mut searches = BTreeMap::new();
     let mut due = BTreeMap::new();
     for position in survey.positions() {
-        let earlier = survey.next_records.get(&position).copied();
-        let next = earlier.unwrap_or(NextRecord::at(position.1));
+        let previous = survey.next_records.get(&position).copied();
+        let next = previous.unwrap_or(NextRecord::at(position.1));
         let Some(growth) = survey.partitions.get(&position.0) else {
             continue;
         };
-        if let Some(appended) = growth.appended(next.offset, now.wall.0) {
+        if let Some(appended) = growth.append_time(next.offset, now.wall.0) {
             // Reading at every offset of every busy group would be expensive, and they move on anyway.
-            let is_idle = earlier.is_some() || growth.end() == Some(next.offset + 1);
+            let is_idle = previous.is_some() || growth.end() == Some(next.offset + 1);
             if !appended.is_exact || is_idle && !next.is_found {
                 due.insert(position.clone(), next);
             }
-        } else if earlier.is_none() {
+        } else if previous.is_none() {
             continue;
         }
         searches.insert(position, next);
@@ -70,7 +70,7 @@ pub(super) fn look_up(
     let image = broker.view.image();
     let mut local: Vec<(TopicIdPartition, Position)> = Vec::new();
     let mut remote: BTreeMap<(BrokerId, Lookup), Vec<Position>> = BTreeMap::new();
-    for (position, next) in due(survey, now) {
+    for (position, next) in due_lookups(survey, now) {
         match leader_of(&image, &position.0) {
             Some((id, leader)) if leader == broker.view.node() => local.push((id, position)),
             Some((_, leader)) if leader.0 >= 0 => {

@@ -9,7 +9,7 @@ use tracing::warn;
 use super::Publisher;
 use crate::events::replication::FollowersEvent;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::CleanerEvent;
+use crate::events::maintenance::CleanerEvent;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
 use crate::view::topic_rules;
@@ -28,14 +28,14 @@ impl Publisher {
         if changed.is_empty() {
             return;
         }
-        let own = [
+        let broker_resources = [
             ConfigResource::default_broker(),
-            ConfigResource::broker(self.me().0),
+            ConfigResource::broker(self.node_id().0),
         ];
-        if own.iter().any(|resource| changed.contains(resource)) {
+        if broker_resources.iter().any(|resource| changed.contains(resource)) {
             self.reconfigure_broker(image, out);
         }
-        let ids = if own.iter().any(|resource| may_affect_logs(delta, resource)) {
+        let ids = if broker_resources.iter().any(|resource| may_affect_logs(delta, resource)) {
             self.all_partitions()
         } else {
             partitions_of_changed_topics(delta)
@@ -47,7 +47,7 @@ impl Publisher {
 
     fn reconfigure_broker(&self, image: &Image, out: &mut Outbox) {
         let (view, partitions) = (&self.broker.view, &self.broker.partitions);
-        view.relayer(image);
+        view.apply_dynamic_configs(image);
         partitions.throttles.set_rates(view.layers().current());
         partitions.set_cordoned_dirs();
         out.post(FollowersEvent::Reconfigured);
@@ -81,7 +81,7 @@ impl Publisher {
             return;
         }
         match partitions.hosted_open(id) {
-            Some(hosted) if partitions.is_silent(&hosted) => self.unopened.leave(id, now),
+            Some(hosted) if partitions.is_stalled(&hosted) => self.retries.defer(id, now),
             Some(hosted) => self.configure(image, id, &hosted, out),
             None => {}
         }
@@ -99,9 +99,9 @@ impl Publisher {
             .partition
             .set_min_insync(settings.min_insync_replicas)
         {
-            self.broker.waiting.high_watermark_moved(id, hosted, out);
+            self.broker.waiting.on_high_watermark_moved(id, hosted, out);
         }
-        hosted.set_rules(topic_rules::rules(&settings, id.partition, self.me()));
+        hosted.set_rules(topic_rules::rules(&settings, id.partition, self.node_id()));
         let options = self.broker.view.log_options(&settings, id);
         let name = &hosted.partition.name;
         let resource = ConfigResource::topic(&name.topic);

@@ -18,9 +18,9 @@ impl Publisher {
                 continue;
             }
             if old.elr.contains(&new.leader) {
-                view.counts.elections.eligible.one()
+                view.counts.elections.eligible.increment()
             } else {
-                view.counts.elections.unclean.one()
+                view.counts.elections.unclean.increment()
             }
         }
     }

@@ -11,7 +11,7 @@ use tracing::warn;
 use super::Publisher;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::{HousekeepingTask, MovesEvent};
+use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::partitions::dirs::OpenLog;
 use crate::partitions::hosted::Hosted;
 
@@ -28,11 +28,11 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         let dirs = &self.broker.partitions.dirs;
-        let here = dirs.get(hosted.dir()).id;
-        let noted = assigned.directory(self.me().0);
+        let actual = dirs.get(hosted.dir()).id;
+        let recorded = assigned.directory(self.node_id().0);
         if hosted.future().is_some() {
             out.post(MovesEvent::Check);
-        } else if noted.is_some_and(|id| id != here && dirs.index_of(id).is_some()) {
+        } else if recorded.is_some_and(|id| id != actual && dirs.index_of(id).is_some()) {
             out.post(MovesEvent::ReportDirectory(id));
         }
     }
@@ -46,14 +46,14 @@ impl Publisher {
         now: Now,
         out: &mut Outbox,
     ) -> Option<Arc<Hosted>> {
-        let assigned_dir = assigned.directory(self.me().0).unwrap_or(Uuid::ZERO);
+        let assigned_dir = assigned.directory(self.node_id().0).unwrap_or(Uuid::ZERO);
         let settings = self.settings(image, &name.topic);
         let options = self.broker.view.log_options(&settings, id);
         let sizes = &mut self.dir_sizes;
         let placed = self
             .broker
             .partitions
-            .place(name, id.topic_id, assigned_dir, sizes);
+            .choose_dir(name, id.topic_id, assigned_dir, sizes);
         let opened = placed.and_then(|index| match index {
             Some(index) => Ok(Some((index, self.open_log(index, id, name, options, now)?))),
             None => Ok(None), // as it was when the directory failed
@@ -61,14 +61,14 @@ impl Publisher {
         let (index, opened) = match opened {
             Ok(opened) => opened?,
             Err(fault) => {
-                if fault.may_pass() {
-                    self.unopened.note(id, now);
+                if fault.is_transient() {
+                    self.retries.retry_open(id, now);
                 }
                 self.broker.partitions.on_fault(fault, out);
                 return None;
             }
         };
-        if opened.log.lacks_topic_id() {
+        if opened.log.needs_topic_id_write() {
             report_new_log(id, out);
         }
         let (end, committed) = (opened.log.log_end(), opened.high_watermark);
@@ -78,12 +78,12 @@ impl Publisher {
                 "The log ends at offset {end}, but had committed records up to {committed}. Either the disk has lost \
                  records, or the broker crashed while this follower was replacing its log, for example to start from \
                  remote storage.");
-            self.lacks_records = true;
+            self.has_lost_records = true;
         }
         let hosted = Arc::new(
             self.broker
                 .partitions
-                .take_up(id, name, index, opened, &settings),
+                .new_hosted(id, name, index, opened, &settings),
         );
         self.broker.partitions.host(id, hosted.clone());
         if let Some(size) = self.dir_sizes.get_mut(index) {
@@ -105,8 +105,8 @@ impl Publisher {
         now: Now,
     ) -> Result<OpenLog, Fault> {
         let dirs = &self.broker.partitions.dirs;
-        let mut opened = match self.ahead.remove(&id) {
-            Some((there, opened)) if there == index => opened?,
+        let mut opened = match self.preloaded.remove(&id) {
+            Some((preloaded_dir, opened)) if preloaded_dir == index => opened?,
             _ => dirs.open(index, name, options.clone(), now)?,
         };
         match opened.log.assign_topic_id(id.topic_id) {
@@ -159,13 +159,13 @@ impl Publisher {
 
     fn retire_if_stray(&mut self, index: usize, name: &TopicPartition, out: &mut Outbox) {
         let image = self.loader.image();
-        let known = image.topics.named(&name.topic);
-        let assigned = known.and_then(|topic| topic.partitions.get(&name.partition));
-        if assigned.is_some_and(|partition| self.is_mine(partition)) {
-            let id = known.map(|topic| TopicIdPartition::new(topic.id, name.partition));
+        let existing = image.topics.named(&name.topic);
+        let assigned = existing.and_then(|topic| topic.partitions.get(&name.partition));
+        if assigned.is_some_and(|partition| self.is_assigned_here(partition)) {
+            let id = existing.map(|topic| TopicIdPartition::new(topic.id, name.partition));
             // A crash of Apache Kafka can leave two copies. The one that the metadata names is in use.
             if id
-                .and_then(|id| self.broker.partitions.lies_in(id))
+                .and_then(|id| self.broker.partitions.dir_index(id))
                 .is_none_or(|dir| dir == index)
             {
                 return;
@@ -193,16 +193,16 @@ impl Publisher {
         if strays.is_empty() {
             return;
         }
-        let named = strays.iter().take(STRAYS_NAMED_MAX);
-        let mut named: Vec<_> = named.map(|path| path.display().to_string()).collect();
+        let paths = strays.iter().take(STRAYS_NAMED_MAX);
+        let mut paths: Vec<_> = paths.map(|path| path.display().to_string()).collect();
         if strays.len() > STRAYS_NAMED_MAX {
-            named.push(format!("and {} more", strays.len() - STRAYS_NAMED_MAX));
+            paths.push(format!("and {} more", strays.len() - STRAYS_NAMED_MAX));
         }
         warn!(
             "logs that the cluster metadata does not assign to this node were set aside: {}. This is expected if the node \
              missed a topic deletion or a reassignment. If the controllers have lost metadata, for example in a restore \
              from a backup, such a log may be the only copy of its records: keep it until you have ruled that out",
-            named.join(", ")
+            paths.join(", ")
         );
     }
 }

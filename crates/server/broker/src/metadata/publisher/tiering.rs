@@ -13,29 +13,29 @@ impl Publisher {
             return;
         }
         let (topics, changes) = (&delta.image().topics, delta.changes());
-        let moved = delta.partitions();
-        let moved = moved.map(|change| TopicIdPartition::new(change.topic_id, change.partition));
-        let mut changed: Vec<TopicIdPartition> = moved.collect();
+        let reassigned = delta.partitions();
+        let reassigned = reassigned.map(|change| TopicIdPartition::new(change.topic_id, change.partition));
+        let mut changed: Vec<TopicIdPartition> = reassigned.collect();
         let configs = || changes.configs.iter();
-        let own = [
+        let broker_resources = [
             ConfigResource::default_broker(),
             ConfigResource::broker(self.broker.view.node().0),
         ];
-        if configs().any(|resource| own.contains(resource)) {
+        if configs().any(|resource| broker_resources.contains(resource)) {
             // Tiering is enabled for each topic, so the defaults of a broker concern only topics with such a key.
             let is_remote = |topic: &Topic| {
-                let own = delta
+                let overrides = delta
                     .image()
                     .configs
                     .get(&ConfigResource::topic(&topic.name));
-                own.keys().any(|key| key.starts_with("remote."))
+                overrides.keys().any(|key| key.starts_with("remote."))
             };
             let remote = topics.iter().filter(|topic| is_remote(topic));
             changed.extend(remote.flat_map(|topic| partitions(topic)));
         }
-        let named = configs().filter(|resource| resource.kind == ConfigResource::TOPIC);
-        let named = named.filter_map(|resource| topics.named(&resource.name));
-        changed.extend(named.flat_map(|topic| partitions(topic)));
+        let reconfigured = configs().filter(|resource| resource.kind == ConfigResource::TOPIC);
+        let reconfigured = reconfigured.filter_map(|resource| topics.named(&resource.name));
+        changed.extend(reconfigured.flat_map(|topic| partitions(topic)));
         if !changed.is_empty() || !changes.configs.is_empty() || !self.published_once {
             out.post(TieringEvent::Published(changed));
         }

@@ -36,10 +36,10 @@ impl Quorum {
         if decision.raises_kraft_version {
             let mut effects = Vec::new();
             self.raft.become_dynamic(now, &mut effects)?;
-            self.carry_out(effects, now, out)?;
+            self.execute(effects, now, out)?;
             self.controller.set_kraft_version(self.raft.kraft_version());
         }
-        let changes = self.note_changes(&decision, call.as_deref());
+        let changes = self.describe_changes(&decision, call.as_deref());
         let records_max = if decision.atomic {
             usize::MAX
         } else {
@@ -49,24 +49,24 @@ impl Quorum {
             .records
             .chunks(records_max.min(decision.records.len().max(1)))
         {
-            if let Err(undone) = self.append_some(records, decision.atomic, now, out)? {
-                self.give_up(undone, call, now, out);
+            if let Err(failure) = self.append_records(records, decision.atomic, now, out)? {
+                self.abandon(failure, call, now, out);
                 return Ok(());
             }
         }
-        let until = self.raft.log().end_offset();
-        self.controller.batch_end(until);
-        self.log_when_committed(changes, until);
+        let end_offset = self.raft.log().end_offset();
+        self.controller.batch_end(end_offset);
+        self.log_when_committed(changes, end_offset);
         if let (Some(call), Some(response)) = (call, decision.response) {
             let parked = Parked { call, response };
-            self.parked.entry(until).or_default().push(parked);
-            self.release(out);
+            self.parked.entry(end_offset).or_default().push(parked);
+            self.release_committed(out);
         }
         Ok(())
     }
 
     /// Appends records in as many batches as their size requires. Atomic records go into one batch or fail.
-    fn append_some(
+    fn append_records(
         &mut self,
         records: &[VersionedRecord],
         atomic: bool,
@@ -123,17 +123,17 @@ impl Quorum {
                 self.raft.step(Event::Resign(epoch), now, &mut effects)?;
             }
         }
-        self.carry_out(effects, now, out)?;
+        self.execute(effects, now, out)?;
         Ok(self.active.map(drop).ok_or(AppendFailure::NotActive))
     }
 
     /// Abandons a decision whose records were not appended. None of them was replayed, so the controller's state is
     /// unchanged.
-    fn give_up(&mut self, undone: AppendFailure, call: Option<Box<ControllerCall>>, now: Now, out: &mut Outbox) {
-        let code = match undone {
+    fn abandon(&mut self, failure: AppendFailure, call: Option<Box<ControllerCall>>, now: Now, out: &mut Outbox) {
+        let code = match failure {
             AppendFailure::NotActive => {
                 if let Some(call) = call {
-                    self.pass_on(call, out);
+                    self.forward(call, out);
                 }
                 return;
             }
@@ -151,7 +151,7 @@ impl Quorum {
             }
         };
         if let Some(call) = call {
-            call.refuse(code, out);
+            call.reject(code, out);
         }
     }
 

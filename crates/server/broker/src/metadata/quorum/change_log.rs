@@ -9,11 +9,11 @@ use crate::events::controller_call::ControllerCall;
 
 impl Quorum {
     /// Notes what a decision changes, before its records are replayed.
-    pub(super) fn note_changes(&self, decision: &Decision, call: Option<&ControllerCall>) -> Vec<LogLine> {
+    pub(super) fn describe_changes(&self, decision: &Decision, call: Option<&ControllerCall>) -> Vec<LogLine> {
         let mut lines = self.controller.log_lines(&decision.records);
         if let Some(client) = call.and_then(|call| call.client.as_ref()) {
-            let by = client.caller.named();
-            let add = |line: &mut LogLine| line.text.push_str(&format!(" ({by})"));
+            let principal = client.caller.description();
+            let add = |line: &mut LogLine| line.text.push_str(&format!(" ({principal})"));
             lines.iter_mut().for_each(add);
         }
         lines
@@ -27,7 +27,7 @@ impl Quorum {
 
     pub(super) fn log_committed(&mut self, committed: Offset) {
         while let Some((_, line)) = self.pending_log_lines.pop_front_if(|(until, _)| *until <= committed) {
-            if line.warns {
+            if line.is_warning {
                 warn!("{}", line.text)
             } else {
                 info!("{}", line.text)

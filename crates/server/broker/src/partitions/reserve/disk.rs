@@ -34,18 +34,18 @@ impl ReservingDisk {
     }
 
     /// Creates the reserve of a directory that belongs to this node, which has so many partitions.
-    pub fn take(&self, dir: &Path, partitions: usize) {
-        if let Some(reserve) = self.of(dir) {
-            reserve.take(partitions);
+    pub fn allocate_reserve(&self, dir: &Path, partitions: usize) {
+        if let Some(reserve) = self.reserve_for(dir) {
+            reserve.allocate(partitions);
         }
     }
 
-    pub(in crate::partitions) fn of(&self, path: &Path) -> Option<&Arc<Reserve>> {
+    pub(in crate::partitions) fn reserve_for(&self, path: &Path) -> Option<&Arc<Reserve>> {
         let mut all = self.reserves.iter();
         all.find(|reserve| path.starts_with(&reserve.dir))
     }
 
-    fn use_of_file(&self, reserve: &Reserve, path: &Path) -> Purpose {
+    fn file_purpose(&self, reserve: &Reserve, path: &Path) -> Purpose {
         let dir = path.parent().unwrap_or(path);
         if dir == reserve.dir {
             return Purpose::Maintenance;
@@ -55,19 +55,19 @@ impl ReservingDisk {
             let replaced = file.strip_suffix(".tmp").map(|name| dir.join(name));
             replaced.is_some_and(|path| matches!(self.disk.stat(&path), Ok(Some(_))))
         };
-        match use_of_dir(dir) {
+        match dir_purpose(dir) {
             Purpose::Metadata if file.ends_with(".part") => Purpose::Records,
             Purpose::Metadata => Purpose::Metadata,
             Purpose::Partition if is_segment(path) => Purpose::Records,
             _ if reserve.is_full() && replaces() => Purpose::Maintenance,
-            used => used,
+            purpose => purpose,
         }
     }
 
     fn open_in(
         &self,
         reserve: &Reserve,
-        used: Purpose,
+        purpose: Purpose,
         path: &Path,
         mode: OpenMode,
     ) -> io::Result<Arc<dyn File>> {
@@ -76,8 +76,8 @@ impl ReservingDisk {
             return open();
         }
         // Retention needs an empty segment before it can delete the last one.
-        let used = used.min(Purpose::Partition);
-        match reserve.create(used, open) {
+        let purpose = purpose.min(Purpose::Partition);
+        match reserve.create(purpose, open) {
             // An existing file needs no inode.
             Err(error) if is_full(&error) && mode == OpenMode::Create => {
                 self.disk.open(path, OpenMode::ReadWrite).map_err(|_| error)
@@ -97,7 +97,7 @@ fn is_segment(path: &Path) -> bool {
 }
 
 /// The use of a partition's directory.
-fn use_of_dir(dir: &Path) -> Purpose {
+fn dir_purpose(dir: &Path) -> Purpose {
     match name(dir).rsplit_once('-').unwrap_or_default().0 {
         METADATA_TOPIC => Purpose::Metadata,
         milena_tiered::catalog::TOPIC => Purpose::Coordination,
@@ -108,17 +108,17 @@ fn use_of_dir(dir: &Path) -> Purpose {
 
 impl Disk for ReservingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let reserve = self.of(path).filter(|_| mode != OpenMode::Read);
+        let reserve = self.reserve_for(path).filter(|_| mode != OpenMode::Read);
         let Some(reserve) = reserve else {
             return self.disk.open(path, mode);
         };
-        let used = self.use_of_file(reserve, path);
-        let is_small = matches!(used, Purpose::Partition | Purpose::Coordination) && !is_segment(path);
+        let purpose = self.file_purpose(reserve, path);
+        let is_small = matches!(purpose, Purpose::Partition | Purpose::Coordination) && !is_segment(path);
         Ok(Arc::new(ReservingFile {
-            file: self.open_in(reserve, used, path, mode)?,
+            file: self.open_in(reserve, purpose, path, mode)?,
             reserve: reserve.clone(),
-            used,
-            longest: is_small.then(AtomicU64::default),
+            purpose,
+            len_max: is_small.then(AtomicU64::default),
             stripe: path
                 .as_os_str()
                 .as_encoded_bytes()
@@ -130,7 +130,7 @@ impl Disk for ReservingDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let rename = || self.disk.rename(from, to);
-        match (self.of(to), to.parent().map(use_of_dir)) {
+        match (self.reserve_for(to), to.parent().map(dir_purpose)) {
             (Some(reserve), Some(Purpose::Metadata)) => reserve.write_or_release(Purpose::Metadata, rename),
             (Some(reserve), _) => reserve.write_or_release(Purpose::Maintenance, rename),
             (None, _) => rename(),
@@ -147,12 +147,12 @@ impl Disk for ReservingDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let create = || self.disk.create_dir_all(path);
-        let Some(reserve) = self.of(path) else {
+        let Some(reserve) = self.reserve_for(path) else {
             return create();
         };
-        let used = use_of_dir(path);
-        let admitted = reserve.admit(used, BLOCK_BYTES);
-        admitted.and_then(|()| reserve.create(used, create))
+        let purpose = dir_purpose(path);
+        let admitted = reserve.admit(purpose, BLOCK_BYTES);
+        admitted.and_then(|()| reserve.create(purpose, create))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -179,8 +179,8 @@ impl Disk for ReservingDisk {
         self.disk.set_read_only(path)
     }
 
-    fn keep_private(&self, dir: &Path) -> io::Result<()> {
-        self.disk.keep_private(dir)
+    fn make_private(&self, dir: &Path) -> io::Result<()> {
+        self.disk.make_private(dir)
     }
 
     fn set_modified(&self, path: &Path, time: Timestamp) -> io::Result<()> {
@@ -200,9 +200,9 @@ impl Disk for ReservingDisk {
 struct ReservingFile {
     file: Arc<dyn File>,
     reserve: Arc<Reserve>,
-    used: Purpose,
+    purpose: Purpose,
     /// For an index or a snapshot, the largest length from which it was truncated.
-    longest: Option<AtomicU64>,
+    len_max: Option<AtomicU64>,
     /// Selects the counter of its writes.
     stripe: u64,
 }
@@ -211,11 +211,11 @@ impl ReservingFile {
     /// Whether a write up to `end` needs no more blocks than the file has had. Recovery truncates indexes and writes
     /// them again, and a log cannot be opened without its transaction index.
     fn is_rewrite(&self, end: u64) -> io::Result<bool> {
-        let Some(longest) = self.longest.as_ref().filter(|_| self.reserve.is_full()) else {
+        let Some(len_max) = self.len_max.as_ref().filter(|_| self.reserve.is_full()) else {
             return Ok(false);
         };
-        let longest = longest.load(Ordering::Acquire).max(self.file.len()?);
-        Ok(end <= longest.next_multiple_of(BLOCK_BYTES))
+        let len_max = len_max.load(Ordering::Acquire).max(self.file.len()?);
+        Ok(end <= len_max.next_multiple_of(BLOCK_BYTES))
     }
 }
 
@@ -231,22 +231,22 @@ impl File for ReservingFile {
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let write = || self.file.write_all_at(parts, position);
         let len = parts.iter().map(|part| part.len() as u64).sum();
-        if self.used == Purpose::Records {
+        if self.purpose == Purpose::Records {
             return self.reserve.write_records(len, self.stripe, write);
         }
         if self.is_rewrite(position + len)? {
             return self.reserve.write_or_release(Purpose::Maintenance, write);
         }
-        self.reserve.admit(self.used, len)?;
-        self.reserve.write_or_release(self.used, write)
+        self.reserve.admit(self.purpose, len)?;
+        self.reserve.write_or_release(self.purpose, write)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        if let Some(longest) = &self.longest {
-            longest.fetch_max(self.file.len()?, Ordering::AcqRel);
+        if let Some(len_max) = &self.len_max {
+            len_max.fetch_max(self.file.len()?, Ordering::AcqRel);
         }
-        let used = self.used.min(Purpose::Maintenance);
-        self.reserve.write_or_release(used, || self.file.set_len(len))
+        let purpose = self.purpose.min(Purpose::Maintenance);
+        self.reserve.write_or_release(purpose, || self.file.set_len(len))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -286,7 +286,7 @@ mod tests {
     const RESERVE: u64 = 64 * 1024;
     const QUOTA: u64 = 2 * 1024 * 1024;
 
-    fn reserving(sim: &SimDisk, bytes: u64) -> ReservingDisk {
+    fn reserving_disk(sim: &SimDisk, bytes: u64) -> ReservingDisk {
         let size = ReserveSize { bytes, grows: true };
         ReservingDisk::new(Arc::new(sim.clone()), &["/data".into()], size)
     }
@@ -296,14 +296,14 @@ mod tests {
         let dir = Path::new("/data/t-0");
         sim.create_dir_all(dir).unwrap();
         sim.set_quota(Some(QUOTA));
-        let disk = reserving(&sim, RESERVE);
-        disk.take(Path::new("/data"), 0);
+        let disk = reserving_disk(&sim, RESERVE);
+        disk.allocate_reserve(Path::new("/data"), 0);
         (sim, disk)
     }
 
-    fn is_kept(sim: &SimDisk) -> bool {
-        let there = sim.stat(&Path::new("/data").join(RESERVE_FILE)).unwrap();
-        there.is_some_and(|there| there.len == RESERVE)
+    fn is_reserve_intact(sim: &SimDisk) -> bool {
+        let stat = sim.stat(&Path::new("/data").join(RESERVE_FILE)).unwrap();
+        stat.is_some_and(|stat| stat.len == RESERVE)
     }
 
     /// Writes records until the disk is full, and returns the number of bytes.
@@ -319,24 +319,24 @@ mod tests {
     #[test]
     fn a_full_disk_accepts_metadata_but_no_records_until_space_is_freed() {
         let (sim, disk) = disks();
-        assert!(is_kept(&sim));
+        assert!(is_reserve_intact(&sim));
         let path = Path::new("/data/t-0/00000000000000000000.log");
         let records = disk.open(path, OpenMode::Create).unwrap();
         let end = fill(&*records);
-        assert!(end > 0 && is_kept(&sim), "records get none of the reserve");
+        assert!(end > 0 && is_reserve_intact(&sim), "records get none of the reserve");
 
         let path = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
         disk.create_dir_all(path.parent().unwrap()).unwrap();
         let metadata = disk.open(path, OpenMode::Create).unwrap();
         metadata.write_all_at(&[&[1; 8192]], 0).unwrap();
         milena_disk::replace(&disk, Path::new("/data/checkpoint"), &[1; 4096]).unwrap();
-        assert!(!is_kept(&sim));
-        let refused = records.write_all_at(&[b"x"], end).unwrap_err();
-        assert!(is_full(&refused), "what was given up is not for records");
+        assert!(!is_reserve_intact(&sim));
+        let error = records.write_all_at(&[b"x"], end).unwrap_err();
+        assert!(is_full(&error), "what was given up is not for records");
 
         sim.set_quota(Some(2 * QUOTA));
         records.write_all_at(&[b"x"], end).unwrap();
-        assert!(is_kept(&sim), "it is taken back first");
+        assert!(is_reserve_intact(&sim), "it is taken back first");
     }
 
     #[test]
@@ -356,7 +356,7 @@ mod tests {
         let path = Path::new("/data/t-0/00000000000000000000.log");
         fill(&*disk.open(path, OpenMode::Create).unwrap());
         assert_eq!(sim.space(path).unwrap().free, 0);
-        let disk = reserving(&sim, RESERVE);
+        let disk = reserving_disk(&sim, RESERVE);
         milena_disk::replace(&disk, Path::new("/data/meta.properties"), &[1; 8192]).unwrap();
     }
 
@@ -427,7 +427,7 @@ mod tests {
     fn the_reserve_follows_the_number_of_partitions() {
         let (sim, disk) = disks();
         sim.set_quota(Some(64 << 20));
-        let reserve = disk.of(Path::new("/data")).unwrap();
+        let reserve = disk.reserve_for(Path::new("/data")).unwrap();
         for (partitions, added) in [(256, 1 << 20), (100_000, 8 << 20), (10, 0)] {
             reserve.resize_for(partitions);
             let file = sim.stat(&Path::new("/data").join(RESERVE_FILE)).unwrap();
@@ -438,9 +438,9 @@ mod tests {
     #[test]
     fn a_zero_reserve_leaves_no_file() {
         let (sim, _) = disks();
-        let disk = reserving(&sim, 0);
-        disk.take(Path::new("/data"), 0);
-        assert!(!is_kept(&sim));
+        let disk = reserving_disk(&sim, 0);
+        disk.allocate_reserve(Path::new("/data"), 0);
+        assert!(!is_reserve_intact(&sim));
         let records = disk.open(Path::new("/data/t-0/0.log"), OpenMode::Create);
         fill(&*records.unwrap());
     }

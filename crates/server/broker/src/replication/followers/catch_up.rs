@@ -6,7 +6,7 @@
 use milena_base::{Instant, Now};
 use milena_coordinator::Owner;
 
-use super::copier::{ReplicaFetcher, Role};
+use super::replica_fetcher::{ReplicaFetcher, Role};
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
@@ -14,14 +14,14 @@ use crate::events::reply::Outbox;
 
 /// The mailbox that fetches for out-of-sync replicas.
 pub struct CatchUp {
-    copier: ReplicaFetcher,
+    fetcher: ReplicaFetcher,
     stopped: bool,
 }
 
 impl CatchUp {
     pub(super) fn new(broker: Broker, owner: Owner) -> CatchUp {
         CatchUp {
-            copier: ReplicaFetcher::new(broker, Role::CatchUp, owner),
+            fetcher: ReplicaFetcher::new(broker, Role::CatchUp, owner),
             stopped: false,
         }
     }
@@ -32,10 +32,10 @@ impl Mailbox for CatchUp {
 
     fn step(&mut self, event: CatchUpEvent, now: Now, out: &mut Outbox) {
         match event {
-            CatchUpEvent::Assigned(all) => self.copier.follow_all(all, now, out),
-            CatchUpEvent::Reconfigured => self.copier.reconfigured(now, out),
+            CatchUpEvent::Assigned(all) => self.fetcher.follow_all(all, now, out),
+            CatchUpEvent::Reconfigured => self.fetcher.reconfigure(now, out),
             CatchUpEvent::Response(response) => {
-                let caught_up = self.copier.on_response(response, now, out);
+                let caught_up = self.fetcher.on_response(response, now, out);
                 if !caught_up.is_empty() {
                     out.post(FollowersEvent::CaughtUp(caught_up));
                 }
@@ -45,11 +45,11 @@ impl Mailbox for CatchUp {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.copier.pump(now, out);
+        self.fetcher.send_requests(now, out);
     }
 
     fn deadline(&self) -> Instant {
-        self.copier.deadline()
+        self.fetcher.deadline()
     }
 
     fn is_finished(&self) -> bool {

@@ -22,7 +22,7 @@ use milena_protocol::{ListOffsetsRequest, OffsetForLeaderEpochRequest, Str};
 use milena_replica::fetcher::{ActionOutcome, FetchPosition, Fetcher};
 use tracing::info;
 
-use super::responses::settle;
+use super::responses::to_outcome;
 use crate::broker::Broker;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
@@ -207,7 +207,7 @@ impl RemoteStarts {
     }
 
     pub fn awaits(&self, tag: u64) -> bool {
-        self.in_flight.is_some_and(|(awaited, _)| awaited == tag)
+        self.in_flight.is_some_and(|(in_flight_tag, _)| in_flight_tag == tag)
     }
 
     /// Applies the response to the request in flight.
@@ -296,7 +296,7 @@ impl RemoteStart {
     }
 
     fn download(&mut self, broker: &Broker, offset: Offset, epoch: Epoch, out: &mut Outbox) {
-        self.hosted.traffic.remote_starts.one();
+        self.hosted.traffic.remote_starts.increment();
         let work = state_after(
             broker.remote.clone(),
             self.hosted.partition.id,
@@ -324,7 +324,7 @@ impl RemoteStart {
         let state = match state {
             Ok(state) => state,
             Err(error) => {
-                hosted.traffic.failed_remote_starts.one();
+                hosted.traffic.failed_remote_starts.increment();
                 broker.remote_reads.report(
                     hosted,
                     "start the follower from remote storage",
@@ -335,17 +335,17 @@ impl RemoteStart {
             }
         };
         // The local log must be tiered before it gets a remote part. This broker's metadata may lag behind the leader's.
-        let begun = broker.partitions.begin_unless_silent(hosted);
-        if begun.is_none() || !hosted.partition.reader().is_tiered() {
+        let io_guard = broker.partitions.begin_io_unless_stalled(hosted);
+        if io_guard.is_none() || !hosted.partition.reader().is_tiered() {
             return Some(ActionOutcome::Retry);
         }
-        let done = hosted
+        let result = hosted
             .partition
             .start_after_remote(self.position, state, now);
-        if done.is_ok() {
+        if result.is_ok() {
             info!(partition = %hosted.partition.name, local_start = state.end.0, "started the follower from remote storage");
         }
-        Some(settle(&broker.partitions, hosted, done.map(|()| 1), out))
+        Some(to_outcome(&broker.partitions, hosted, result.map(|()| 1), out))
     }
 }
 

@@ -14,11 +14,11 @@ use crate::view::View;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-pub(super) fn fetch_request(view: &View, order: &NextFetch) -> FetchRequest {
+pub(super) fn fetch_request(view: &View, next: &NextFetch) -> FetchRequest {
     let settings = &view.settings;
     let partition_bytes_max = settings.replica_fetch_bytes_max;
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for (id, position) in &order.partitions {
+    for (id, position) in &next.partitions {
         let partition = fetch_partition(id.partition, position, partition_bytes_max);
         match topics.last_mut().filter(|t| t.topic_id == id.topic_id) {
             Some(topic) => topic.partitions.push(partition),
@@ -30,7 +30,7 @@ pub(super) fn fetch_request(view: &View, order: &NextFetch) -> FetchRequest {
         }
     }
     let mut forgotten: Vec<ForgottenTopic> = Vec::new();
-    for id in &order.forgotten {
+    for id in &next.forgotten {
         match forgotten.last_mut().filter(|t| t.topic_id == id.topic_id) {
             Some(topic) => topic.partitions.push(id.partition),
             None => forgotten.push(ForgottenTopic {
@@ -48,8 +48,8 @@ pub(super) fn fetch_request(view: &View, order: &NextFetch) -> FetchRequest {
         max_wait_ms: settings.replica_fetch_wait_max_ms,
         min_bytes: settings.replica_fetch_min_bytes,
         max_bytes: settings.replica_fetch_response_bytes_max,
-        session_id: order.session_id,
-        session_epoch: order.session_epoch,
+        session_id: next.session_id,
+        session_epoch: next.session_epoch,
         topics,
         forgotten_topics_data: forgotten,
         ..FetchRequest::default()
@@ -73,14 +73,14 @@ pub(super) fn offsets_request(
     requested: &[(TopicIdPartition, Epoch, LeaderOffset)],
 ) -> ListOffsetsRequest {
     let mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for (id, epoch, which) in requested {
+    for (id, epoch, kind) in requested {
         let Some(name) = view.topic_name(id.topic_id) else {
             continue; // deleted meanwhile, and about to be removed from the fetcher
         };
         topics.entry(name).or_default().push(ListOffsetsPartition {
             partition_index: id.partition,
             current_leader_epoch: epoch.0,
-            timestamp: match which {
+            timestamp: match kind {
                 LeaderOffset::End => LATEST,
                 LeaderOffset::Start => EARLIEST,
             },

@@ -19,12 +19,12 @@ use super::retry::EarlyRetry;
 use crate::broker::Broker;
 use crate::events::peers::CallError;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::HousekeepingTask;
+use crate::events::maintenance::HousekeepingTask;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::LoweredRecoveryPoints;
 
-/// Applies a fetch response. `reached` receives the partitions that reached the leader's high watermark, with the
+/// Applies a fetch response. `on_caught_up` receives the partitions that reached the leader's high watermark, with the
 /// leader epoch.
 pub(super) fn on_fetched(
     broker: &Broker,
@@ -33,36 +33,36 @@ pub(super) fn on_fetched(
     result: Result<FetchResponse, CallError>,
     now: Now,
     out: &mut Outbox,
-    mut reached: impl FnMut(TopicIdPartition, Epoch),
+    mut on_caught_up: impl FnMut(TopicIdPartition, Epoch),
 ) {
     let response = match result {
         Ok(response) => response,
-        Err(_) => return fetcher.fetched(RequestOutcome::Lost, now.mono),
+        Err(_) => return fetcher.on_fetch_done(RequestOutcome::Lost, now.mono),
     };
-    let error = code(response.error_code);
+    let error = error_code(response.error_code);
     if !error.is_none() {
-        return fetcher.fetched(RequestOutcome::Rejected(error), now.mono);
+        return fetcher.on_fetch_done(RequestOutcome::Rejected(error), now.mono);
     }
     let session_id = response.session_id;
-    fetcher.fetched(RequestOutcome::Responded { session_id }, now.mono);
+    fetcher.on_fetch_done(RequestOutcome::Responded { session_id }, now.mono);
     let mut lowered = LoweredRecoveryPoints::default();
     for topic in response.responses {
         for data in topic.partitions {
             let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-            let early_retry = retry.after(code(data.error_code), now.mono);
-            let settled = on_partition(broker, fetcher, id, data, now, out, &mut lowered);
+            let early_retry = retry.on_error(error_code(data.error_code), now.mono);
+            let outcome = on_partition(broker, fetcher, id, data, now, out, &mut lowered);
             if let Some(due) = early_retry {
                 fetcher.shorten_pause(id, due);
             }
-            if let Some((leader_epoch, ActionOutcome::Done { lag: ..=0 })) = settled {
-                reached(id, leader_epoch);
+            if let Some((leader_epoch, ActionOutcome::Done { lag: ..=0 })) = outcome {
+                on_caught_up(id, leader_epoch);
             }
         }
     }
     broker.partitions.write_lowered(&lowered, out);
 }
 
-fn code(code: i16) -> ErrorCode {
+fn error_code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
@@ -77,16 +77,16 @@ fn on_partition(
 ) -> Option<(Epoch, ActionOutcome)> {
     let diverges = data.diverging_epoch.end_offset >= 0;
     let result = PartitionResult {
-        error: code(data.error_code),
+        error: error_code(data.error_code),
         divergence: diverges.then_some(Divergence {
             epoch: Epoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         }),
     };
-    let verdict = fetcher.on_partition_result(id, result, now.mono);
+    let action = fetcher.on_partition_result(id, result, now.mono);
     let hosted = broker.partitions.hosted(id)?;
-    let begun = broker.partitions.begin_unless_silent(&hosted);
-    let (leader_epoch, settled) = match verdict {
+    let io_guard = broker.partitions.begin_io_unless_stalled(&hosted);
+    let (leader_epoch, outcome) = match action {
         FollowerAction::Nothing => return None,
         FollowerAction::Append { leader_epoch, .. }
         | FollowerAction::Truncate {
@@ -95,61 +95,61 @@ fn on_partition(
         }
         | FollowerAction::TruncateToHighWatermark {
             position: FetchPosition { leader_epoch, .. },
-        } if begun.is_none() => (leader_epoch, ActionOutcome::Retry),
+        } if io_guard.is_none() => (leader_epoch, ActionOutcome::Retry),
         FollowerAction::Append {
             leader_epoch,
             fetched_from,
         } => {
-            let copied = FetchedPartition {
+            let fetched = FetchedPartition {
                 broker,
                 hosted: &hosted,
                 id,
                 leader_epoch,
                 fetched_from,
             };
-            (leader_epoch, copied.append(data, now, out))
+            (leader_epoch, fetched.append(data, now, out))
         }
         FollowerAction::Truncate {
             position,
             divergence,
         } => {
             let partition = &hosted.partition;
-            let done = lowered.by(&hosted, || {
+            let result = lowered.track(&hosted, || {
                 partition.truncate_to_divergence(position, divergence, now)
             });
             let reason = "truncated to the offset where the leader's log diverges";
-            truncated(broker, &hosted, position, done, reason, out)
+            on_truncated(broker, &hosted, position, result, reason, out)
         }
         FollowerAction::TruncateToHighWatermark { position } => {
             let partition = &hosted.partition;
-            let done = lowered.by(&hosted, || {
+            let result = lowered.track(&hosted, || {
                 partition.truncate_to_high_watermark(position, now)
             });
             let reason = "fetching old-format records above the high watermark again";
-            truncated(broker, &hosted, position, done, reason, out)
+            on_truncated(broker, &hosted, position, result, reason, out)
         }
     };
-    fetcher.on_action_done(id, leader_epoch, settled, now.mono);
-    Some((leader_epoch, settled))
+    fetcher.on_action_done(id, leader_epoch, outcome, now.mono);
+    Some((leader_epoch, outcome))
 }
 
 /// Logs what a truncation removed.
-fn truncated(
+fn on_truncated(
     broker: &Broker,
     hosted: &Hosted,
     position: FetchPosition,
-    done: Result<Truncation, AppendFailure>,
+    result: Result<Truncation, AppendFailure>,
     reason: &str,
     out: &mut Outbox,
 ) -> (Epoch, ActionOutcome) {
     let leader_epoch = position.leader_epoch;
-    let end = done.as_ref().map_or(position.offset, |done| done.log_end);
+    let end = result.as_ref().map_or(position.offset, |result| result.log_end);
     if end < position.offset {
         let (name, removed) = (&hosted.partition.name, position.offset.0 - end.0);
         info!(partition = %name, end = end.0, removed, epoch = leader_epoch.0, "{reason}");
     }
-    let settled = settle(&broker.partitions, hosted, done.map(|_| 1), out);
-    (leader_epoch, settled)
+    let outcome = to_outcome(&broker.partitions, hosted, result.map(|_| 1), out);
+    (leader_epoch, outcome)
 }
 
 /// One partition's data from a fetch response.
@@ -170,8 +170,8 @@ impl FetchedPartition<'_> {
         self.broker
             .partitions
             .throttles
-            .note_copied(self.hosted, bytes.len(), now);
-        let copied_bytes = bytes.len() as u64;
+            .record_fetched(self.hosted, bytes.len(), now);
+        let fetched_bytes = bytes.len() as u64;
         let batches = match check_replicated(bytes) {
             Ok(batches) => batches,
             Err(reason) => {
@@ -180,7 +180,7 @@ impl FetchedPartition<'_> {
                 return ActionOutcome::Retry;
             }
         };
-        self.hosted.traffic.replicated_in.add(copied_bytes);
+        self.hosted.traffic.replicated_in.add(fetched_bytes);
         let high_watermark = Offset(data.high_watermark);
         let partitions = &self.broker.partitions;
         let appended = partitions.append_or_reclaim(self.id, self.hosted, now, || {
@@ -193,38 +193,38 @@ impl FetchedPartition<'_> {
                 now,
             )
         });
-        let appended = appended.and_then(|mut done| {
-            if let Some(flush) = done.flush.take() {
+        let appended = appended.and_then(|mut result| {
+            if let Some(flush) = result.flush.take() {
                 self.hosted.partition.make_durable(&flush, now)?;
             }
-            Ok(done)
+            Ok(result)
         });
-        let lag = appended.map(|done| {
-            if let Some(flush) = done.rolled {
+        let lag = appended.map(|result| {
+            if let Some(flush) = result.rolled {
                 let partition = self.id;
                 out.post(HousekeepingTask::Flush { partition, flush });
             }
-            if done.high_watermark_moved {
+            if result.high_watermark_moved {
                 self.broker
                     .waiting
-                    .high_watermark_moved(self.id, self.hosted, out);
+                    .on_high_watermark_moved(self.id, self.hosted, out);
             }
-            let lag = high_watermark.0 - done.log_end.0;
+            let lag = high_watermark.0 - result.log_end.0;
             self.hosted.set_lag(lag);
             lag
         });
-        settle(&self.broker.partitions, self.hosted, lag, out)
+        to_outcome(&self.broker.partitions, self.hosted, lag, out)
     }
 }
 
 /// Updates the fetcher after a rejected append or a disk failure.
-pub(super) fn settle(
+pub(super) fn to_outcome(
     partitions: &Partitions,
     hosted: &Hosted,
-    done: Result<i64, AppendFailure>,
+    result: Result<i64, AppendFailure>,
     out: &mut Outbox,
 ) -> ActionOutcome {
-    match done {
+    match result {
         Ok(lag) => ActionOutcome::Done { lag },
         // Either the role changed and the publisher will report it shortly, or the log changed after the request was
         // sent.
@@ -238,9 +238,9 @@ pub(super) fn settle(
             ActionOutcome::Retry
         }
         Err(AppendFailure::Fault(fault)) => {
-            let may_pass = fault.may_pass();
+            let is_transient = fault.is_transient();
             partitions.on_fault(fault, out);
-            if may_pass {
+            if is_transient {
                 ActionOutcome::Retry
             } else {
                 ActionOutcome::Failed
@@ -266,35 +266,35 @@ pub(super) fn on_offsets(
     let mut offsets = BTreeMap::new();
     for topic in &response.topics {
         for data in &topic.partitions {
-            let found = match code(data.error_code) {
+            let action = match error_code(data.error_code) {
                 ErrorCode::None => Ok(Offset(data.offset)),
                 code => Err(code),
             };
-            offsets.insert((topic.name.clone(), data.partition_index), found);
+            offsets.insert((topic.name.clone(), data.partition_index), action);
         }
     }
-    for (id, epoch, which) in requested {
+    for (id, epoch, kind) in requested {
         let Some(hosted) = broker.partitions.hosted(*id) else {
             continue;
         };
         let key = (Str::copy(&hosted.partition.name.topic), id.partition);
         let missing = Err(ErrorCode::UnknownTopicOrPartition);
         let result = offsets.get(&key).copied().unwrap_or(missing);
-        let found = fetcher.on_leader_offset(*id, (*epoch, *which), result, now.mono);
-        let done = lowered.by(&hosted, || {
-            restart(&broker.partitions, &hosted, found, now, out)
+        let action = fetcher.on_leader_offset(*id, (*epoch, *kind), result, now.mono);
+        let result = lowered.track(&hosted, || {
+            restart(&broker.partitions, &hosted, action, now, out)
         });
-        if let Some(settled) = done {
-            fetcher.on_action_done(*id, *epoch, settled, now.mono);
+        if let Some(outcome) = result {
+            fetcher.on_action_done(*id, *epoch, outcome, now.mono);
             let has_restarted = matches!(
-                (found, settled),
+                (action, outcome),
                 (
                     OutOfRangeAction::RestartAt { .. },
                     ActionOutcome::Done { .. }
                 )
             );
             if has_restarted && skips_uploaded(&broker.view, &hosted) {
-                fetcher.suspend(*id, FetchPosition::of(&hosted.partition.reader(), *epoch));
+                fetcher.suspend(*id, FetchPosition::from_log(&hosted.partition.reader(), *epoch));
             }
         }
     }
@@ -304,29 +304,29 @@ pub(super) fn on_offsets(
 fn restart(
     partitions: &Partitions,
     hosted: &Hosted,
-    found: OutOfRangeAction,
+    action: OutOfRangeAction,
     now: Now,
     out: &mut Outbox,
 ) -> Option<ActionOutcome> {
     let partition = &hosted.partition;
     let name = &partition.name;
-    let done = match found {
+    let result = match action {
         OutOfRangeAction::Nothing => return None,
         OutOfRangeAction::TruncateTo { position, offset } => {
             let before = position.offset;
-            let done = partition.truncate_to(position, offset, now);
-            if done.is_ok() {
+            let result = partition.truncate_to(position, offset, now);
+            if result.is_ok() {
                 warn!(partition = %name, end = offset.0, removed = before.0 - offset.0, "the leader's log ends before this one: truncated to its end");
             }
-            done
+            result
         }
         OutOfRangeAction::RestartAt { position, offset } => {
-            let done = partition.restart_at(position, offset, now);
-            if done.is_ok() {
+            let result = partition.restart_at(position, offset, now);
+            if result.is_ok() {
                 info!(partition = %name, start = offset.0, "the leader's log starts after this one ends: restarted at its start offset");
             }
-            done
+            result
         }
     };
-    Some(settle(partitions, hosted, done.map(|()| 1), out))
+    Some(to_outcome(partitions, hosted, result.map(|()| 1), out))
 }

@@ -30,7 +30,7 @@ impl EarlyRetry {
     }
 
     /// If the error calls for a shorter backoff, returns its end.
-    pub fn after(&mut self, error: ErrorCode, now: Instant) -> Option<Instant> {
+    pub fn on_error(&mut self, error: ErrorCode, now: Instant) -> Option<Instant> {
         let leader_is_late = matches!(
             error,
             ErrorCode::UnknownLeaderEpoch
@@ -51,8 +51,8 @@ impl EarlyRetry {
         if self.due <= now {
             return i32::MAX;
         }
-        let left_ms = self.due.since(now).as_nanos().div_ceil(1_000_000);
-        i32::try_from(left_ms).unwrap_or(i32::MAX)
+        let remaining_ms = self.due.since(now).as_nanos().div_ceil(1_000_000);
+        i32::try_from(remaining_ms).unwrap_or(i32::MAX)
     }
 }
 
@@ -65,9 +65,9 @@ mod tests {
         let at = Instant::from_millis;
         let mut retry = EarlyRetry::new(Duration::from_secs(1));
         retry.changed_at = at(5000);
-        let due = retry.after(ErrorCode::KafkaStorageError, at(5008));
+        let due = retry.on_error(ErrorCode::KafkaStorageError, at(5008));
         assert_eq!((due, retry.wait_ms_max(at(5008))), (None, i32::MAX));
-        let due = retry.after(ErrorCode::UnknownLeaderEpoch, at(5008));
+        let due = retry.on_error(ErrorCode::UnknownLeaderEpoch, at(5008));
         assert_eq!((due, retry.wait_ms_max(at(5008))), (Some(at(5016)), 8));
         assert_eq!(retry.wait_ms_max(at(5016)), i32::MAX);
     }

@@ -24,24 +24,24 @@ impl CatchUp {
     }
 }
 
-fn route(event: FollowersEvent, count: usize, to: Deliver<'_, FollowersEvent>) {
+fn route(event: FollowersEvent, count: usize, deliver: Deliver<'_, FollowersEvent>) {
     use FollowersEvent::{Response, Assigned, CaughtUp, Reconfigured, Stop};
     match event {
-        Assigned(all) => split(all, |following| following.id, Assigned, count, to),
-        CaughtUp(all) => split(all, |(id, _)| *id, CaughtUp, count, to),
-        Response(response) => to(shard_of_tag(response.tag, count), Response(response)),
-        Reconfigured => broadcast(count, to, || Reconfigured),
-        Stop => broadcast(count, to, || Stop),
+        Assigned(all) => split(all, |assignment| assignment.id, Assigned, count, deliver),
+        CaughtUp(all) => split(all, |(id, _)| *id, CaughtUp, count, deliver),
+        Response(response) => deliver(shard_of_tag(response.tag, count), Response(response)),
+        Reconfigured => broadcast(count, deliver, || Reconfigured),
+        Stop => broadcast(count, deliver, || Stop),
     }
 }
 
-fn route_catch_up(event: CatchUpEvent, count: usize, to: Deliver<'_, CatchUpEvent>) {
+fn route_catch_up(event: CatchUpEvent, count: usize, deliver: Deliver<'_, CatchUpEvent>) {
     use CatchUpEvent::{Response, Assigned, Reconfigured, Stop};
     match event {
-        Assigned(all) => split(all, |(id, _)| *id, Assigned, count, to),
-        Response(response) => to(shard_of_tag(response.tag, count), Response(response)),
-        Reconfigured => broadcast(count, to, || Reconfigured),
-        Stop => broadcast(count, to, || Stop),
+        Assigned(all) => split(all, |(id, _)| *id, Assigned, count, deliver),
+        Response(response) => deliver(shard_of_tag(response.tag, count), Response(response)),
+        Reconfigured => broadcast(count, deliver, || Reconfigured),
+        Stop => broadcast(count, deliver, || Stop),
     }
 }
 
@@ -49,9 +49,9 @@ fn route_catch_up(event: CatchUpEvent, count: usize, to: Deliver<'_, CatchUpEven
 /// the number of shards.
 pub(super) fn fetcher_of(id: TopicIdPartition, owner: Owner, fetchers: u16) -> u16 {
     let (index, count) = (owner.index as u32, owner.count as u32);
-    let own = (u32::from(fetchers) - index).div_ceil(count);
+    let shard_fetchers = (u32::from(fetchers) - index).div_ceil(count);
     let hash = topic_hash(id).wrapping_add(id.partition as u32 / count);
-    (index + count * (hash % own)) as u16
+    (index + count * (hash % shard_fetchers)) as u16
 }
 
 #[cfg(test)]

@@ -41,9 +41,9 @@ pub(super) struct DeadLetterWrite {
     /// The first offset whose dead letter is not written yet.
     next: i64,
     /// The last offset of the current attempt.
-    sent: i64,
+    last_sent: i64,
     records_max: i64,
-    copies: bool,
+    copies_record: bool,
     backoff: Duration,
     /// The result of the last attempt.
     outcome: Option<ErrorCode>,
@@ -51,7 +51,7 @@ pub(super) struct DeadLetterWrite {
 
 impl fmt::Debug for DeadLetterWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "dead letters of {}: {:?}", self.leader.of, self.letter)
+        write!(f, "dead letters of {}: {:?}", self.leader.share_partition, self.letter)
     }
 }
 
@@ -60,17 +60,17 @@ impl Deferred for DeadLetterWrite {
         Some(self.leader.hosted.dir())
     }
 
-    fn carry_out(mut self: Box<Self>, now: Now, out: &mut Outbox) {
-        if self.leader.refusal().is_some() {
+    fn execute(mut self: Box<Self>, now: Now, out: &mut Outbox) {
+        if self.leader.closed_error().is_some() {
             return; // the next leader finds them
         }
         match self.outcome.take() {
             None => self.attempt(now, out),
             Some(ErrorCode::None) => {
-                self.next = self.sent + 1;
+                self.next = self.last_sent + 1;
                 self.backoff = BACKOFF_MIN;
                 // One oversized record must not cost the following ones their contents.
-                self.copies = true;
+                self.copies_record = true;
                 self.records_max = (2 * self.records_max).min(RECORDS_MAX);
                 if self.next > self.letter.last {
                     self.leader.dead_letter_written(self.letter.clone(), out);
@@ -79,7 +79,7 @@ impl Deferred for DeadLetterWrite {
                 }
             }
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
-                self.make_smaller(now, out);
+                self.retry_smaller(now, out);
             }
             Some(code @ (ErrorCode::InvalidRecord | ErrorCode::InvalidTopicException)) => {
                 self.give_up(code.name(), out);
@@ -94,10 +94,10 @@ impl DeadLetterWrite {
         let write = DeadLetterWrite {
             leader: leader.clone(),
             next: letter.first,
-            sent: letter.first - 1,
+            last_sent: letter.first - 1,
             letter,
             records_max: RECORDS_MAX,
-            copies: true,
+            copies_record: true,
             backoff: BACKOFF_MIN,
             outcome: None,
         };
@@ -107,18 +107,18 @@ impl DeadLetterWrite {
     fn attempt(mut self: Box<Self>, now: Now, out: &mut Outbox) {
         let rules = self.leader.rules();
         let view = &self.leader.waiting.partitions.view;
-        let partition = self.leader.of.partition;
-        let target = match Target::of(view, &rules.dead_letters, partition, now, out) {
+        let partition = self.leader.share_partition.partition;
+        let target = match Target::resolve(view, &rules.dead_letters, partition, now, out) {
             Ok(target) => target,
             Err(TargetError::Permanent(reason)) => return self.give_up(&reason, out),
             Err(TargetError::Retriable) => return self.retry_later(now, out),
         };
-        let packing = BatchOptions {
-            copies: self.copies && rules.copies_dead,
+        let options = BatchOptions {
+            copies_record: self.copies_record && rules.copies_records,
             records_max: self.records_max,
             bytes_max: target.bytes_max,
         };
-        let packed = match pack(&self.leader, &self.letter, self.next, &packing, now, out) {
+        let packed = match pack(&self.leader, &self.letter, self.next, &options, now, out) {
             Ok(packed) => packed,
             Err(code) => {
                 warn!(partition = %self.leader.hosted.partition.name, offset = self.next,
@@ -126,7 +126,7 @@ impl DeadLetterWrite {
                 return self.retry_later(now, out);
             }
         };
-        self.sent = packed.last;
+        self.last_sent = packed.last;
         if target.leader == view.node() {
             self.append(&target, packed, now, out);
         } else {
@@ -145,27 +145,27 @@ impl DeadLetterWrite {
                 return Err(ErrorCode::InvalidRecord); // dead letters may lack a key
             }
             let origin = AppendOrigin::Client;
-            let begun = waiting.partitions.begin_in(&hosted);
+            let io_guard = waiting.partitions.begin_io(&hosted);
             let appended = hosted
                 .partition
                 .append_as_leader(packed.batch, true, origin, now);
-            drop(begun);
-            let appended = waiting.appended(&hosted, appended, out);
+            drop(io_guard);
+            let appended = waiting.on_appended(&hosted, appended, out);
             let appended = appended.map_err(|(code, _)| code)?;
             Ok((appended.leader_epoch, appended.end))
         });
         match appended {
-            Err(code) => self.go_on(code, out),
-            Ok((epoch, until)) => {
+            Err(code) => self.resume(code, out),
+            Ok((epoch, required_offset)) => {
                 let deadline = now.mono + REPLICATION_TIMEOUT;
                 let replicating = AwaitingReplication {
                     id: target.id,
                     epoch,
-                    until,
+                    required_offset,
                     write: Mutex::new(Some(self)),
                 };
-                let causes = vec![WatchKey::Partition(target.id)];
-                waiting.park(replicating, None, causes, deadline, out);
+                let watch_keys = vec![WatchKey::Partition(target.id)];
+                waiting.park(replicating, None, watch_keys, deadline, out);
             }
         }
     }
@@ -193,24 +193,24 @@ impl DeadLetterWrite {
                 let code = code.and_then(ErrorCode::from_code);
                 code.unwrap_or(ErrorCode::UnknownServerError)
             });
-            self.go_on(code, out);
+            self.resume(code, out);
         };
         call_broker(target.leader, request, PRODUCE_BY_NAME, deadline, callback, out);
     }
 
-    fn go_on(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
+    fn resume(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
         self.outcome = Some(outcome);
         out.actions.push(Action::Deferred(self));
     }
 
     /// Retries with a single record, and then without the record's contents.
-    fn make_smaller(mut self: Box<Self>, now: Now, out: &mut Outbox) {
-        if self.sent > self.next {
+    fn retry_smaller(mut self: Box<Self>, now: Now, out: &mut Outbox) {
+        if self.last_sent > self.next {
             self.records_max = 1;
-        } else if self.copies && self.leader.rules().copies_dead {
-            warn!(group = %self.leader.of.group, partition = %self.leader.hosted.partition.name, offset = self.next,
+        } else if self.copies_record && self.leader.rules().copies_records {
+            warn!(group = %self.leader.share_partition.group, partition = %self.leader.hosted.partition.name, offset = self.next,
                 "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers.");
-            (self.records_max, self.copies) = (1, false);
+            (self.records_max, self.copies_record) = (1, false);
         } else {
             return self.give_up("a dead letter is too large even without the record", out);
         }
@@ -221,18 +221,18 @@ impl DeadLetterWrite {
         let (waiting, backoff) = (self.leader.waiting.clone(), self.backoff);
         let mut write = self;
         write.backoff = (2 * backoff).min(BACKOFF_MAX);
-        let again = Arc::new(Retry(Mutex::new(Some(write))));
-        waiting.leave(again, None, Vec::new(), now.mono + backoff, out);
+        let retry = Arc::new(Retry(Mutex::new(Some(write))));
+        waiting.park_unchecked(retry, None, Vec::new(), now.mono + backoff, out);
     }
 
     /// Logs the offsets, so that an operator can still find the records in their own topic.
     fn give_up(&self, reason: &str, out: &mut Outbox) {
-        let (of, name) = (&self.leader.of, &self.leader.hosted.partition.name);
+        let (share_partition, name) = (&self.leader.share_partition, &self.leader.hosted.partition.name);
         let (first, last) = (self.next, self.letter.last);
         let counts = &self.leader.waiting.partitions.view.counts;
         let records = (last + 1 - first).max(0) as u64;
-        counts.letters.lost(&of.group, records);
-        error!(group = %of.group, partition = %name, first, last, "Dead letters cannot be written: {reason}");
+        counts.dead_letters.record_lost(&share_partition.group, records);
+        error!(group = %share_partition.group, partition = %name, first, last, "Dead letters cannot be written: {reason}");
         self.leader.dead_letter_written(self.letter.clone(), out);
     }
 }
@@ -241,8 +241,8 @@ impl DeadLetterWrite {
 struct Retry(Mutex<Option<Box<DeadLetterWrite>>>);
 
 impl Parked for Retry {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        if place.expired && place.leave() {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        if slot.expired && slot.unpark() {
             let write = self.0.lock().expect("no panic while held").take();
             out.actions.extend(write.map(|write| Action::Deferred(write)));
         }
@@ -253,23 +253,23 @@ impl Parked for Retry {
 struct AwaitingReplication {
     id: TopicIdPartition,
     epoch: Epoch,
-    until: Offset,
+    required_offset: Offset,
     write: Mutex<Option<Box<DeadLetterWrite>>>,
 }
 
 impl Parked for AwaitingReplication {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
-        let hosted = place.waiting.partitions.hosted(self.id);
-        let outcome = match hosted.map(|h| h.partition.replicated(self.until, self.epoch)) {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
+        let hosted = slot.waiting.partitions.hosted(self.id);
+        let outcome = match hosted.map(|h| h.partition.replicated(self.required_offset, self.epoch)) {
             Some(Some(Ok(()))) => ErrorCode::None,
             Some(Some(Err(code))) => code,
-            Some(None) if !place.expired => return,
+            Some(None) if !slot.expired => return,
             _ => ErrorCode::RequestTimedOut,
         };
-        if place.leave() {
+        if slot.unpark() {
             let write = self.write.lock().expect("no panic while held").take();
             if let Some(write) = write {
-                write.go_on(outcome, out);
+                write.resume(outcome, out);
             }
         }
     }

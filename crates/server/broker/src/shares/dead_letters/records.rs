@@ -35,7 +35,7 @@ pub(super) struct DeadLetterBatch {
 
 /// The options and limits for one batch.
 pub(super) struct BatchOptions {
-    pub copies: bool,
+    pub copies_record: bool,
     pub records_max: i64,
     pub bytes_max: usize,
 }
@@ -45,35 +45,35 @@ pub(super) fn pack(
     leader: &ShareLeader,
     letter: &DeadLetter,
     first: i64,
-    packing: &BatchOptions,
+    options: &BatchOptions,
     now: Now,
     out: &mut Outbox,
 ) -> Result<DeadLetterBatch, ErrorCode> {
-    let last = letter.last.min(first + packing.records_max - 1);
+    let last = letter.last.min(first + options.records_max - 1);
     let mut originals = Originals {
         records: BTreeMap::new(),
         last,
         bytes: 0,
     };
-    if packing.copies {
-        originals.read(leader, first, packing.bytes_max, now, out)?;
+    if options.copies_record {
+        originals.read(leader, first, options.bytes_max, now, out)?;
     }
     let mut builder = BatchBuilder::new(Codec::NONE);
     let (mut bytes, mut packed) = (0, first - 1);
     for offset in first..=originals.last {
         let original = originals.records.get(&offset);
-        let about = about(leader, letter, offset);
-        let size = size(original, &about);
-        if bytes > 0 && bytes + size > packing.bytes_max {
+        let error_headers = error_headers(leader, letter, offset);
+        let size = size(original, &error_headers);
+        if bytes > 0 && bytes + size > options.bytes_max {
             break;
         }
-        let own = original.iter().flat_map(|record| &record.headers);
-        let own = own.filter(|header| about.iter().all(|(key, _)| *key.as_bytes() != header.key));
-        let own = own.map(|header| (&header.key[..], header.value.as_deref()));
-        let about = about
+        let original_headers = original.iter().flat_map(|record| &record.headers);
+        let original_headers = original_headers.filter(|header| error_headers.iter().all(|(key, _)| *key.as_bytes() != header.key));
+        let original_headers = original_headers.map(|header| (&header.key[..], header.value.as_deref()));
+        let error_headers = error_headers
             .iter()
             .map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
-        let headers: Vec<_> = own.chain(about).collect();
+        let headers: Vec<_> = original_headers.chain(error_headers).collect();
         let record = NewRecord {
             timestamp: now.wall,
             key: original.and_then(|record| record.key.as_deref()),
@@ -91,13 +91,13 @@ pub(super) fn pack(
     })
 }
 
-fn size(original: Option<&Record>, about: &[(&str, String)]) -> usize {
-    let about = about.iter().map(|(key, value)| key.len() + value.len() + 4);
+fn size(original: Option<&Record>, error_headers: &[(&str, String)]) -> usize {
+    let error_headers = error_headers.iter().map(|(key, value)| key.len() + value.len() + 4);
     let original = original.map_or(0, |record| record.size as usize);
-    RECORD_BYTES + original + about.sum::<usize>()
+    RECORD_BYTES + original + error_headers.sum::<usize>()
 }
 
-fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a str, String)> {
+fn error_headers<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a str, String)> {
     let reason = if letter.is_rejected {
         "Offset rejected by client."
     } else {
@@ -105,9 +105,9 @@ fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a
     };
     vec![
         (TOPIC, leader.hosted.partition.name.topic.clone()),
-        (PARTITION, leader.of.partition.to_string()),
+        (PARTITION, leader.share_partition.partition.to_string()),
         (OFFSET, offset.to_string()),
-        (GROUP, leader.of.group.to_string()),
+        (GROUP, leader.share_partition.group.to_string()),
         (DELIVERY_COUNT, letter.deliveries.to_string()),
         (MESSAGE, reason.to_owned()),
     ]

@@ -5,7 +5,7 @@ use milena_protocol::Str;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use crate::events::reply::Outbox;
-use crate::view::auto_create::{creation_of, with_broker_defaults};
+use crate::view::auto_create::{creation_request_for, with_broker_defaults};
 use crate::view::{View, topics};
 
 /// The partition that receives the dead letters of one source partition.
@@ -27,7 +27,7 @@ pub(super) enum TargetError {
 
 impl Target {
     /// Resolves the topic, which both the broker's and the topic's configuration must allow for dead letters.
-    pub fn of(
+    pub fn resolve(
         view: &View,
         name: &str,
         partition: i32,
@@ -83,7 +83,7 @@ fn create(view: &View, name: &str, now: Now, out: &mut Outbox) {
         ],
         ..with_broker_defaults(&view.settings, name)
     };
-    if let Some(request) = creation_of(view, [topic], now) {
+    if let Some(request) = creation_request_for(view, [topic], now) {
         view.call_controller(request, None, out);
     }
 }

@@ -18,7 +18,7 @@ impl MetadataTopic {
         let partitions = &self.broker.partitions;
         let id = TopicIdPartition::new(self.id.unwrap_or_default(), index as i32);
         let hosted = partitions.find(id)?;
-        if partitions.is_silent(&hosted) {
+        if partitions.is_stalled(&hosted) {
             return Err(ErrorCode::KafkaStorageError);
         }
         Ok(hosted)
@@ -33,11 +33,11 @@ impl MetadataTopic {
         out: &mut Outbox,
     ) -> Result<(), ErrorCode> {
         let hosted = self.hosted(index)?;
-        let begun = self.broker.partitions.begin_in(&hosted);
+        let io_guard = self.broker.partitions.begin_io(&hosted);
         let partition = &hosted.partition;
         let appended = partition.append_as_leader(batch, true, AppendOrigin::Client, now);
-        drop(begun);
-        let appended = self.broker.waiting.appended(&hosted, appended, out);
+        drop(io_guard);
+        let appended = self.broker.waiting.on_appended(&hosted, appended, out);
         appended.map(drop).map_err(|(code, _)| code)
     }
 
@@ -69,10 +69,10 @@ impl MetadataTopic {
                 positions.push((id, reader.fetch_offset()));
             }
         }
-        let causes = positions.iter().map(|(id, _)| WatchKey::Partition(*id));
-        let (causes, deadline) = (causes.collect(), now.mono + FETCH_WAIT);
+        let watch_keys = positions.iter().map(|(id, _)| WatchKey::Partition(*id));
+        let (watch_keys, deadline) = (watch_keys.collect(), now.mono + FETCH_WAIT);
         let waiting = &self.broker.waiting;
-        waiting.park(Watch(positions), None, causes, deadline, out);
+        waiting.park(Watch(positions), None, watch_keys, deadline, out);
     }
 
     fn read(&self, query: Query, out: &mut Outbox) -> Result<Bytes, ErrorCode> {
@@ -85,7 +85,7 @@ impl MetadataTopic {
         if query.offset >= offsets.high_watermark {
             return Ok(Bytes::new());
         }
-        let _begun = self.broker.partitions.begin_in(&hosted);
+        let _io_guard = self.broker.partitions.begin_io(&hosted);
         let (reader, bound) = (hosted.partition.reader(), offsets.high_watermark);
         let slice = match reader.read(query.offset, SHARD_FETCH_BYTES_MAX, bound, true) {
             Ok(slice) => slice,
@@ -112,12 +112,12 @@ impl MetadataTopic {
 struct Watch(Vec<(TopicIdPartition, Offset)>);
 
 impl Parked for Watch {
-    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
+    fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         let has_more = |(id, offset): &(TopicIdPartition, Offset)| {
-            let hosted = place.waiting.partitions.hosted_open(*id);
+            let hosted = slot.waiting.partitions.hosted_open(*id);
             hosted.is_some_and(|hosted| hosted.partition.high_watermark() > *offset)
         };
-        if (place.expired || self.0.iter().any(has_more)) && place.leave() {
+        if (slot.expired || self.0.iter().any(has_more)) && slot.unpark() {
             out.post(TieringEvent::Readable);
         }
     }

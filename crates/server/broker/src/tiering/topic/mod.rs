@@ -11,7 +11,7 @@
 mod local;
 mod opening;
 mod peers;
-mod scattered;
+mod cross_shard;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -58,7 +58,7 @@ struct Reader {
     needs_start: bool,
     is_looking_up: bool,
     /// The latest ticket that was taken, and the latest that was reached.
-    taken: u64,
+    last_ticket: u64,
     reached: u64,
     /// A ticket and the offset at which it is reached.
     target: Option<(u64, Offset)>,
@@ -76,7 +76,7 @@ impl Reader {
     }
 
     fn needs_lookup(&self) -> bool {
-        let needs_end = self.target.is_none() && self.reached < self.taken;
+        let needs_end = self.target.is_none() && self.reached < self.last_ticket;
         !self.is_looking_up && (self.needs_start || needs_end)
     }
 
@@ -167,8 +167,8 @@ impl MetadataTopic {
 
     /// Takes a ticket that is reached once all records that are committed now have been replayed.
     pub fn barrier(&mut self, index: usize) -> u64 {
-        self.readers[index].taken += 1;
-        self.readers[index].taken
+        self.readers[index].last_ticket += 1;
+        self.readers[index].last_ticket
     }
 
     pub fn reached(&self, index: usize) -> u64 {
@@ -229,7 +229,7 @@ impl MetadataTopic {
             };
             if reader.needs_lookup() {
                 reader.is_looking_up = true;
-                let ticket = (!reader.needs_start).then_some(reader.taken);
+                let ticket = (!reader.needs_start).then_some(reader.last_ticket);
                 let query = query(reader.shard.position.next, ticket);
                 lookups.entry(leader).or_default().push(query);
             }
@@ -238,10 +238,10 @@ impl MetadataTopic {
                 fetches.entry(leader).or_default().push(query);
             }
         }
-        let me = self.broker.view.node();
+        let node_id = self.broker.view.node();
         self.fetching.extend(fetches.keys());
-        self.fetch_local(&fetches.remove(&me).unwrap_or_default(), now, out);
-        for query in lookups.remove(&me).unwrap_or_default() {
+        self.fetch_local(&fetches.remove(&node_id).unwrap_or_default(), now, out);
+        for query in lookups.remove(&node_id).unwrap_or_default() {
             let result = self.look_up_local(query);
             self.on_lookup(query, result, now.mono);
         }
@@ -300,7 +300,7 @@ impl MetadataTopic {
         let reader = &mut self.readers[query.index];
         match result {
             // A fetch can succeed while the lookup keeps failing.
-            Ok(()) if reader.target.is_none() && reader.reached < reader.taken => {}
+            Ok(()) if reader.target.is_none() && reader.reached < reader.last_ticket => {}
             Ok(()) => reader.failure = None,
             Err(code) => {
                 reader.needs_start = code == ErrorCode::OffsetOutOfRange;
@@ -328,7 +328,7 @@ impl MetadataTopic {
             batches(bytes).try_for_each(|batch| reader.shard.replay(&batch?, &mut replayed));
         self.opening.unsaved_records += replayed.records;
         for partition in replayed.changed {
-            self.gather(index, partition);
+            self.merge_logs(index, partition);
             self.changes.partitions.insert(partition);
         }
         if let Some((offset, error)) = replayed.skipped {
@@ -355,7 +355,7 @@ impl MetadataTopic {
         reader.shard = Shard::default();
         reader.shard.position.next = start;
         (reader.needs_start, reader.target) = (false, None);
-        self.gather_all();
+        self.merge_all_logs();
     }
 }
 

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::{FAILURE_GRACE, MetadataTopic, Reader};
 use crate::events::controller_call::ControllerCallback;
 use crate::events::reply::Outbox;
-use crate::view::auto_create::creation_of;
+use crate::view::auto_create::creation_request_for;
 
 const CREATE_INTERVAL: Duration = Duration::from_secs(1);
 /// A snapshot is written after this many records, which bounds the replay after a crash.
@@ -28,7 +28,7 @@ pub(super) struct State {
     save_at: Instant,
     /// Since when the topic is needed but not usable, and why.
     pub missing: Option<(Instant, String)>,
-    refusal: Arc<LastRejection>,
+    rejection: Arc<LastRejection>,
 }
 
 impl State {
@@ -53,7 +53,7 @@ impl ControllerCallback for LastRejection {
 
 impl MetadataTopic {
     /// Applies the published metadata. Returns whether the topic was opened, closed or replaced.
-    pub fn follow_metadata(&mut self) -> bool {
+    pub fn apply_metadata(&mut self) -> bool {
         let image = self.broker.view.image();
         let topic = image.topics.named(TOPIC);
         let count = topic.map_or(self.options.partitions, |topic| topic.partitions.len());
@@ -83,17 +83,17 @@ impl MetadataTopic {
         self.id = id;
         self.readers.resize_with(count.max(1), Reader::default);
         self.calls.clear();
-        let me = self.broker.view.node();
-        self.fetching.retain(|leader| *leader == me);
+        let node_id = self.broker.view.node();
+        self.fetching.retain(|leader| *leader == node_id);
         self.opening = State::default();
         let mut shards = id.and_then(|id| self.load(id)).into_iter().flatten();
         self.readers.fill_with(|| Reader {
             shard: shards.next().unwrap_or_default(),
             // This ticket shows when the shard is loaded.
-            taken: 1,
+            last_ticket: 1,
             ..Reader::default()
         });
-        self.gather_all();
+        self.merge_all_logs();
     }
 
     /// Requests the topic if it does not exist and `is_needed` returns true.
@@ -145,12 +145,12 @@ impl MetadataTopic {
             configs: configs.into_iter().chain(flush).map(config).collect(),
             ..CreatableTopic::default()
         };
-        if let Some(request) = creation_of(view, [topic], now) {
-            view.call_controller(request, Some(self.opening.refusal.clone()), out);
+        if let Some(request) = creation_request_for(view, [topic], now) {
+            view.call_controller(request, Some(self.opening.rejection.clone()), out);
         }
-        let refusal = self.opening.refusal.0.lock().expect("no panic while held");
-        let refusal = refusal.as_deref().unwrap_or("no response");
-        format!("the controller has not created it: {refusal}")
+        let rejection = self.opening.rejection.0.lock().expect("no panic while held");
+        let rejection = rejection.as_deref().unwrap_or("no response");
+        format!("the controller has not created it: {rejection}")
     }
 
     fn snapshot(&self, topic_id: Uuid) -> (PathBuf, Origin<'_>) {

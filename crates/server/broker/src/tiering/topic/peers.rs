@@ -116,7 +116,7 @@ impl MetadataTopic {
         now: Now,
         out: &mut Outbox,
     ) {
-        let lane = match call {
+        let channel = match call {
             Call::Fetch(..) => PeerChannel::RemoteMetadataFetch,
             Call::Produce(..) | Call::Lookup(_) => PeerChannel::RemoteMetadata,
         };
@@ -125,7 +125,7 @@ impl MetadataTopic {
         let (to, deadline) = (PeerAddress::Broker(leader), now.mono + REQUEST_TIMEOUT);
         out.call(PeerCall::new(
             to,
-            lane,
+            channel,
             request,
             deadline,
             Requester::TIERING,

@@ -69,7 +69,7 @@ pub struct QuotaScope {
 /// The quota that applies to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientQuota {
-    pub of: QuotaScope,
+    pub scope: QuotaScope,
     /// Per second.
     pub quota: f64,
 }
@@ -79,11 +79,11 @@ pub struct ClientQuota {
 pub struct Limits {
     clients: [BTreeMap<[EntityName; 2], f64>; 4],
     addresses: BTreeMap<IpAddr, f64>,
-    other_addresses: Option<f64>,
+    default_address_rate: Option<f64>,
 }
 
-fn named(entity: &QuotaEntity, kind: &str) -> EntityName {
-    match entity.iter().find(|(known, _)| *known == kind) {
+fn entity_name(entity: &QuotaEntity, kind: &str) -> EntityName {
+    match entity.iter().find(|(entity_type, _)| *entity_type == kind) {
         Some((_, Some(name))) => EntityName::Exact(name.clone()),
         Some((_, None)) => EntityName::Default,
         None => EntityName::Absent,
@@ -91,10 +91,10 @@ fn named(entity: &QuotaEntity, kind: &str) -> EntityName {
 }
 
 impl Limits {
-    pub fn of(quotas: &Quotas) -> Limits {
+    pub fn new(quotas: &Quotas) -> Limits {
         let mut limits = Limits::default();
         for (entity, values) in quotas.iter() {
-            let client = [named(entity, "user"), named(entity, "client-id")];
+            let client = [entity_name(entity, "user"), entity_name(entity, "client-id")];
             for (kind, key) in KINDS {
                 if let Some(quota) = values.get(key) {
                     limits.clients[kind as usize].insert(client.clone(), *quota);
@@ -103,14 +103,14 @@ impl Limits {
             let Some(rate) = values.get("connection_creation_rate") else {
                 continue;
             };
-            match named(entity, "ip") {
+            match entity_name(entity, "ip") {
                 EntityName::Exact(ip) => {
                     // A metadata log from Apache Kafka may contain host names here. They match no client.
                     if let Ok(address) = ip.parse::<IpAddr>() {
                         limits.addresses.insert(address.to_canonical(), *rate);
                     }
                 }
-                EntityName::Default => limits.other_addresses = Some(*rate),
+                EntityName::Default => limits.default_address_rate = Some(*rate),
                 EntityName::Absent => {}
             }
         }
@@ -135,17 +135,17 @@ impl Limits {
                 let is_present = names[at] != EntityName::Absent;
                 is_present.then(|| client[at].clone())
             });
-            let of = QuotaScope { user, client_id };
-            Some(ClientQuota { of, quota })
+            let scope = QuotaScope { user, client_id };
+            Some(ClientQuota { scope, quota })
         })
     }
 
     /// The connections per second that an address may open.
-    pub fn of_address(&self, address: IpAddr) -> Option<f64> {
+    pub fn address_rate(&self, address: IpAddr) -> Option<f64> {
         self.addresses
             .get(&address)
             .copied()
-            .or(self.other_addresses)
+            .or(self.default_address_rate)
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
             let record = MetadataRecord::ClientQuota(record);
             image.replay(&record).expect("it is well formed");
         }
-        Limits::of(&image.quotas)
+        Limits::new(&image.quotas)
     }
 
     /// `""` denotes the default entity of a type.
@@ -192,31 +192,31 @@ mod tests {
             (&[("client-id", "e")], KEY, 7.0),
             (&[("client-id", "")], KEY, 8.0),
         ]);
-        let of = |user, client_id| all.find(Kind::Produced, user, client_id).unwrap();
-        let quota = |user, client_id| of(user, client_id).quota;
+        let find = |user, client_id| all.find(Kind::Produced, user, client_id).unwrap();
+        let quota = |user, client_id| find(user, client_id).quota;
         assert_eq!([quota("u", "c"), quota("u", "d")], [1.0, 2.0]);
         assert_eq!([quota("v", "c"), quota("w", "c")], [3.0, 4.0]);
         assert_eq!([quota("w", "d"), quota("w", "e")], [5.0, 6.0]);
         // A user's clients share its quota, but each client id has a separate one.
-        assert_eq!(of("v", "c").of, of("v", "d").of);
-        assert_ne!(of("u", "d").of, of("u", "e").of);
+        assert_eq!(find("v", "c").scope, find("v", "d").scope);
+        assert_ne!(find("u", "d").scope, find("u", "e").scope);
         assert_eq!(all.find(Kind::Fetched, "u", "c"), None);
         assert_eq!(all.kinds(), Kind::Produced.bit());
         let clients = limits(&[
             (&[("client-id", "e")], KEY, 7.0),
             (&[("client-id", "")], KEY, 8.0),
         ]);
-        let of = |user, client_id| clients.find(Kind::Produced, user, client_id).unwrap();
-        assert_eq!([of("u", "e").quota, of("u", "").quota], [7.0, 8.0]);
-        assert_eq!(of("u", "e").of, of("v", "e").of);
+        let find = |user, client_id| clients.find(Kind::Produced, user, client_id).unwrap();
+        assert_eq!([find("u", "e").quota, find("u", "").quota], [7.0, 8.0]);
+        assert_eq!(find("u", "e").scope, find("v", "e").scope);
     }
 
     #[test]
     fn an_address_has_its_own_rate_or_the_default() {
         const KEY: &str = "connection_creation_rate";
         let all = limits(&[(&[("ip", "10.0.0.1")], KEY, 5.0), (&[("ip", "")], KEY, 9.0)]);
-        let of = |last| all.of_address([10, 0, 0, last].into());
-        assert_eq!((of(1), of(2)), (Some(5.0), Some(9.0)));
-        assert_eq!(Limits::default().of_address([10, 0, 0, 1].into()), None);
+        let find = |last| all.address_rate([10, 0, 0, last].into());
+        assert_eq!((find(1), find(2)), (Some(5.0), Some(9.0)));
+        assert_eq!(Limits::default().address_rate([10, 0, 0, 1].into()), None);
     }
 }

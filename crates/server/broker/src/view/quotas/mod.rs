@@ -73,7 +73,7 @@ pub struct Quotas {
 impl Quotas {
     pub(super) fn new(settings: &Settings) -> Quotas {
         let windows = settings.client_windows;
-        let rates = || Mutex::new(ExpiringMap::new(windows.whole(), CLIENTS_MAX));
+        let rates = || Mutex::new(ExpiringMap::new(windows.total(), CLIENTS_MAX));
         Quotas {
             kinds: AtomicU8::new(0),
             limits: ArcSwap::default(),
@@ -88,14 +88,14 @@ impl Quotas {
 
     /// Applies the quotas from the metadata. Recorded usage is kept.
     pub(super) fn set(&self, quotas: &milena_metadata::Quotas) {
-        let limits = Limits::of(quotas);
+        let limits = Limits::new(quotas);
         let kinds = limits.kinds();
         self.limits.store(limits.into());
         self.kinds.store(kinds, Ordering::Release);
     }
 
     /// The quota of this kind that applies to a client, if any.
-    pub(crate) fn share(&self, kind: Kind, caller: &Caller) -> Option<ClientQuota> {
+    pub(crate) fn find(&self, kind: Kind, caller: &Caller) -> Option<ClientQuota> {
         if self.kinds.load(Ordering::Relaxed) & kind.bit() == 0 {
             return None;
         }
@@ -105,54 +105,54 @@ impl Quotas {
     }
 
     /// The throttle time of this request in milliseconds. Also records the bytes of a produce request.
-    pub(crate) fn hold_back(&self, caller: &Caller, incoming: &Incoming) -> i32 {
+    pub(crate) fn throttle_time_ms(&self, caller: &Caller, incoming: &Incoming) -> i32 {
         if self.kinds.load(Ordering::Relaxed) == 0 {
             return 0;
         }
         let (windows, now) = (self.windows, caller.now.mono);
         let is_produce = incoming.api == ApiKey::Produce;
-        let produced = is_produce.then(|| self.share(Kind::Produced, caller));
-        let for_bytes = produced.flatten().map(|share| {
+        let produced = is_produce.then(|| self.find(Kind::Produced, caller));
+        let bytes_wait = produced.flatten().map(|limit| {
             let mut clients = lock(&self.produced);
-            let rate = clients.get(&share.of, now);
+            let rate = clients.get(&limit.scope, now);
             rate.record(incoming.body.len() as f64, windows, now);
-            rate.wait(share.quota, windows, now)
+            rate.throttle_time(limit.quota, windows, now)
         });
-        let for_time = self.timed(caller, incoming).map(|share| {
+        let time_wait = self.time_quota(caller, incoming).map(|limit| {
             let mut clients = lock(&self.time);
-            let wait = clients.get(&share.of, now).wait(share.quota, windows, now);
-            wait.min(windows.each)
+            let wait = clients.get(&limit.scope, now).throttle_time(limit.quota, windows, now);
+            wait.min(windows.size)
         });
-        millis(for_bytes.max(for_time).unwrap_or_default())
+        millis(bytes_wait.max(time_wait).unwrap_or_default())
     }
 
     /// The request time quota, if the I/O layer must time this request. See [`Quotas::record_time`].
-    pub fn timed(&self, caller: &Caller, incoming: &Incoming) -> Option<ClientQuota> {
-        let share = self.share(Kind::Time, caller)?;
-        (!is_of_node(caller, incoming)).then_some(share)
+    pub fn time_quota(&self, caller: &Caller, incoming: &Incoming) -> Option<ClientQuota> {
+        let limit = self.find(Kind::Time, caller)?;
+        (!is_inter_node(caller, incoming)).then_some(limit)
     }
 
     /// Records the duration of a timed request.
-    pub fn record_time(&self, share: &ClientQuota, time: Duration, now: Instant) {
+    pub fn record_time(&self, limit: &ClientQuota, time: Duration, now: Instant) {
         let percent = time.as_secs_f64() * 100.0;
         let mut clients = lock(&self.time);
         clients
-            .get(&share.of, now)
+            .get(&limit.scope, now)
             .record(percent, self.windows, now);
     }
 
     /// The maximum size of one fetch response. A larger one could never fit the quota.
-    pub(crate) fn fetch_bytes_max(&self, share: &ClientQuota) -> usize {
-        (share.quota * self.windows.shortest().as_secs_f64()) as usize
+    pub(crate) fn fetch_bytes_max(&self, limit: &ClientQuota) -> usize {
+        (limit.quota * self.windows.shortest().as_secs_f64()) as usize
     }
 
     /// Records a consumer's fetched bytes and returns the throttle time in milliseconds. Returns it as `Err` if the
     /// response must be empty.
-    pub(crate) fn fetch(&self, share: &ClientQuota, bytes: usize, now: Instant) -> Result<i32, i32> {
+    pub(crate) fn record_fetch(&self, limit: &ClientQuota, bytes: usize, now: Instant) -> Result<i32, i32> {
         let mut clients = lock(&self.fetched);
-        let rate = clients.get(&share.of, now);
-        let taken = rate.take(bytes as f64, share.quota, self.windows, now);
-        let wait = taken.map(|()| rate.wait(share.quota, self.windows, now));
+        let rate = clients.get(&limit.scope, now);
+        let result = rate.take(bytes as f64, limit.quota, self.windows, now);
+        let wait = result.map(|()| rate.throttle_time(limit.quota, self.windows, now));
         wait.map(millis).map_err(|wait| millis(wait).max(1))
     }
 
@@ -166,25 +166,25 @@ impl Quotas {
             ApiKey::CreatePartitions => 3,
             _ => return None,
         };
-        let share = self.share(Kind::Mutations, caller)?;
-        let bucket = *lock(&self.mutations).get(&share.of, now);
+        let limit = self.find(Kind::Mutations, caller)?;
+        let bucket = *lock(&self.mutations).get(&limit.scope, now);
         let is_strict = caller.version() >= strict_from;
         let windows = self.mutation_windows;
-        Some(Allowance::of(bucket, share.quota, windows, is_strict, now))
+        Some(Allowance::new(bucket, limit.quota, windows, is_strict, now))
     }
 
     /// Records the allowance that remains after a request was processed.
-    pub(crate) fn settle(&self, call: &mut ControllerCall, left: Allowance, now: Instant) {
+    pub(crate) fn record_mutations(&self, call: &mut ControllerCall, remaining: Allowance, now: Instant) {
         let client = call.client.as_ref();
-        let share = client.and_then(|client| self.share(Kind::Mutations, &client.caller));
-        if let Some(share) = share {
-            *lock(&self.mutations).get(&share.of, now) = left.into_bucket();
+        let limit = client.and_then(|client| self.find(Kind::Mutations, &client.caller));
+        if let Some(limit) = limit {
+            *lock(&self.mutations).get(&limit.scope, now) = remaining.into_bucket();
         }
-        call.hold_back(millis(left.wait()));
+        call.throttle(millis(remaining.throttle_time()));
     }
 
     /// The current average usage of clients with a quota, in bytes per second or percent of a thread.
-    pub(crate) fn used(&self, now: Instant) -> Vec<(Kind, QuotaScope, f64)> {
+    pub(crate) fn usage(&self, now: Instant) -> Vec<(Kind, QuotaScope, f64)> {
         let kinds = [
             (Kind::Produced, &self.produced),
             (Kind::Fetched, &self.fetched),
@@ -192,34 +192,34 @@ impl Quotas {
         ];
         let mut all = Vec::new();
         for (kind, clients) in kinds {
-            for (of, rate) in lock(clients).iter_mut() {
-                all.push((kind, of.clone(), rate.average(self.windows, now)));
+            for (scope, rate) in lock(clients).iter_mut() {
+                all.push((kind, scope.clone(), rate.average(self.windows, now)));
             }
         }
         all
     }
 
     /// Expires inactive clients.
-    pub(crate) fn forget(&self, now: Instant) {
+    pub(crate) fn expire(&self, now: Instant) {
         for rates in [&self.produced, &self.fetched, &self.time] {
-            lock(rates).forget(now);
+            lock(rates).evict(now);
         }
-        lock(&self.mutations).forget(now);
+        lock(&self.mutations).evict(now);
     }
 
     /// `connection_creation_rate` of an address, if there is any.
     pub fn connection_rate(&self, address: IpAddr) -> Option<f64> {
-        self.limits.load().of_address(address)
+        self.limits.load().address_rate(address)
     }
 }
 
-fn is_of_node(caller: &Caller, incoming: &Incoming) -> bool {
+fn is_inter_node(caller: &Caller, incoming: &Incoming) -> bool {
     let is_fetch = incoming.api == ApiKey::Fetch;
-    (EXEMPT.contains(&incoming.api) || is_fetch && is_of_follower(incoming))
+    (EXEMPT.contains(&incoming.api) || is_fetch && is_follower_fetch(incoming))
         && caller.may(Operation::ClusterAction, Resource::Cluster)
 }
 
-fn is_of_follower(incoming: &Incoming) -> bool {
+fn is_follower_fetch(incoming: &Incoming) -> bool {
     let request = FetchRequest::from_bytes(incoming.body.clone(), incoming.version);
     request.is_ok_and(|fetch| fetch.replica_id.max(fetch.replica_state.replica_id) >= 0)
 }

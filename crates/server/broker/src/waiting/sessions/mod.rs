@@ -34,8 +34,8 @@ use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 
-use crate::stripes::{STRIPES, Stripes, key_of};
-use session::{EPOCH_INITIAL, Session, forgotten_of, requested_partitions};
+use crate::stripes::{STRIPES, Stripes, stripe_key};
+use session::{EPOCH_INITIAL, Session, forgotten_partitions, requested_partitions};
 use table::{Lookup, OwnedSession, Table};
 
 pub use session::{
@@ -57,7 +57,7 @@ type SharedSession = Arc<Mutex<Session>>;
 pub struct FetchContext {
     session: Option<(i32, SharedSession)>,
     /// All requested partitions for a full fetch, or `None` for an incremental one.
-    whole: Option<Vec<RequestedPartition>>,
+    full: Option<Vec<RequestedPartition>>,
 }
 
 impl FetchContext {
@@ -67,15 +67,15 @@ impl FetchContext {
     }
 
     pub fn is_empty(&self) -> bool {
-        match (&self.whole, &self.session) {
-            (Some(whole), _) => whole.is_empty(),
+        match (&self.full, &self.session) {
+            (Some(full), _) => full.is_empty(),
             (None, Some((_, session))) => lock(session).len() == 0,
             (None, None) => true,
         }
     }
 
     /// Marks all partitions for reauthorization if the authorization inputs changed since the session's last fetch.
-    pub fn authorize_by(&self, auth_state: FetchAuthState) {
+    pub fn set_auth_state(&self, auth_state: FetchAuthState) {
         let Some((_, session)) = &self.session else {
             return;
         };
@@ -88,7 +88,7 @@ impl FetchContext {
 
     /// The partitions of a full fetch.
     pub fn requested(&self) -> &[RequestedPartition] {
-        self.whole.as_deref().unwrap_or_default()
+        self.full.as_deref().unwrap_or_default()
     }
 
     /// The next partitions to read, or `None` at the end. If the response is full, the backlog is skipped.
@@ -96,17 +96,17 @@ impl FetchContext {
         if std::mem::replace(&mut cursor.is_finished, true) {
             return None;
         }
-        match (&self.whole, &self.session) {
+        match (&self.full, &self.session) {
             (None, Some((_, session))) => Some(lock(session).page(cursor, is_full)),
-            (whole, _) => whole.clone(),
+            (full, _) => full.clone(),
         }
     }
 
     /// Records the results of a read. Partitions at rest are not read again until they change.
-    pub fn looked(&self, all: &[PartitionResult]) {
+    pub fn record_reads(&self, all: &[PartitionResult]) {
         if let Some((_, session)) = &self.session {
             let mut session = lock(session);
-            all.iter().for_each(|looked| session.looked(looked));
+            all.iter().for_each(|result| session.record_read(result));
         }
     }
 
@@ -116,8 +116,8 @@ impl FetchContext {
             return;
         };
         let mut session = lock(session);
-        let incremental = self.whole.is_none();
-        all.retain(|looked| session.record_sent(&looked.requested.key, &looked.data) || !incremental);
+        let incremental = self.full.is_none();
+        all.retain(|result| session.record_sent(&result.requested.key, &result.data) || !incremental);
     }
 }
 
@@ -187,21 +187,21 @@ pub struct FetchSessions {
     table: Mutex<Table>,
     lookup: Arc<Lookup>,
     watched: Stripes<Mutex<Watched>>,
-    whole_every: Duration,
+    full_scan_interval: Duration,
 }
 
 impl FetchSessions {
-    /// `sessions_max` is `max.incremental.fetch.session.cache.slots`. `whole_every` is a fraction of
+    /// `sessions_max` is `max.incremental.fetch.session.cache.slots`. `full_scan_interval` is a fraction of
     /// `replica.lag.time.max.ms`. It is how often a session reads all its partitions, so that a follower is also
     /// recorded as caught up on idle ones.
-    pub fn new(sessions_max: usize, whole_every: Duration, prng: Prng) -> FetchSessions {
+    pub fn new(sessions_max: usize, full_scan_interval: Duration, prng: Prng) -> FetchSessions {
         let lookup = Arc::new(Lookup::default());
         let table = Table::new(lookup.clone(), sessions_max, prng);
         FetchSessions {
             table: Mutex::new(table),
             lookup,
             watched: Stripes::default(),
-            whole_every,
+            full_scan_interval,
         }
     }
 
@@ -221,7 +221,7 @@ impl FetchSessions {
                 session: Arc::downgrade(session),
                 key: Arc::downgrade(&requested.key),
             };
-            let mut watched = lock(self.watched.of(key_of(id)));
+            let mut watched = lock(self.watched.get(stripe_key(id)));
             watched.add(id, watch);
             if watched.count > watched.sweep_at {
                 watched.sweep();
@@ -229,13 +229,13 @@ impl FetchSessions {
         }
     }
 
-    pub fn seen(&self) -> SessionStats {
+    pub fn stats(&self) -> SessionStats {
         lock(&self.table).statistics()
     }
 
     /// Marks a partition as ready in the sessions that watch it, and returns their ids.
     pub fn mark_changed(&self, id: TopicIdPartition) -> Vec<i32> {
-        let watches = lock(self.watched.of(key_of(id))).take(id);
+        let watches = lock(self.watched.get(stripe_key(id))).take(id);
         let alive = watches.iter().filter_map(|watch| {
             let (session, key) = (watch.session.upgrade()?, watch.key.upgrade()?);
             lock(&*session).mark_changed(&key);
@@ -246,11 +246,11 @@ impl FetchSessions {
 
     /// The session id for an empty response. A session that this fetch would have opened is closed.
     pub fn empty_response_id(&self, context: &FetchContext) -> i32 {
-        let begins = context.whole.is_some();
-        if begins && let Some((id, _)) = &context.session {
+        let is_new = context.full.is_some();
+        if is_new && let Some((id, _)) = &context.session {
             lock(&self.table).close(*id);
         }
-        if begins { 0 } else { context.session_id() }
+        if is_new { 0 } else { context.session_id() }
     }
 
     /// Closes idle sessions. A fetcher that returns will open a new one.
@@ -270,9 +270,9 @@ impl FetchSessions {
         let (by_id, principal) = (version >= 13, owner.principal);
         if request.session_epoch == EPOCH_FINAL || version < 7 {
             if request.session_id != 0 {
-                lock(&self.table).close_own(request.session_id, principal);
+                lock(&self.table).close_if_owner(request.session_id, principal);
             }
-            return Ok(outside(requested_partitions(request, by_id)));
+            return Ok(sessionless(requested_partitions(request, by_id)));
         }
         if request.session_epoch == EPOCH_INITIAL {
             return Ok(self.start(request, by_id, owner, now));
@@ -288,9 +288,9 @@ impl FetchSessions {
         now: Instant,
     ) -> FetchContext {
         let requested = requested_partitions(request, by_id);
-        let mut session = Session::new(by_id, now, now + self.whole_every);
+        let mut session = Session::new(by_id, now, now + self.full_scan_interval);
         for partition in &requested {
-            session.want(partition.key.clone(), partition.parameters);
+            session.upsert(partition.key.clone(), partition.parameters);
         }
         let partitions = session.len();
         let session = Arc::new(Mutex::new(session));
@@ -299,13 +299,13 @@ impl FetchSessions {
             session: session.clone(),
         };
         let mut table = lock(&self.table);
-        table.close_own(request.session_id, owner.principal);
+        table.close_if_owner(request.session_id, owner.principal);
         let Some(id) = table.open(open, owner.is_follower, partitions, now) else {
-            return outside(requested);
+            return sessionless(requested);
         };
         FetchContext {
             session: Some((id, session)),
-            whole: Some(requested),
+            full: Some(requested),
         }
     }
 
@@ -332,38 +332,38 @@ impl FetchSessions {
             } else {
                 session.epoch + 1
             };
-            let had = session.len();
+            let len_before = session.len();
             for requested in requested_partitions(request, by_id) {
-                session.want(requested.key, requested.parameters);
+                session.upsert(requested.key, requested.parameters);
             }
-            for key in forgotten_of(request, by_id) {
-                session.forget(&key);
+            for key in forgotten_partitions(request, by_id) {
+                session.remove(&key);
             }
             session.on_request(now);
-            if now >= session.whole_at {
-                session.whole_at = now + self.whole_every;
+            if now >= session.full_scan_at {
+                session.full_scan_at = now + self.full_scan_interval;
                 session.mark_all_changed();
             }
-            let is_due = session.len() != had || now.since(session.used_at) >= USE_RECORDED_EVERY;
+            let is_due = session.len() != len_before || now.since(session.used_at) >= USE_RECORDED_EVERY;
             if is_due {
                 session.used_at = now;
             }
             is_due.then(|| session.len())
         };
         if let Some(partitions) = used {
-            lock(&self.table).used(id, partitions, now)?;
+            lock(&self.table).record_use(id, partitions, now)?;
         }
         Ok(FetchContext {
             session: Some((id, shared)),
-            whole: None,
+            full: None,
         })
     }
 }
 
-fn outside(requested: Vec<RequestedPartition>) -> FetchContext {
+fn sessionless(requested: Vec<RequestedPartition>) -> FetchContext {
     FetchContext {
         session: None,
-        whole: Some(requested),
+        full: Some(requested),
     }
 }
 

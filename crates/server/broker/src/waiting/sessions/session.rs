@@ -109,7 +109,7 @@ pub enum NextRead {
 #[derive(Default)]
 pub struct Cursor {
     /// The position of the next partition in the read order.
-    pub(super) next_place: u64,
+    pub(super) next_position: u64,
     pub(super) is_finished: bool,
 }
 
@@ -124,15 +124,15 @@ impl Queues {
         &self.0[queue as usize]
     }
 
-    fn put(&mut self, entry: &mut Entry, next_read: NextRead) {
+    fn set_next_read(&mut self, entry: &mut Entry, next_read: NextRead) {
         if entry.next_read == next_read {
             return;
         }
         if let Some(queue) = self.0.get_mut(entry.next_read as usize) {
-            queue.remove(&entry.place);
+            queue.remove(&entry.position);
         }
         if let Some(queue) = self.0.get_mut(next_read as usize) {
-            queue.insert(entry.place, entry.key.clone());
+            queue.insert(entry.position, entry.key.clone());
         }
         entry.next_read = next_read;
     }
@@ -151,7 +151,7 @@ const NOTHING_SENT: SentOffsets = SentOffsets {
 
 impl SentOffsets {
     /// Whether this response holds anything new for the fetcher.
-    fn lacks(&self, data: &PartitionData) -> bool {
+    fn differs_from(&self, data: &PartitionData) -> bool {
         data.records.as_ref().is_some_and(|r| !r.is_empty())
             || data.error_code != 0
             || self.high_watermark != data.high_watermark
@@ -165,7 +165,7 @@ struct Entry {
     /// The watched key. A later request may refer to the partition by an equal key.
     key: Arc<FetchKey>,
     /// The position in the read order. Partitions that returned data move to the end.
-    place: u64,
+    position: u64,
     next_read: NextRead,
     parameters: FetchParameters,
     sent: SentOffsets,
@@ -176,7 +176,7 @@ pub(super) struct Session {
     pub epoch: i32,
     pub used_at: Instant,
     /// When a fetch next reads all partitions.
-    pub whole_at: Instant,
+    pub full_scan_at: Instant,
     pub by_id: bool,
     /// The authorization inputs of the last fetch, or `None` without an authorizer.
     pub auth_state: Option<FetchAuthState>,
@@ -184,58 +184,58 @@ pub(super) struct Session {
     queues: Queues,
     /// When throttled partitions are read again.
     throttled_until: Instant,
-    next_place: u64,
+    next_position: u64,
 }
 
 impl Session {
-    pub fn new(by_id: bool, now: Instant, whole_at: Instant) -> Session {
+    pub fn new(by_id: bool, now: Instant, full_scan_at: Instant) -> Session {
         Session {
             epoch: EPOCH_INITIAL + 1,
             used_at: now,
-            whole_at,
+            full_scan_at,
             by_id,
             auth_state: None,
             partitions: BTreeMap::new(),
             queues: Queues::default(),
             throttled_until: now,
-            next_place: 0,
+            next_position: 0,
         }
     }
 
-    pub fn want(&mut self, key: Arc<FetchKey>, parameters: FetchParameters) {
+    pub fn upsert(&mut self, key: Arc<FetchKey>, parameters: FetchParameters) {
         if let Some(entry) = self.partitions.get_mut(&key) {
             entry.parameters = parameters;
             return self.mark_changed(&key);
         }
         let mut entry = Entry {
             key: key.clone(),
-            place: self.next_place,
+            position: self.next_position,
             next_read: NextRead::OnChange,
             parameters,
             sent: NOTHING_SENT,
             changes: 0,
         };
-        self.next_place += 1;
-        self.queues.put(&mut entry, NextRead::Always);
+        self.next_position += 1;
+        self.queues.set_next_read(&mut entry, NextRead::Always);
         self.partitions.insert(key, entry);
     }
 
-    pub fn forget(&mut self, key: &FetchKey) {
+    pub fn remove(&mut self, key: &FetchKey) {
         if let Some(mut entry) = self.partitions.remove(key) {
-            self.queues.put(&mut entry, NextRead::OnChange);
+            self.queues.set_next_read(&mut entry, NextRead::OnChange);
         }
     }
 
     pub fn mark_changed(&mut self, key: &FetchKey) {
         if let Some(entry) = self.partitions.get_mut(key) {
             entry.changes += 1;
-            self.queues.put(entry, NextRead::Always);
+            self.queues.set_next_read(entry, NextRead::Always);
         }
     }
 
     pub fn mark_all_changed(&mut self) {
         for entry in self.partitions.values_mut() {
-            self.queues.put(entry, NextRead::Always);
+            self.queues.set_next_read(entry, NextRead::Always);
         }
     }
 
@@ -251,7 +251,7 @@ impl Session {
     fn requeue(&mut self, from: NextRead, to: NextRead) {
         for key in std::mem::take(&mut self.queues.0[from as usize]).into_values() {
             if let Some(entry) = self.partitions.get_mut(&key) {
-                self.queues.put(entry, to);
+                self.queues.set_next_read(entry, to);
             }
         }
     }
@@ -265,19 +265,19 @@ impl Session {
         let first = |queue, count| {
             self.queues
                 .get(queue)
-                .range(cursor.next_place..)
+                .range(cursor.next_position..)
                 .take(count)
         };
         let backlog = first(NextRead::Backlog, if is_full { 0 } else { PAGE_PARTITIONS });
         let mut page: Vec<_> = first(NextRead::Always, PAGE_PARTITIONS)
             .chain(backlog)
             .collect();
-        page.sort_by_key(|(place, _)| **place);
+        page.sort_by_key(|(position, _)| **position);
         page.truncate(PAGE_PARTITIONS);
         cursor.is_finished = page.len() < PAGE_PARTITIONS;
-        cursor.next_place = page
+        cursor.next_position = page
             .last()
-            .map_or(cursor.next_place, |(place, _)| **place + 1);
+            .map_or(cursor.next_position, |(position, _)| **position + 1);
         let partitions = page.into_iter().map(|(_, key)| {
             let entry = &self.partitions[&**key];
             RequestedPartition {
@@ -289,15 +289,15 @@ impl Session {
         partitions.collect()
     }
 
-    pub fn looked(&mut self, looked: &PartitionResult) {
-        let RequestedPartition { key, changes, .. } = &looked.requested;
+    pub fn record_read(&mut self, result: &PartitionResult) {
+        let RequestedPartition { key, changes, .. } = &result.requested;
         let Some(entry) = self.partitions.get_mut(key) else {
             return;
         };
-        if entry.changes == *changes && !entry.sent.lacks(&looked.data) {
-            self.queues.put(entry, looked.next_read);
+        if entry.changes == *changes && !entry.sent.differs_from(&result.data) {
+            self.queues.set_next_read(entry, result.next_read);
         } else {
-            self.queues.put(entry, NextRead::Always);
+            self.queues.set_next_read(entry, NextRead::Always);
         }
     }
 
@@ -306,7 +306,7 @@ impl Session {
         let Some(entry) = self.partitions.get_mut(key) else {
             return true;
         };
-        let news = entry.sent.lacks(data);
+        let is_changed = entry.sent.differs_from(data);
         entry.sent = SentOffsets {
             high_watermark: match data.error_code {
                 0 => data.high_watermark,
@@ -315,12 +315,12 @@ impl Session {
             log_start: data.log_start_offset,
         };
         if data.records.as_ref().is_some_and(|r| !r.is_empty()) {
-            self.queues.put(entry, NextRead::OnChange);
-            entry.place = self.next_place;
-            self.queues.put(entry, NextRead::Always);
-            self.next_place += 1;
+            self.queues.set_next_read(entry, NextRead::OnChange);
+            entry.position = self.next_position;
+            self.queues.set_next_read(entry, NextRead::Always);
+            self.next_position += 1;
         }
-        news
+        is_changed
     }
 }
 
@@ -361,7 +361,7 @@ pub(super) fn requested_partitions(request: &FetchRequest, by_id: bool) -> Vec<R
     all
 }
 
-pub(super) fn forgotten_of(request: &FetchRequest, by_id: bool) -> Vec<FetchKey> {
+pub(super) fn forgotten_partitions(request: &FetchRequest, by_id: bool) -> Vec<FetchKey> {
     let topics = request.forgotten_topics_data.iter();
     topics
         .flat_map(|topic| {

@@ -40,14 +40,14 @@ pub(super) struct Lookup(Stripes<Mutex<BTreeMap<i32, OwnedSession>>>);
 
 impl Lookup {
     fn stripe(&self, id: i32) -> MutexGuard<'_, BTreeMap<i32, OwnedSession>> {
-        lock(self.0.of(id.unsigned_abs().into()))
+        lock(self.0.get(id.unsigned_abs().into()))
     }
 
     /// The session, if it belongs to the principal. A delegation token counts as its owner.
     pub fn find(&self, id: i32, principal: &Principal) -> Option<SharedSession> {
         let stripe = self.stripe(id);
-        let open = stripe.get(&id)?;
-        (open.owner.as_str() == principal.as_str()).then(|| open.session.clone())
+        let entry = stripe.get(&id)?;
+        (entry.owner.as_str() == principal.as_str()).then(|| entry.session.clone())
     }
 }
 
@@ -120,7 +120,7 @@ impl Table {
 
     /// Records a session's use and its partition count. A session that no longer fits is closed, and its fetcher starts
     /// over.
-    pub fn used(&mut self, id: i32, partitions: usize, now: Instant) -> Result<(), ErrorCode> {
+    pub fn record_use(&mut self, id: i32, partitions: usize, now: Instant) -> Result<(), ErrorCode> {
         let Some(before) = self.remove(id) else {
             return Ok(()); // closed meanwhile, but this request still gets a response
         };
@@ -137,7 +137,7 @@ impl Table {
         Ok(())
     }
 
-    pub fn close_own(&mut self, id: i32, principal: &Principal) {
+    pub fn close_if_owner(&mut self, id: i32, principal: &Principal) {
         if self.lookup.find(id, principal).is_some() {
             self.close(id);
         }
@@ -250,10 +250,10 @@ mod tests {
             [1, 1, PARTITIONS_MAX - 3].map(|n| open(&mut table, false, n).unwrap());
         assert_eq!(open(&mut table, false, 1), None);
         assert_eq!(
-            table.used(other, 3, NOW),
+            table.record_use(other, 3, NOW),
             Err(ErrorCode::FetchSessionIdNotFound)
         );
-        assert_eq!(table.used(follower, 100, NOW), Ok(()));
+        assert_eq!(table.record_use(follower, 100, NOW), Ok(()));
         let existing = [follower, small, other, large].map(|id| exists(&table, id));
         assert_eq!(
             (existing, table.partitions),

@@ -44,11 +44,11 @@ fn sessions() -> FetchSessions {
 }
 
 /// Simulates reading the fetch's partitions, finding this high watermark and no records.
-fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<PartitionResult> {
+fn read(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<PartitionResult> {
     let requested = first_page(context);
     let ids = requested.iter().map(|s| (s, id(s.key.partition)));
     sessions.watch(context, ids);
-    let looked = requested.into_iter().map(|requested| PartitionResult {
+    let results = requested.into_iter().map(|requested| PartitionResult {
         requested,
         data: PartitionData {
             high_watermark,
@@ -57,15 +57,15 @@ fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -
         },
         next_read: NextRead::OnChange,
     });
-    let looked: Vec<_> = looked.collect();
-    context.looked(&looked);
-    looked
+    let results: Vec<_> = results.collect();
+    context.record_reads(&results);
+    results
 }
 
 /// The partitions in the response.
-fn sent_partitions(context: &FetchContext, mut looked: Vec<PartitionResult>) -> Vec<i32> {
-    context.record_sent(&mut looked);
-    looked.iter().map(|l| l.requested.key.partition).collect()
+fn sent_partitions(context: &FetchContext, mut results: Vec<PartitionResult>) -> Vec<i32> {
+    context.record_sent(&mut results);
+    results.iter().map(|l| l.requested.key.partition).collect()
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_session_returns_only_what_changed() {
     let first = first.unwrap();
     let session = first.session_id();
     assert_ne!(session, 0);
-    assert_eq!(sent_partitions(&first, look(&sessions, &first, 5)), [0, 1]);
+    assert_eq!(sent_partitions(&first, read(&sessions, &first, 5)), [0, 1]);
 
     let mut next = request(session, 1, &[]);
     next.forgotten_topics_data = vec![ForgottenTopic {
@@ -84,14 +84,14 @@ fn a_session_returns_only_what_changed() {
         ..ForgottenTopic::default()
     }];
     let second = sessions.open(&next, 13, owner(), Instant(1)).unwrap();
-    assert_eq!(look(&sessions, &second, 5).len(), 1, "1 was forgotten");
+    assert_eq!(read(&sessions, &second, 5).len(), 1, "1 was forgotten");
     sessions.mark_changed(id(0));
-    assert!(sent_partitions(&second, look(&sessions, &second, 5)).is_empty());
+    assert!(sent_partitions(&second, read(&sessions, &second, 5)).is_empty());
     sessions.mark_changed(id(0));
-    assert_eq!(sent_partitions(&second, look(&sessions, &second, 6)), [0]);
+    assert_eq!(sent_partitions(&second, read(&sessions, &second, 6)), [0]);
 
-    let again = sessions.open(&request(session, 1, &[]), 13, owner(), Instant(1));
-    assert_eq!(again.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
+    let repeated = sessions.open(&request(session, 1, &[]), 13, owner(), Instant(1));
+    assert_eq!(repeated.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
     let by_name = sessions.open(&request(session, 2, &[]), 12, owner(), Instant(1));
     assert_eq!(by_name.err(), Some(ErrorCode::FetchSessionTopicIdError));
     let unknown = sessions.open(&request(session + 1, 2, &[]), 13, owner(), Instant(1));
@@ -104,48 +104,48 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     let first = sessions.open(&request(0, 0, &[0, 1, 2]), 13, owner(), Instant(0));
     let first = first.unwrap();
     let session = first.session_id();
-    sent_partitions(&first, look(&sessions, &first, 5));
+    sent_partitions(&first, read(&sessions, &first, 5));
     let next = |epoch, listed: &[i32], at| {
         let request = request(session, epoch, listed);
         sessions.open(&request, 13, owner(), at).unwrap()
     };
-    let looked_at = |context: &FetchContext| {
-        let looked = look(&sessions, context, 5);
-        let partitions = looked.iter().map(|l| l.requested.key.partition);
+    let read_partitions = |context: &FetchContext| {
+        let results = read(&sessions, context, 5);
+        let partitions = results.iter().map(|l| l.requested.key.partition);
         partitions.collect::<Vec<_>>()
     };
     // The response was complete, so the next read finds the partitions at rest.
-    assert_eq!(looked_at(&next(1, &[], Instant(1))), [0, 1, 2]);
-    let resting = next(2, &[], Instant(2));
-    assert!(looked_at(&resting).is_empty());
+    assert_eq!(read_partitions(&next(1, &[], Instant(1))), [0, 1, 2]);
+    let idle = next(2, &[], Instant(2));
+    assert!(read_partitions(&idle).is_empty());
     assert_eq!(sessions.mark_changed(id(1)), [session]);
     assert!(
         sessions.mark_changed(id(1)).is_empty(),
         "it is ready already"
     );
-    assert_eq!(looked_at(&resting), [1]);
+    assert_eq!(read_partitions(&idle), [1]);
     // A partition that changes during a read is read again.
     sessions.mark_changed(id(1));
-    let before = first_page(&resting);
-    sessions.watch(&resting, before.iter().map(|s| (s, id(1))));
+    let before = first_page(&idle);
+    sessions.watch(&idle, before.iter().map(|s| (s, id(1))));
     sessions.mark_changed(id(1));
     let data = PartitionData {
         high_watermark: 5,
         log_start_offset: 0,
         ..PartitionData::default()
     };
-    let looked = before.into_iter().map(|requested| PartitionResult {
+    let results = before.into_iter().map(|requested| PartitionResult {
         requested,
         data: data.clone(),
         next_read: NextRead::OnChange,
     });
-    resting.looked(&looked.collect::<Vec<_>>());
-    assert_eq!(looked_at(&resting), [1]);
+    idle.record_reads(&results.collect::<Vec<_>>());
+    assert_eq!(read_partitions(&idle), [1]);
     // Partitions that the fetcher lists again are read, and so are all of them periodically.
-    assert_eq!(looked_at(&next(3, &[2], Instant(3))), [2]);
+    assert_eq!(read_partitions(&next(3, &[2], Instant(3))), [2]);
     let later = Instant::from_millis(5001);
-    assert_eq!(looked_at(&next(4, &[], later)), [0, 1, 2]);
-    assert!(looked_at(&next(5, &[], later)).is_empty());
+    assert_eq!(read_partitions(&next(4, &[], later)), [0, 1, 2]);
+    assert!(read_partitions(&next(5, &[], later)).is_empty());
 }
 
 #[test]
@@ -177,5 +177,5 @@ fn only_long_idle_sessions_are_evicted() {
     assert_ne!(open(Instant(0)).session_id(), 0);
     assert_eq!(open(Instant(1)).session_id(), 0);
     assert_ne!(open(Instant::from_millis(120_001)).session_id(), 0);
-    assert_eq!(sessions.seen().sessions, 1);
+    assert_eq!(sessions.stats().sessions, 1);
 }

@@ -38,7 +38,7 @@ struct PendingRequest {
     user: &'static str,
     api: ApiKey,
     version: i16,
-    on: ConnectionId,
+    connection: ConnectionId,
     sequence: u64,
     session: Option<Session>,
     topics: Vec<usize>,
@@ -103,7 +103,7 @@ impl Run {
             9..14 => self.fetch(user, topic),
             14..17 => self.share_fetch(user, topic),
             17 => self.describe(user),
-            _ => self.node.inner.pass(self.prng.below(300)),
+            _ => self.node.inner.advance(self.prng.below(300)),
         }
     }
 
@@ -233,13 +233,13 @@ impl Run {
         }
         let node = &mut self.node.inner;
         node.principal = Some(Principal::user(user));
-        let on = node.connect();
+        let connection = node.connect();
         self.sent.push(PendingRequest {
             user,
             api: R::API_KEY,
             version,
-            on,
-            sequence: node.send(on, version, request),
+            connection,
+            sequence: node.send(connection, version, request),
             session,
             topics: topics.to_vec(),
             was_parked: false,
@@ -248,7 +248,7 @@ impl Run {
 
     fn check_responses(&mut self) {
         for mut sent in std::mem::take(&mut self.sent) {
-            let Some(bytes) = self.node.inner.response_bytes(sent.on, sent.sequence) else {
+            let Some(bytes) = self.node.inner.response_bytes(sent.connection, sent.sequence) else {
                 sent.was_parked = true;
                 self.sent.push(sent);
                 continue;

@@ -62,7 +62,7 @@ impl Node {
             };
             node.request("root", 6, &request);
         }
-        node.inner.pass(1000);
+        node.inner.advance(1000);
         let join = ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: "root".into(),
@@ -70,14 +70,14 @@ impl Node {
             ..Default::default()
         };
         assert_eq!(node.request("root", 1, &join).error_code, 0);
-        node.inner.pass(1000);
+        node.inner.advance(1000);
         node
     }
 
     fn request<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
         self.inner.principal = Some(Principal::user(user));
-        let on = self.inner.connect();
-        self.inner.request(on, version, request)
+        let connection = self.inner.connect();
+        self.inner.request(connection, version, request)
     }
 
     /// Creates or deletes an ACL that allows the operation.
@@ -189,14 +189,14 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
     let session = node
         .request("bob", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
         .session_id;
-    let (on, request) = (node.inner.connect(), node.fetch((session, 1), &[]));
-    let parked = node.inner.send(on, FETCH_BY_NAME, &request);
+    let (connection, request) = (node.inner.connect(), node.fetch((session, 1), &[]));
+    let parked = node.inner.send(connection, FETCH_BY_NAME, &request);
     node.request("bob", FETCH_BY_NAME, &node.fetch((session, 2), &[1]));
     node.request("root", 9, &produce(1, BatchBuilder::new(Codec::NONE)));
-    node.inner.pass(1000);
+    node.inner.advance(1000);
     let response = node
         .inner
-        .response::<FetchRequest>(on, parked, FETCH_BY_NAME);
+        .response::<FetchRequest>(connection, parked, FETCH_BY_NAME);
     let partition = &response.unwrap().responses[0].partitions[0];
     assert_eq!(partition.error_code, TopicAuthorizationFailed.code());
     assert!(partition.records.as_ref().is_none_or(Records::is_empty));
@@ -226,8 +226,8 @@ fn another_principal_can_neither_use_nor_close_a_fetch_session() {
 struct AllowsOneWrite(AtomicBool);
 
 impl Authorizer for AllowsOneWrite {
-    fn allows(&self, _: &Principal, _: IpAddr, operation: Operation, on: Resource<'_>) -> bool {
-        let is_write = matches!((operation, on), (Operation::Write, Resource::Topic(_)));
+    fn allows(&self, _: &Principal, _: IpAddr, operation: Operation, resource: Resource<'_>) -> bool {
+        let is_write = matches!((operation, resource), (Operation::Write, Resource::Topic(_)));
         !is_write || !self.0.swap(true, Ordering::Relaxed)
     }
 }
@@ -241,7 +241,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
         ..Default::default()
     };
     let attempts = (0..100).map(|_| {
-        node.inner.pass(100);
+        node.inner.advance(100);
         node.request("root", 4, &init)
     });
     let producer = { attempts }

@@ -2,17 +2,17 @@
 //! by clients with all but one. `interop` records Apache Kafka's responses in `dev/interop/rights.txt`, and a test here
 //! compares Milena's. One rejection of each kind is recorded in full, with its message and other fields.
 
-mod people;
+mod users;
 mod requests;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use milena_base::{ErrorCode, Uuid};
-use milena_protocol::{CreateAclsRequest, Json, Request, denial};
+use milena_protocol::{CreateAclsRequest, Json, Request, authorization_message};
 
-pub use people::user_names;
-use people::{Grant, TestUser};
+pub use users::user_names;
+use users::{Grant, TestUser};
 
 /// The kind of listener that receives a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ pub enum Listener {
 /// A node with an authorizer whose super user is `root`.
 pub trait Node {
     /// Sends a request as this user and returns the response.
-    fn request_as<R: Request>(&mut self, user: &str, on: Listener, version: i16, request: &R) -> R::Response;
+    fn request_as<R: Request>(&mut self, user: &str, listener: Listener, version: i16, request: &R) -> R::Response;
 
     /// Lets some time pass.
     fn wait(&mut self);
@@ -43,7 +43,7 @@ const AUTHORIZATION_ERRORS: &[ErrorCode] = &[
 ];
 
 /// Builds a node's table: each request's baseline result, and each permission that changes it.
-pub fn of(node: &mut impl Node) -> String {
+pub fn build(node: &mut impl Node) -> String {
     let mut table = Table {
         node,
         text: String::new(),
@@ -61,9 +61,9 @@ pub struct Table<'a, N> {
 
 impl<N: Node> Table<'_, N> {
     fn prepare(&mut self) {
-        let creations = people::acls();
-        let made = self.as_root(3, &CreateAclsRequest { creations });
-        assert!(made.results.iter().all(|r| r.error_code == 0), "{made:?}");
+        let creations = users::acls();
+        let created = self.as_root(3, &CreateAclsRequest { creations });
+        assert!(created.results.iter().all(|r| r.error_code == 0), "{created:?}");
     }
 
     pub fn as_root<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
@@ -86,42 +86,42 @@ impl<N: Node> Table<'_, N> {
     }
 
     /// Sends a request as every user.
-    pub fn probe<R: Request>(&mut self, what: &str, version: i16, request: &R) {
-        self.probe_on(Listener::Brokers, what, version, request, |_| ());
+    pub fn probe<R: Request>(&mut self, label: &str, version: i16, request: &R) {
+        self.probe_on(Listener::Brokers, label, version, request, |_| ());
     }
 
-    pub fn probe_controllers<R: Request>(&mut self, what: &str, version: i16, request: &R) {
-        self.probe_on(Listener::Controllers, what, version, request, |_| ());
+    pub fn probe_controllers<R: Request>(&mut self, label: &str, version: i16, request: &R) {
+        self.probe_on(Listener::Controllers, label, version, request, |_| ());
     }
 
     /// Like `ask`, running `before` ahead of each request.
     pub fn probe_after<R: Request>(
         &mut self,
-        what: &str,
+        label: &str,
         version: i16,
         request: &R,
         before: impl Fn(&mut Self),
     ) {
-        self.probe_on(Listener::Brokers, what, version, request, before);
+        self.probe_on(Listener::Brokers, label, version, request, before);
     }
 
     fn probe_on<R: Request>(
         &mut self,
-        on: Listener,
-        what: &str,
+        listener: Listener,
+        label: &str,
         version: i16,
         request: &R,
         before: impl Fn(&mut Self),
     ) {
-        self.probe_each::<R>(what, version, |table, name, _| {
+        self.probe_each::<R>(label, version, |table, name, _| {
             before(table);
-            table.node.request_as(name, on, version, request)
+            table.node.request_as(name, listener, version, request)
         });
     }
 
     /// Sends a different request as each user, built from the user's number.
-    pub fn probe_numbered<R: Request>(&mut self, what: &str, version: i16, request: impl Fn(usize) -> R) {
-        self.probe_each::<R>(what, version, |table, name, number| {
+    pub fn probe_numbered<R: Request>(&mut self, label: &str, version: i16, request: impl Fn(usize) -> R) {
+        self.probe_each::<R>(label, version, |table, name, number| {
             table.as_user(name, version, &request(number))
         });
     }
@@ -134,48 +134,48 @@ impl<N: Node> Table<'_, N> {
     /// Records the result of `probe` for each user, identified by name and number.
     pub fn probe_each<R: Request>(
         &mut self,
-        what: &str,
+        label: &str,
         version: i16,
         mut probe: impl FnMut(&mut Self, &str, usize) -> R::Response,
     ) {
         let mut outcomes: BTreeMap<TestUser, String> = BTreeMap::new();
-        let mut refusals: BTreeMap<String, Option<Json>> = BTreeMap::new();
-        for (number, who) in people::everybody().enumerate() {
-            let response = probe(self, &who.name(), number);
+        let mut rejections: BTreeMap<String, Option<Json>> = BTreeMap::new();
+        for (number, user) in users::all_users().enumerate() {
+            let response = probe(self, &user.name(), number);
             let json = Json::of(&response, version).expect("it was decoded");
-            let verdict = verdict(&json);
-            let kept = refusals.entry(verdict.clone());
-            kept.or_insert_with(|| refusal_in(&json).map(comparable));
-            outcomes.insert(who, verdict);
+            let outcome = summarize(&json);
+            let entry = rejections.entry(outcome.clone());
+            entry.or_insert_with(|| first_rejection(&json).map(normalize));
+            outcomes.insert(user, outcome);
         }
         let api = format!("{:?}", R::API_KEY);
-        let _ = writeln!(self.text, "\n== {api} v{version}{what}");
+        let _ = writeln!(self.text, "\n== {api} v{version}{label}");
         self.write_outcomes(&outcomes, "with nothing", TestUser::NoGrants, TestUser::Only);
         self.write_outcomes(&outcomes, "with everything", TestUser::AllGrants, TestUser::AllBut);
-        let mut refusals: Vec<Json> = refusals.into_values().flatten().collect();
-        refusals.dedup();
-        for refusal in refusals {
-            let _ = writeln!(self.text, "refused as: {refusal}");
+        let mut rejections: Vec<Json> = rejections.into_values().flatten().collect();
+        rejections.dedup();
+        for rejection in rejections {
+            let _ = writeln!(self.text, "refused as: {rejection}");
         }
     }
 
     /// Records one user's result, and the permissions that change it.
-    fn write_outcomes(&mut self, outcomes: &BTreeMap<TestUser, String>, with: &str, who: TestUser, near: fn(Grant) -> TestUser) {
-        let usual = &outcomes[&who];
-        let _ = writeln!(self.text, "{with}: {usual}");
-        for right in people::GRANTS {
-            let other = &outcomes[&near(*right)];
-            if other != usual {
-                let _ = writeln!(self.text, "  {}: {other}", near(*right).label());
+    fn write_outcomes(&mut self, outcomes: &BTreeMap<TestUser, String>, label: &str, user: TestUser, variant: fn(Grant) -> TestUser) {
+        let baseline = &outcomes[&user];
+        let _ = writeln!(self.text, "{label}: {baseline}");
+        for permission in users::GRANTS {
+            let other = &outcomes[&variant(*permission)];
+            if other != baseline {
+                let _ = writeln!(self.text, "  {}: {other}", variant(*permission).label());
             }
         }
     }
 }
 
 /// Summarizes a response: its rejections, its entry counts, and its authorized operations.
-fn verdict(response: &Json) -> String {
+fn summarize(response: &Json) -> String {
     let mut found = Vec::new();
-    look(response, "", &mut found);
+    collect(response, "", &mut found);
     found.dedup();
     if found.is_empty() {
         "allowed".into()
@@ -184,14 +184,14 @@ fn verdict(response: &Json) -> String {
     }
 }
 
-fn look(json: &Json, path: &str, found: &mut Vec<String>) {
+fn collect(json: &Json, path: &str, found: &mut Vec<String>) {
     match json {
-        Json::Array(items) => items.iter().for_each(|item| look(item, path, found)),
+        Json::Array(items) => items.iter().for_each(|item| collect(item, path, found)),
         Json::Object(members) => {
             for (name, value) in members {
                 let path = format!("{path}{}{name}", if path.is_empty() { "" } else { "." });
                 match value {
-                    _ if let Some(code) = refusal(name, value) => {
+                    _ if let Some(code) = authorization_error(name, value) => {
                         found.push(format!("{} in {path}", code.name()));
                     }
                     Json::Int(bits) if name.ends_with("AuthorizedOperations") => {
@@ -199,9 +199,9 @@ fn look(json: &Json, path: &str, found: &mut Vec<String>) {
                     }
                     Json::Array(items) if COUNTED.contains(&&**name) && !items.is_empty() => {
                         found.push(format!("{} {name}", items.len()));
-                        look(value, &path, found);
+                        collect(value, &path, found);
                     }
-                    other => look(other, &path, found),
+                    other => collect(other, &path, found),
                 }
             }
         }
@@ -210,7 +210,7 @@ fn look(json: &Json, path: &str, found: &mut Vec<String>) {
 }
 
 /// The error code of a field, if it is an authorization error.
-fn refusal(name: &str, value: &Json) -> Option<ErrorCode> {
+fn authorization_error(name: &str, value: &Json) -> Option<ErrorCode> {
     let Json::Int(code) = value else {
         return None;
     };
@@ -219,35 +219,35 @@ fn refusal(name: &str, value: &Json) -> Option<ErrorCode> {
 }
 
 /// The first part of a response that has an authorization error.
-fn refusal_in(json: &Json) -> Option<&Json> {
+fn first_rejection(json: &Json) -> Option<&Json> {
     match json {
-        Json::Array(items) => items.iter().find_map(refusal_in),
-        Json::Object(members) if members.iter().any(|(n, v)| refusal(n, v).is_some()) => Some(json),
-        Json::Object(members) => members.iter().find_map(|(_, value)| refusal_in(value)),
+        Json::Array(items) => items.iter().find_map(first_rejection),
+        Json::Object(members) if members.iter().any(|(n, v)| authorization_error(n, v).is_some()) => Some(json),
+        Json::Object(members) => members.iter().find_map(|(_, value)| first_rejection(value)),
         _ => None,
     }
 }
 
 /// Normalizes a response. Ids differ between clusters, so only their presence matters. Clients show the error code's
 /// default text for a null message, which is also better than the request dump that Apache Kafka sometimes returns.
-fn comparable(json: &Json) -> Json {
+fn normalize(json: &Json) -> Json {
     let members = match json {
-        Json::Array(items) => return Json::Array(items.iter().map(comparable).collect()),
+        Json::Array(items) => return Json::Array(items.iter().map(normalize).collect()),
         Json::Object(members) => members,
         other => return other.clone(),
     };
     let code = members
         .iter()
-        .find_map(|(name, value)| refusal(name, value));
+        .find_map(|(name, value)| authorization_error(name, value));
     let is_usual =
-        |text: &str| code.and_then(denial) == Some(text) || text.starts_with("Request Request(");
+        |text: &str| code.and_then(authorization_message) == Some(text) || text.starts_with("Request Request(");
     let members = members.iter().map(|(name, value)| {
         let value = match (&**name, value) {
             ("topicId", Json::Text(id)) if **id != Uuid::ZERO.to_string() => {
                 Json::Text("an id".into())
             }
             ("errorMessage", Json::Text(text)) if is_usual(text) => Json::Null,
-            _ => comparable(value),
+            _ => normalize(value),
         };
         (name.clone(), value)
     });

@@ -44,7 +44,7 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     by_request::auto_creation(table);
 }
 
-fn make_topic<N: Node>(table: &mut Table<'_, N>, name: &'static str) {
+fn create_topic<N: Node>(table: &mut Table<'_, N>, name: &'static str) {
     let topic = request_with!(create_topics_request::CreatableTopic {
         name: name.into(),
         num_partitions: 1,
@@ -70,7 +70,7 @@ fn topic_id<N: Node>(table: &mut Table<'_, N>, name: &'static str) -> Uuid {
 
 /// A topic, a group with an offset, and a transactional id.
 fn prepare<N: Node>(table: &mut Table<'_, N>) {
-    make_topic(table, TOPIC);
+    create_topic(table, TOPIC);
     let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: 0,
         committed_offset: 0,
@@ -136,14 +136,14 @@ fn records<N: Node>(table: &mut Table<'_, N>) {
             timeout_ms: 1000,
             topic_data: vec![topic],
         });
-        let what = transaction.map_or("", |_| ", transactional");
-        table.probe(what, 9, &request);
+        let label = transaction.map_or("", |_| ", transactional");
+        table.probe(label, 9, &request);
     }
     reads(table);
 }
 
 fn reads<N: Node>(table: &mut Table<'_, N>) {
-    for (what, topic, replica_id) in [
+    for (label, topic, replica_id) in [
         ("", TOPIC, -1),
         (", no such topic", "t-none", -1),
         (", by a follower", TOPIC, 9),
@@ -160,7 +160,7 @@ fn reads<N: Node>(table: &mut Table<'_, N>) {
             topics: vec![topic],
             session_epoch: -1,
         });
-        table.probe(what, 11, &request);
+        table.probe(label, 11, &request);
     }
     let partition = request_with!(list_offsets_request::ListOffsetsPartition {
         partition_index: PARTITION,
@@ -231,7 +231,7 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
         include_cluster_authorized_operations: true,
     });
     table.probe(", the cluster", 10, &request);
-    for (what, name) in [
+    for (label, name) in [
         ("", Some(TOPIC)),
         (", no such topic", Some("t-none")),
         (", all", None),
@@ -246,7 +246,7 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
             allow_auto_topic_creation: false,
             include_topic_authorized_operations: name == Some(TOPIC),
         });
-        table.probe(what, 12, &request);
+        table.probe(label, 12, &request);
         let named = |name: &'static str| {
             vec![request_with!(describe_topic_partitions_request::TopicRequest {
                 name: name.into()
@@ -256,7 +256,7 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
             topics: name.map(named).unwrap_or_default(),
             response_partition_limit: 100,
         });
-        table.probe(what, 0, &request);
+        table.probe(label, 0, &request);
     }
     let topic = request_with!(create_topics_request::CreatableTopic {
         name: "t-new".into(),
@@ -269,7 +269,7 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
         validate_only: true,
     });
     table.probe("", 7, &request);
-    for (what, name) in [("", "t-doomed"), (", no such topic", "t-none")] {
+    for (label, name) in [("", "t-doomed"), (", no such topic", "t-none")] {
         let topic = request_with!(delete_topics_request::DeleteTopicState {
             name: Some(name.into())
         });
@@ -277,7 +277,7 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
             topics: vec![topic],
             timeout_ms: 1000
         });
-        table.probe_after(what, 6, &request, |table| make_topic(table, "t-doomed"));
+        table.probe_after(label, 6, &request, |table| create_topic(table, "t-doomed"));
     }
     let topic = request_with!(create_partitions_request::CreatePartitionsTopic {
         name: TOPIC.into(),
@@ -292,7 +292,7 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn configs<N: Node>(table: &mut Table<'_, N>) {
-    for (what, kind, name) in [
+    for (label, kind, name) in [
         (", topic", 2, TOPIC),
         (", broker", 4, "1"),
         (", loggers", 8, "1"),
@@ -305,7 +305,7 @@ fn configs<N: Node>(table: &mut Table<'_, N>) {
             configuration_keys: Some(vec!["none".into()]),
         });
         table.probe(
-            what,
+            label,
             4,
             &request_with!(DescribeConfigsRequest {
                 resources: vec![resource]
@@ -324,7 +324,7 @@ fn configs<N: Node>(table: &mut Table<'_, N>) {
             resources: vec![resource],
             validate_only: true,
         });
-        table.probe(what, 1, &request);
+        table.probe(label, 1, &request);
         let resource = request_with!(alter_configs_request::AlterConfigsResource {
             resource_type: kind,
             resource_name: name.into(),
@@ -333,7 +333,7 @@ fn configs<N: Node>(table: &mut Table<'_, N>) {
             resources: vec![resource],
             validate_only: true,
         });
-        table.probe(what, 2, &request);
+        table.probe(label, 2, &request);
     }
     table.probe("", 1, &ListConfigResourcesRequest::default());
 }
@@ -385,14 +385,14 @@ fn groups<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
-    for (what, topic) in [("", None), (", to a topic", Some(TOPIC))] {
+    for (label, topic) in [("", None), (", to a topic", Some(TOPIC))] {
         let request = request_with!(ConsumerGroupHeartbeatRequest {
             group_id: "g-new".into(),
             member_id: "no-member".into(),
             member_epoch: 5,
             subscribed_topic_names: topic.map(|topic| vec![topic.into()]),
         });
-        table.probe(what, 1, &request);
+        table.probe(label, 1, &request);
     }
     let request = request_with!(DescribeGroupsRequest {
         groups: vec![GROUP.into()],
@@ -415,7 +415,7 @@ fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
         }),
     );
     offsets(table);
-    for (what, key_type, key) in [
+    for (label, key_type, key) in [
         (", group", 0, GROUP),
         (", transaction", 1, TRANSACTION),
         (", share", 2, "s"),
@@ -424,7 +424,7 @@ fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
             key_type: key_type,
             coordinator_keys: vec![key.into()],
         });
-        table.probe(what, 6, &request);
+        table.probe(label, 6, &request);
     }
 }
 
@@ -446,13 +446,13 @@ fn offsets<N: Node>(table: &mut Table<'_, N>) {
         name: TOPIC.into(),
         partition_indexes: vec![0],
     });
-    for (what, topics) in [("", Some(vec![topic])), (", all", None)] {
+    for (label, topics) in [("", Some(vec![topic])), (", all", None)] {
         let group = request_with!(offset_fetch_request::OffsetFetchRequestGroup {
             group_id: GROUP.into(),
             topics: topics,
         });
         table.probe(
-            what,
+            label,
             9,
             &request_with!(OffsetFetchRequest {
                 groups: vec![group]
@@ -477,14 +477,14 @@ fn offsets<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn transactions<N: Node>(table: &mut Table<'_, N>) {
-    for (what, id) in [("", None), (", transactional", Some(TRANSACTION))] {
+    for (label, id) in [("", None), (", transactional", Some(TRANSACTION))] {
         let request = request_with!(InitProducerIdRequest {
             transactional_id: id.map(Str::from),
             transaction_timeout_ms: 60_000,
             producer_id: -1,
             producer_epoch: -1,
         });
-        table.probe(what, 4, &request);
+        table.probe(label, 4, &request);
     }
     let topic = || {
         request_with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
@@ -614,10 +614,10 @@ fn cluster<N: Node>(table: &mut Table<'_, N>) {
         topics: vec![topic],
     });
     table.probe("", 2, &request_with!(AlterReplicaLogDirsRequest { dirs: vec![dir] }));
-    members_of_the_cluster(table);
+    cluster_membership(table);
 }
 
-fn members_of_the_cluster<N: Node>(table: &mut Table<'_, N>) {
+fn cluster_membership<N: Node>(table: &mut Table<'_, N>) {
     let partition = request_with!(describe_quorum_request::PartitionData { partition_index: 0 });
     let topic = request_with!(describe_quorum_request::TopicData {
         topic_name: "__cluster_metadata".into(),
@@ -630,12 +630,12 @@ fn members_of_the_cluster<N: Node>(table: &mut Table<'_, N>) {
             topics: vec![topic]
         }),
     );
-    let elsewhere = || Some(Str::from("no-such-cluster"));
+    let wrong_cluster = || Some(Str::from("no-such-cluster"));
     table.probe(
         "",
         0,
         &request_with!(AddRaftVoterRequest {
-            cluster_id: elsewhere(),
+            cluster_id: wrong_cluster(),
             voter_id: 99
         }),
     );
@@ -643,7 +643,7 @@ fn members_of_the_cluster<N: Node>(table: &mut Table<'_, N>) {
         "",
         0,
         &request_with!(RemoveRaftVoterRequest {
-            cluster_id: elsewhere(),
+            cluster_id: wrong_cluster(),
             voter_id: 99
         }),
     );
@@ -745,21 +745,21 @@ fn acls<N: Node>(table: &mut Table<'_, N>) {
 
 /// The requests that other nodes send to a controller. Any cluster id in them is wrong.
 fn nodes<N: Node>(table: &mut Table<'_, N>) {
-    let elsewhere = || Some(Str::from("no-such-cluster"));
+    let wrong_cluster = || Some(Str::from("no-such-cluster"));
     let request = request_with!(VoteRequest {
-        cluster_id: elsewhere()
+        cluster_id: wrong_cluster()
     });
     table.probe_controllers("", 2, &request);
     let request = request_with!(BeginQuorumEpochRequest {
-        cluster_id: elsewhere()
+        cluster_id: wrong_cluster()
     });
     table.probe_controllers("", 1, &request);
     let request = request_with!(EndQuorumEpochRequest {
-        cluster_id: elsewhere()
+        cluster_id: wrong_cluster()
     });
     table.probe_controllers("", 1, &request);
     let request = request_with!(FetchSnapshotRequest {
-        cluster_id: elsewhere()
+        cluster_id: wrong_cluster()
     });
     table.probe_controllers("", 1, &request);
     let request = request_with!(BrokerHeartbeatRequest {

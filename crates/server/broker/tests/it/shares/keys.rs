@@ -15,8 +15,8 @@ const RENEW: i8 = 4;
 /// A group with these configs on the topic `t`, and its member.
 fn member(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> Member {
     let topic = create(node, "t", &[]);
-    begin(node, topic, configs);
-    Member::of(node, "a", topic)
+    init_group(node, topic, configs);
+    Member::connect(node, "a", topic)
 }
 
 /// Accepts this many records one by one.
@@ -33,7 +33,7 @@ fn reject_one(node: &mut TestNode, member: &mut Member) {
     produce(node, "t", 1);
     assert_eq!(member.fetch(node, &[], 5), [(0, 0, 1)]);
     assert_eq!(member.acknowledge(node, 0, 0, REJECT), 0);
-    node.pass(5000);
+    node.advance(5000);
 }
 
 /// The records of the coordinator's topic: `S` for a snapshot, `u` for an update.
@@ -43,7 +43,7 @@ fn stored(node: &mut TestNode) -> String {
         _ => 'u',
     };
     let mut kinds = String::new();
-    for batch in batches(fetched(node, STATES)) {
+    for batch in batches(fetch_bytes(node, STATES)) {
         let batch = batch.unwrap();
         let records = batch.records(Default::default());
         kinds.extend(records.map(Result::unwrap).map(kind));
@@ -61,9 +61,9 @@ fn the_brokers_keys_limit_locks_and_their_time() {
     produce(&mut node, "t", 100);
     produce(&mut node, "t", 1);
     assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 1)]);
-    node.pass(19_000);
+    node.advance(19_000);
     assert_eq!(member.fetch(&mut node, &[], 100), []);
-    node.pass(2000);
+    node.advance(2000);
     assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 2)]);
 }
 
@@ -77,14 +77,14 @@ fn a_group_may_forbid_to_renew_locks() {
         let mut request = member.request(&[(0, 0, RENEW)], 0);
         (request.max_wait_ms, request.min_bytes, request.max_bytes) = (0, 0, 0);
         request.is_renew_ack = true;
-        let response = Member::partition_data(&node.request(member.on, 2, &request));
+        let response = Member::partition_data(&node.request(member.connection, 2, &request));
         assert_eq!(response.acknowledge_error_code == 0, is_renewed);
     }
 }
 
 #[test]
 fn a_group_may_wait_for_the_end_of_transactions() {
-    for (level, got) in [("read_uncommitted", 1), ("read_committed", 0)] {
+    for (level, expected) in [("read_uncommitted", 1), ("read_committed", 0)] {
         let mut node = start_with("transaction.partition.verification.enable=false");
         let mut member = member(&mut node, &[("share.isolation.level", level)]);
         let builder = BatchBuilder::new(Codec::NONE);
@@ -95,7 +95,7 @@ fn a_group_may_wait_for_the_end_of_transactions() {
         };
         builder.append(record).unwrap();
         send(&mut node, "t", builder, Some("x"));
-        assert_eq!(member.fetch(&mut node, &[], 5).len(), got, "{level}");
+        assert_eq!(member.fetch(&mut node, &[], 5).len(), expected, "{level}");
     }
 }
 
@@ -114,7 +114,7 @@ fn dead_letters_go_only_to_topics_that_are_open_to_them() {
         );
         let mut member = member(&mut node, &[("errors.deadletterqueue.topic.name", name)]);
         reject_one(&mut node, &mut member);
-        let written = batches(fetched(&mut node, name)).count();
+        let written = batches(fetch_bytes(&mut node, name)).count();
         assert_eq!(written, letters, "{name} {is_open}");
     }
 }
@@ -126,8 +126,8 @@ fn a_topic_for_dead_letters_is_made_only_where_the_key_allows_it() {
         let mut node = start_with(&key);
         let mut member = member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
         reject_one(&mut node, &mut member);
-        let made = node.parts.broker.view.topic_id("dlq.t");
-        assert_eq!(made.is_some(), is_allowed);
+        let topic_id = node.parts.broker.view.topic_id("dlq.t");
+        assert_eq!(topic_id.is_some(), is_allowed);
     }
 }
 
@@ -137,9 +137,9 @@ fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
         "group.share.min.assignment.interval.ms=500\n\
          group.share.max.assignment.interval.ms=2000",
     );
-    let is_taken = |value| configure(&mut node, &[("share.assignment.interval.ms", value)]) == 0;
-    let taken = ["499", "500", "2000", "2001"].map(is_taken);
-    assert_eq!(taken, [false, true, true, false]);
+    let is_accepted = |value| configure(&mut node, &[("share.assignment.interval.ms", value)]) == 0;
+    let accepted = ["499", "500", "2000", "2001"].map(is_accepted);
+    assert_eq!(accepted, [false, true, true, false]);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn snapshots_follow_so_many_updates_and_so_long_a_rest() {
     accept(&mut node, &mut member, 9);
     let before = stored(&mut node);
     assert!(before.contains("SuuuSuuuS"), "{before}");
-    node.pass(41_000);
+    node.advance(41_000);
     assert_eq!(stored(&mut node), before + "S");
 }
 
@@ -164,14 +164,14 @@ fn records_before_the_last_snapshot_are_deleted_as_often_as_is_set() {
     );
     let mut member = member(&mut node, &[]);
     accept(&mut node, &mut member, 9);
-    let start = |node: &mut TestNode| {
-        let request = fetch_of(node, STATES);
-        let on = node.connect();
-        node.request(on, 13, &request).responses[0].partitions[0].error_code
+    let fetch_error = |node: &mut TestNode| {
+        let request = fetch_request_for(node, STATES);
+        let connection = node.connect();
+        node.request(connection, 13, &request).responses[0].partitions[0].error_code
     };
-    assert_eq!(start(&mut node), 0);
-    node.pass(21_000);
-    assert_eq!(start(&mut node), ErrorCode::OffsetOutOfRange.code());
+    assert_eq!(fetch_error(&mut node), 0);
+    node.advance(21_000);
+    assert_eq!(fetch_error(&mut node), ErrorCode::OffsetOutOfRange.code());
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
     );
     member(&mut node, &[]);
     // The codec is in the lowest bits of a batch's attributes.
-    assert_eq!(fetched(&mut node, STATES)[22] & 7, 3);
+    assert_eq!(fetch_bytes(&mut node, STATES)[22] & 7, 3);
     let image = node.parts.broker.view.image();
     let topic = milena_metadata::ConfigResource::topic(STATES);
     let bytes = image.configs.value(&topic, "segment.bytes");
@@ -197,28 +197,28 @@ fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
     create_at(&mut node, STATES, 1, &[1, OTHER]);
     let topic = node.parts.broker.view.topic_id("t").expect("it is there");
     let (response, elapsed_ms) = timed(&mut node, 0, &initialization(topic));
-    let given_up = ErrorCode::CoordinatorNotAvailable.code();
+    let timeout_code = ErrorCode::CoordinatorNotAvailable.code();
     assert_eq!(
         (response.results[0].partitions[0].error_code, elapsed_ms),
-        (given_up, 1500)
+        (timeout_code, 1500)
     );
 }
 
 #[test]
 fn states_are_loaded_in_pieces_of_the_size_that_is_set() {
     const UPDATES: i64 = 20;
-    let on = |disk: &SimDisk, more: &str| {
-        let configs = format!("{CONFIGS}{more}");
-        TestNode::on(Arc::new(disk.clone()), Path::new("/data"), &configs)
+    let start_on = |disk: &SimDisk, extra: &str| {
+        let configs = format!("{CONFIGS}{extra}");
+        TestNode::start_on(Arc::new(disk.clone()), Path::new("/data"), &configs)
     };
     let disk = SimDisk::new(1);
-    let mut node = on(&disk, "");
+    let mut node = start_on(&disk, "");
     let mut member = member(&mut node, &[]);
     accept(&mut node, &mut member, UPDATES);
     drop(node);
     let [single, together] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
-        on(
+        start_on(
             &disk,
             &format!("share.coordinator.load.buffer.size={bytes}"),
         );

@@ -36,20 +36,20 @@ fn dead_letter_sizes(message_bytes_max: &'static str, sizes: &[&[usize]]) -> Vec
         ("errors.deadletterqueue.topic.name", "dlq.t"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
-    begin(&mut node, topic, &configs);
+    init_group(&mut node, topic, &configs);
     sizes
         .iter()
         .for_each(|batch| produce_values(&mut node, batch));
-    let mut member = Member::of(&mut node, "a", topic);
+    let mut member = Member::connect(&mut node, "a", topic);
     let fetches = sizes.iter().flat_map(|_| member.fetch(&mut node, &[], 100));
     let (_, last, _) = fetches.last().unwrap();
     assert_eq!(member.acknowledge(&mut node, 0, last, REJECT), 0);
-    node.pass(5000);
+    node.advance(5000);
 
-    let (on, mut request) = (node.connect(), fetch_of(&node, "dlq.t"));
+    let (connection, mut request) = (node.connect(), fetch_request_for(&node, "dlq.t"));
     request.max_bytes = 8 << 20;
     request.topics[0].partitions[0].partition_max_bytes = 8 << 20;
-    let response = node.request(on, 13, &request);
+    let response = node.request(connection, 13, &request);
     let Some(Records::Bytes(bytes)) = &response.responses[0].partitions[0].records else {
         panic!("{response:?}");
     };
@@ -79,17 +79,17 @@ fn only_the_record_that_is_too_large_for_a_dead_letter_loses_its_value() {
 fn a_released_record_returns_although_no_worker_stays_for_the_whole_delay() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
-    begin(&mut node, topic, &[("share.release.delay.ms", "10000")]);
+    init_group(&mut node, topic, &[("share.release.delay.ms", "10000")]);
     produce(&mut node, "t", 1);
-    let mut first = Member::of(&mut node, "a", topic);
+    let mut first = Member::connect(&mut node, "a", topic);
     assert_eq!(first.fetch(&mut node, &[], 5), [(0, 0, 1)]);
     assert_eq!(first.acknowledge(&mut node, 0, 0, RELEASE), 0);
-    node.hang_up(first.on);
+    node.disconnect(first.connection);
     for expected in [vec![], vec![], vec![(0, 0, 2)]] {
-        node.pass(4000);
-        let mut member = Member::of(&mut node, "b", topic);
+        node.advance(4000);
+        let mut member = Member::connect(&mut node, "b", topic);
         assert_eq!(member.fetch(&mut node, &[], 5), expected);
-        node.hang_up(member.on);
+        node.disconnect(member.connection);
     }
 }
 
@@ -97,10 +97,10 @@ fn a_released_record_returns_although_no_worker_stays_for_the_whole_delay() {
 fn one_fetch_of_a_single_record_gets_past_many_delayed_ones() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
-    begin(&mut node, topic, &[("share.not.before.max.ms", "86400000")]);
+    init_group(&mut node, topic, &[("share.not.before.max.ms", "86400000")]);
     (0..60).for_each(|_| produce_with(&mut node, "t", 1000, FAR_FUTURE_HEADER));
     produce(&mut node, "t", 1);
-    let mut member = Member::of(&mut node, "a", topic);
+    let mut member = Member::connect(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 1), [(60_000, 60_000, 1)]);
 }
 
@@ -110,17 +110,17 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
         "message.max.bytes=1000\nshare.coordinator.snapshot.update.records.per.snapshot=3",
     );
     let topic = create(&mut node, "t", &[]);
-    begin(&mut node, topic, &[("share.not.before.max.ms", "20000")]);
+    init_group(&mut node, topic, &[("share.not.before.max.ms", "20000")]);
     for _ in 0..50 {
         produce_with(&mut node, "t", 1, FAR_FUTURE_HEADER);
         produce(&mut node, "t", 1);
     }
-    let mut member = Member::of(&mut node, "a", topic);
+    let mut member = Member::connect(&mut node, "a", topic);
     let mut accept_all = |node: &mut TestNode| {
         let (mut accepted, mut acks) = (0, Vec::new());
         for _ in 0..100 {
-            let got = member.fetch(node, &acks, 10).into_iter();
-            acks = got.map(|(first, last, _)| (first, last, ACCEPT)).collect();
+            let acquired = member.fetch(node, &acks, 10).into_iter();
+            acks = acquired.map(|(first, last, _)| (first, last, ACCEPT)).collect();
             if acks.is_empty() {
                 break;
             }
@@ -129,7 +129,7 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
                 .map(|(first, last, _)| last - first + 1)
                 .sum::<i64>();
         }
-        node.pass(21_000);
+        node.advance(21_000);
         accepted
     };
     let before_pause = accept_all(&mut node);
@@ -144,20 +144,20 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
 fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
     let mut node = start();
     let (topic, other) = (create(&mut node, "t", &[]), create(&mut node, "u", &[]));
-    begin(&mut node, topic, &[]);
-    begin(&mut node, other, &[]);
+    init_group(&mut node, topic, &[]);
+    init_group(&mut node, other, &[]);
     // The fetch waits for both topics, so it stays in the other one's queue after it is answered.
-    let mut member = Member::of(&mut node, "a", topic);
+    let mut member = Member::connect(&mut node, "a", topic);
     member.wait_ms = 5000;
     let mut request = member.request(&[], 5);
     request.topics.push(fetch::FetchTopic {
         topic_id: other,
         ..request.topics[0].clone()
     });
-    let waits = node.send(member.on, 1, &request);
+    let sequence = node.send(member.connection, 1, &request);
     produce(&mut node, "t", 1);
-    let response = node.response::<ShareFetchRequest>(member.on, waits, 1);
-    assert_eq!(got(&Member::partition_data(&response.unwrap())), [(0, 0, 1)]);
+    let response = node.response::<ShareFetchRequest>(member.connection, sequence, 1);
+    assert_eq!(acquired_ranges(&Member::partition_data(&response.unwrap())), [(0, 0, 1)]);
 
     let hosted = node
         .parts
@@ -170,9 +170,9 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
         timeout_ms: 1000,
         ..Default::default()
     };
-    let on = node.connect();
-    assert_eq!(node.request(on, 5, &request).responses[0].error_code, 0);
-    node.pass(1000);
+    let connection = node.connect();
+    assert_eq!(node.request(connection, 5, &request).responses[0].error_code, 0);
+    node.advance(1000);
     assert_eq!(log.strong_count(), 0);
 }
 
@@ -183,7 +183,7 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
     let mut node = start();
     let unknown = |number: i32| Uuid((1000 + number as u128).to_be_bytes());
     let topics = (0..MANY).map(|number| (unknown(number), 0..if number == 0 { MANY } else { 1 }));
-    let mut member = Member::of(&mut node, "a", Uuid::ONE);
+    let mut member = Member::connect(&mut node, "a", Uuid::ONE);
     let mut request = member.request(&[], 5);
     let fetched = topics
         .clone()
@@ -197,7 +197,7 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
                 .collect(),
         });
     request.topics = fetched.collect();
-    let response = node.request(member.on, 1, &request);
+    let response = node.request(member.connection, 1, &request);
     let results = response
         .responses
         .iter()
@@ -218,7 +218,7 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
         ..Default::default()
     };
     assert_eq!(
-        node.request(member.on, 1, &request).responses.len(),
+        node.request(member.connection, 1, &request).responses.len(),
         MANY as usize
     );
 
@@ -229,5 +229,5 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
         partitions: partitions.collect(),
     });
     request.forgotten_topics_data = forgotten.collect();
-    assert_eq!(node.request(member.on, 1, &request).responses.len(), 1);
+    assert_eq!(node.request(member.connection, 1, &request).responses.len(), 1);
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
 use crate::edge::Edge;
-use crate::observe::metrics::show_metrics;
+use crate::observe::metrics::export_metrics;
 use settings::Settings;
 
 /// The retry interval for an unreachable collector, until the next push is due.
@@ -42,15 +42,15 @@ pub async fn watch(edge: Arc<Edge>) {
     loop {
         due = (due + settings.interval).max(Instant::now());
         sleep_until(due).await;
-        let (from, to) = (edge.clone(), settings.clone());
-        let push = spawn_blocking(move || collect(&from, &to, started)).await;
+        let (task_edge, target) = (edge.clone(), settings.clone());
+        let push = spawn_blocking(move || collect(&task_edge, &target, started)).await;
         // A panic has already been logged, and the next collection may succeed.
         let mut push = push.unwrap_or_default();
         let next = due + settings.interval;
         while let Err(reason) = send(&client, &mut push, &settings).await {
             if let Some(count) = failures.count((), edge.clock.now().mono) {
-                let to = settings.url.authority();
-                warn!(count, "metrics can't be sent to {to}: {reason}");
+                let target = settings.url.authority();
+                warn!(count, "metrics can't be sent to {target}: {reason}");
             }
             // The next push supersedes this one.
             if push.is_empty() || Instant::now() + RETRY_INTERVAL >= next {
@@ -67,11 +67,11 @@ type Requests = VecDeque<Bytes>;
 fn collect(edge: &Edge, settings: &Settings, started: Timestamp) -> Requests {
     let now = edge.clock.now();
     let mut export = Export::new(&settings.resource, started, now.wall);
-    show_metrics(edge, Vec::new(), &mut export);
-    let (requests, left_out) = export.end();
-    if left_out > 0 {
+    export_metrics(edge, Vec::new(), &mut export);
+    let (requests, dropped) = export.end();
+    if dropped > 0 {
         warn!(
-            "{left_out} series are not sent to the collector: use metrics.exclude to drop others instead"
+            "{dropped} series are not sent to the collector: use metrics.exclude to drop others instead"
         );
     }
     requests.into_iter().map(Bytes::from).collect()
@@ -83,7 +83,7 @@ async fn send(client: &Client, push: &mut Requests, settings: &Settings) -> Resu
         let mut request = Request::new(Method::POST, settings.url.clone())
             .header("Content-Type", CONTENT_TYPE)
             .body(body.clone())
-            .timeout(settings.time_limit);
+            .timeout(settings.timeout);
         for (name, value) in &settings.headers {
             request = request.secret_header(name, value.reveal());
         }

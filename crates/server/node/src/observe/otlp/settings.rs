@@ -20,7 +20,7 @@ pub struct Settings {
     pub headers: Vec<(String, Secret)>,
     pub interval: Duration,
     /// The request timeout.
-    pub time_limit: Duration,
+    pub timeout: Duration,
     pub resource: Resource,
 }
 
@@ -31,29 +31,29 @@ impl Settings {
     pub fn read(variable: Variable<'_>, node: &str) -> Result<Option<Settings>, String> {
         let variable = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
         // A metrics-specific variable takes precedence over the general one.
-        let of_metrics = |name: &str| {
-            let own = variable(&format!("OTEL_EXPORTER_OTLP_METRICS_{name}"));
-            own.or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
+        let metrics_variable = |name: &str| {
+            let specific = variable(&format!("OTEL_EXPORTER_OTLP_METRICS_{name}"));
+            specific.or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
         };
-        let is = |name: &str, word: &str| {
-            variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word))
+        let equals = |name: &str, expected: &str| {
+            variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(expected))
         };
-        if is("OTEL_SDK_DISABLED", "true") || is("OTEL_METRICS_EXPORTER", "none") {
+        if equals("OTEL_SDK_DISABLED", "true") || equals("OTEL_METRICS_EXPORTER", "none") {
             return Ok(None);
         }
-        let own = variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT");
-        let of_all = || variable("OTEL_EXPORTER_OTLP_ENDPOINT").map(|base| below(&base));
-        let Some(endpoint) = own.or_else(of_all) else {
+        let specific = variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT");
+        let general = || variable("OTEL_EXPORTER_OTLP_ENDPOINT").map(|base| with_metrics_path(&base));
+        let Some(endpoint) = specific.or_else(general) else {
             return Ok(None);
         };
         let url = Url::parse(endpoint.trim())
             .map_err(|reason| format!("the endpoint of OTEL_EXPORTER_OTLP_… {reason}"))?;
-        if let Some(protocol) = of_metrics("PROTOCOL").filter(|name| name != "http/protobuf") {
+        if let Some(protocol) = metrics_variable("PROTOCOL").filter(|name| name != "http/protobuf") {
             return Err(format!(
                 "OTEL_EXPORTER_OTLP_PROTOCOL={protocol}: only http/protobuf is supported"
             ));
         }
-        let headers = of_metrics("HEADERS").unwrap_or_default();
+        let headers = metrics_variable("HEADERS").unwrap_or_default();
         let millis = |name: &str, value: Option<String>, default: u64| match value {
             None => Ok(default),
             Some(text) => { text.trim().parse() }
@@ -61,23 +61,23 @@ impl Settings {
         };
         let interval = "OTEL_METRIC_EXPORT_INTERVAL";
         let interval = millis(interval, variable(interval), INTERVAL_MS)?;
-        let time_limit = millis(
+        let timeout = millis(
             "OTEL_EXPORTER_OTLP_TIMEOUT",
-            of_metrics("TIMEOUT"),
+            metrics_variable("TIMEOUT"),
             TIMEOUT_MS,
         )?;
         Ok(Some(Settings {
             url,
-            tls: tls(of_metrics("CERTIFICATE")),
+            tls: tls(metrics_variable("CERTIFICATE")),
             headers: parse_headers(&headers)?,
             interval: Duration::from_millis(interval.max(INTERVAL_MS_MIN)),
-            time_limit: Duration::from_millis(time_limit.max(1)),
+            timeout: Duration::from_millis(timeout.max(1)),
             resource: resource(&variable, node)?,
         }))
     }
 }
 
-fn below(base: &str) -> String {
+fn with_metrics_path(base: &str) -> String {
     format!("{}/{PATH}", base.trim().trim_end_matches('/'))
 }
 
@@ -134,7 +134,7 @@ fn resource(variable: Variable<'_>, node: &str) -> Result<Resource, String> {
         ("service.version", env!("CARGO_PKG_VERSION")),
     ];
     for (key, value) in defaults {
-        if !attributes.iter().any(|(known, _)| known == key) {
+        if !attributes.iter().any(|(existing, _)| existing == key) {
             attributes.push((key.into(), value.into()));
         }
     }
@@ -150,7 +150,7 @@ mod tests {
 
     fn read(variables: &[(&str, &str)]) -> Result<Option<Settings>, String> {
         let find = |name: &str| {
-            let found = variables.iter().find(|(known, _)| *known == name);
+            let found = variables.iter().find(|(existing, _)| *existing == name);
             found.map(|(_, value)| (*value).to_owned())
         };
         Settings::read(&find, "1")
@@ -164,11 +164,11 @@ mod tests {
                 .is_none()
         );
         let base = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://a:4318/x/");
-        let of_all = read(&[base]).unwrap().unwrap();
-        assert_eq!(of_all.url.as_str(), "http://a:4318/x/v1/metrics");
-        let own = ("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", "https://b/in");
+        let general = read(&[base]).unwrap().unwrap();
+        assert_eq!(general.url.as_str(), "http://a:4318/x/v1/metrics");
+        let specific = ("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", "https://b/in");
         assert_eq!(
-            read(&[base, own]).unwrap().unwrap().url.as_str(),
+            read(&[base, specific]).unwrap().unwrap().url.as_str(),
             "https://b/in"
         );
         assert!(

@@ -55,14 +55,14 @@ pub fn process(started: Timestamp) -> Process {
     let files = fs::read_dir("/proc/self/fd").ok();
     Process {
         started,
-        cpu_seconds: on_core(Path::new("/proc/self")).map(|time| time.as_secs_f64()),
+        cpu_seconds: cpu_time(Path::new("/proc/self")).map(|time| time.as_secs_f64()),
         threads: field(&status, "Threads:"),
         // Exclude the descriptor of the directory itself.
         open_files: files.map(|files| files.count().saturating_sub(1) as u64),
         open_files_max: getrlimit(Resource::Nofile).current,
         virtual_bytes: kilobytes("VmSize:"),
         resident_bytes: kilobytes("VmRSS:"),
-        own_bytes: kilobytes("RssAnon:"),
+        anonymous_bytes: kilobytes("RssAnon:"),
         disk_read_bytes: field(&io, "read_bytes:"),
         disk_written_bytes: field(&io, "write_bytes:"),
     }
@@ -75,7 +75,7 @@ fn field(text: &str, key: &str) -> Option<u64> {
 }
 
 /// The CPU time of a process or thread.
-fn on_core(dir: &Path) -> Option<Duration> {
+fn cpu_time(dir: &Path) -> Option<Duration> {
     let stat = fs::read_to_string(dir.join("stat")).ok()?;
     // The name is in parentheses and may contain any character.
     let (_, numbers) = stat.rsplit_once(')')?;
@@ -89,10 +89,10 @@ fn on_core(dir: &Path) -> Option<Duration> {
 pub fn threads_cpu_time(name: &str) -> Option<Duration> {
     let threads = fs::read_dir("/proc/self/task").ok()?;
     let paths = threads.flatten().map(|thread| thread.path());
-    let is_meant = |path: &std::path::PathBuf| {
-        fs::read_to_string(path.join("comm")).is_ok_and(|own| own.trim_end() == name)
+    let has_name = |path: &std::path::PathBuf| {
+        fs::read_to_string(path.join("comm")).is_ok_and(|comm| comm.trim_end() == name)
     };
-    let times = paths.filter(is_meant).filter_map(|path| on_core(&path));
+    let times = paths.filter(has_name).filter_map(|path| cpu_time(&path));
     Some(times.sum())
 }
 
@@ -102,14 +102,14 @@ mod tests {
 
     #[test]
     fn statistics_of_this_process_are_read() {
-        let seen = process(Timestamp(5));
+        let stats = process(Timestamp(5));
         assert!(
-            seen.threads >= Some(1) && seen.open_files >= Some(3),
-            "{seen:?}"
+            stats.threads >= Some(1) && stats.open_files >= Some(3),
+            "{stats:?}"
         );
-        assert!(seen.own_bytes < seen.resident_bytes, "{seen:?}");
-        assert!(seen.resident_bytes < seen.virtual_bytes, "{seen:?}");
-        assert!(seen.cpu_seconds.is_some() && seen.open_files_max.is_some());
+        assert!(stats.anonymous_bytes < stats.resident_bytes, "{stats:?}");
+        assert!(stats.resident_bytes < stats.virtual_bytes, "{stats:?}");
+        assert!(stats.cpu_seconds.is_some() && stats.open_files_max.is_some());
         assert_eq!(field("VmRSS:\t  12 kB\n", "VmSize:"), None);
     }
 }

@@ -30,7 +30,7 @@ pub fn send_file(
 ) -> io::Result<usize> {
     let mut buffer = vec![0; length.min(COPY_BYTES_MAX)];
     // It is unknown whether the bytes are in the page cache, so the read may block.
-    let read = milena_disk::wait(|| rustix::io::pread(file, &mut buffer[..], position))?;
+    let read = milena_disk::run_blocking(|| rustix::io::pread(file, &mut buffer[..], position))?;
     Ok(rustix::net::send(
         socket,
         &buffer[..read],
@@ -127,12 +127,12 @@ mod tests {
 
     #[test]
     fn statistics_that_cannot_be_measured_are_absent() {
-        let seen = process(Timestamp(5));
+        let stats = process(Timestamp(5));
         assert!(
-            seen.cpu_seconds > Some(0.0) && seen.open_files >= Some(3),
-            "{seen:?}"
+            stats.cpu_seconds > Some(0.0) && stats.open_files >= Some(3),
+            "{stats:?}"
         );
-        assert_eq!((seen.threads, seen.resident_bytes), (None, None));
+        assert_eq!((stats.threads, stats.resident_bytes), (None, None));
         assert_eq!(threads_cpu_time("network"), None);
     }
 

@@ -26,17 +26,17 @@ pub(super) struct Listing {
 
 /// Whether a segment's index files have a possible length.
 pub(super) fn are_plausible(lens: &FileLens) -> bool {
-    let whole = |len: u64, entry: usize| len.is_multiple_of(entry as u64);
+    let is_aligned = |len: u64, entry: usize| len.is_multiple_of(entry as u64);
     lens.offset_index
-        .is_some_and(|len| whole(len, OFFSET_ENTRY_BYTES))
+        .is_some_and(|len| is_aligned(len, OFFSET_ENTRY_BYTES))
         && lens
             .time_index
-            .is_some_and(|len| whole(len, TIME_ENTRY_BYTES))
-        && whole(lens.txn_index, TXN_ENTRY_BYTES)
+            .is_some_and(|len| is_aligned(len, TIME_ENTRY_BYTES))
+        && is_aligned(lens.txn_index, TXN_ENTRY_BYTES)
         && lens.log <= i32::MAX as u64
 }
 
-pub(super) fn tidy_and_list(env: &Env) -> io::Result<Listing> {
+pub(super) fn clean_up_and_list(env: &Env) -> io::Result<Listing> {
     let mut entries = env.disk.list(&env.dir())?;
     let interrupted = |entry: &DirEntry| {
         [DELETED, CLEANED, SWAP]
@@ -44,13 +44,13 @@ pub(super) fn tidy_and_list(env: &Env) -> io::Result<Listing> {
             .any(|suffix| entry.name.ends_with(suffix))
     };
     if entries.iter().any(interrupted) {
-        tidy(env, &entries)?;
+        clean_up(env, &entries)?;
         entries = env.disk.list(&env.dir())?;
     }
     let mut listing = Listing::default();
     let mut orphans = BTreeMap::new();
     for entry in entries.iter().filter(|entry| !entry.is_dir) {
-        note(&mut listing, &mut orphans, entry);
+        add_entry(&mut listing, &mut orphans, entry);
     }
     for ((kind, base), len) in orphans {
         match listing.segments.get_mut(&base) {
@@ -62,7 +62,7 @@ pub(super) fn tidy_and_list(env: &Env) -> io::Result<Listing> {
     Ok(listing)
 }
 
-fn note(listing: &mut Listing, indexes: &mut BTreeMap<(FileKind, Offset), u64>, entry: &DirEntry) {
+fn add_entry(listing: &mut Listing, indexes: &mut BTreeMap<(FileKind, Offset), u64>, entry: &DirEntry) {
     match FileKind::parse(&entry.name) {
         Some((FileKind::Log, base)) => {
             listing.segments.entry(base).or_default().log = entry.len;
@@ -92,7 +92,7 @@ fn set_len(lens: &mut FileLens, kind: FileKind, len: u64) {
 
 /// Finishes or removes interrupted cleanings. A `.swap` file is complete, and replaces the segments with the same
 /// offsets. But a `.cleaned` file with a smaller offset shows that the group of `.swap` files is incomplete.
-fn tidy(env: &Env, entries: &[DirEntry]) -> io::Result<()> {
+fn clean_up(env: &Env, entries: &[DirEntry]) -> io::Result<()> {
     let mut swaps = Vec::new();
     let mut cleaned = Vec::new();
     let mut first_cleaned = Offset::MAX;
@@ -134,7 +134,7 @@ fn tidy(env: &Env, entries: &[DirEntry]) -> io::Result<()> {
         };
         let replaced: Vec<&DirEntry> = entries.iter().filter(is_replaced).collect();
         remove(env, &replaced)?;
-        // As in `Log::put_in_place`: the old segments must not come back after `.swap` has lost its suffix.
+        // As in `Log::replace_segments`: the old segments must not come back after `.swap` has lost its suffix.
         env.disk.sync_dir(&env.dir())?;
     }
     rename_swaps(env, &complete)

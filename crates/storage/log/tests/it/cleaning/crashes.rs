@@ -3,7 +3,7 @@
 use milena_disk::SimDisk;
 use milena_testkit::for_each_seed;
 
-use super::life::Workload;
+use super::workload::Workload;
 use super::model::ComparisonCounts;
 
 #[derive(Debug, Default)]
@@ -22,9 +22,9 @@ fn a_crash_at_any_step_of_a_cleaning_loses_no_record() {
         Err(_) => (4, 5),
     };
     for_each_seed(seeds, |seed| {
-        let changes = one(seed, None, &mut counts, &mut compared);
+        let changes = clean_with_crash(seed, None, &mut counts, &mut compared);
         for crash_at in (1 + seed % step..=changes).step_by(step as usize) {
-            one(seed, Some(crash_at), &mut counts, &mut compared);
+            clean_with_crash(seed, Some(crash_at), &mut counts, &mut compared);
         }
     });
     println!("{counts:?} {compared:?}");
@@ -32,18 +32,18 @@ fn a_crash_at_any_step_of_a_cleaning_loses_no_record() {
 }
 
 /// Cleans a log twice, with a crash in the second cleaning. Returns the number of disk operations of that cleaning.
-fn one(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut ComparisonCounts) -> u64 {
+fn clean_with_crash(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut ComparisonCounts) -> u64 {
     let disk = SimDisk::new(seed);
-    let mut life = Workload::new(seed, &disk);
-    life.grow(50);
-    life.clean(None).expect("it is cleaned");
-    life.now += 600;
-    life.grow(40);
+    let mut workload = Workload::new(seed, &disk);
+    workload.grow(50);
+    workload.clean(None).expect("it is cleaned");
+    workload.now += 600;
+    workload.grow(40);
     let before = disk.mutations();
     if let Some(nth) = crash_at {
         disk.crash_at(nth);
     }
-    let cleaned = life.clean(None);
+    let cleaned = workload.clean(None);
     let changes = disk.mutations() - before;
     let Some(nth) = crash_at else {
         cleaned.expect("it is cleaned");
@@ -53,31 +53,31 @@ fn one(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut Com
     // The last operation may remove a name that did not exist.
     assert!(cleaned.is_err() || nth == changes);
     counts.crashes += 1;
-    for how in 0..4u64 {
-        let after = disk.fork(seed ^ nth << 8 ^ how << 40);
-        match how {
+    for crash_kind in 0..4u64 {
+        let after = disk.fork(seed ^ nth << 8 ^ crash_kind << 40);
+        match crash_kind {
             0 => after.kill(),
             1 | 2 => after.power_cut(),
             _ => after.power_cut_losing_all(),
         }
-        lives_on(life.on(&after), counts, compared);
+        recover_and_continue(workload.fork_on(&after), counts, compared);
     }
     changes
 }
 
-fn lives_on(mut life: Workload, counts: &mut Counts, compared: &mut ComparisonCounts) {
-    let swaps = |life: &Workload| {
-        let names = life.fixture.file_names();
+fn recover_and_continue(mut workload: Workload, counts: &mut Counts, compared: &mut ComparisonCounts) {
+    let swaps = |workload: &Workload| {
+        let names = workload.fixture.file_names();
         names.iter().filter(|name| name.ends_with(".swap")).count()
     };
-    counts.swaps_finished_at_start += u64::from(swaps(&life) > 0);
-    life.reopen();
-    assert_eq!(swaps(&life), 0);
-    let retention = life.fixture.options.delete_retention_ms;
-    life.model.check(&life.log, retention, compared);
-    life.grow(10);
-    life.now += 1_200;
-    life.clean(None).expect("it is cleaned");
-    life.model.check(&life.log, retention, compared);
+    counts.swaps_finished_at_start += u64::from(swaps(&workload) > 0);
+    workload.reopen();
+    assert_eq!(swaps(&workload), 0);
+    let retention = workload.fixture.options.delete_retention_ms;
+    workload.model.check(&workload.log, retention, compared);
+    workload.grow(10);
+    workload.now += 1_200;
+    workload.clean(None).expect("it is cleaned");
+    workload.model.check(&workload.log, retention, compared);
     counts.cleanings_after += 1;
 }

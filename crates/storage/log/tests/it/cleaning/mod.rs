@@ -1,7 +1,7 @@
 //! Compaction: each rule by itself, and then random operations beside a simple model, with crashes.
 
 mod crashes;
-mod life;
+mod workload;
 mod model;
 mod power;
 mod rules;
@@ -55,8 +55,8 @@ pub fn clean(
         match cleaning.step()? {
             CleanStep::Worked { .. } => {}
             CleanStep::Ready => {
-                let placed = log.put_in_place(&mut cleaning, now);
-                if !placed.map_err(CleanError::Fault)? {
+                let replaced = log.replace_segments(&mut cleaning, now);
+                if !replaced.map_err(CleanError::Fault)? {
                     cleaning.abandon().map_err(CleanError::Fault)?;
                     return Err(CleanError::LogChanged);
                 }

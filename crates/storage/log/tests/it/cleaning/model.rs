@@ -30,7 +30,7 @@ pub struct Model {
     /// Producer epoch and last sequence number of each producer.
     pub sequences: BTreeMap<i64, i32>,
     /// The same values at each log end offset.
-    pub sequenced: Vec<(i64, i64, i32)>,
+    pub sequence_history: Vec<(i64, i64, i32)>,
     pub end: i64,
     /// Whether records at the end were lost. A cleaning may have removed records before a producer's last batch.
     has_lost: bool,
@@ -44,7 +44,7 @@ pub struct Model {
 /// Number of comparisons, for the report.
 #[derive(Debug, Default)]
 pub struct ComparisonCounts {
-    pub looks: u64,
+    pub checks: u64,
     pub records: u64,
     pub keys: u64,
     pub dropped: u64,
@@ -56,19 +56,19 @@ pub struct ComparisonCounts {
 impl Model {
     /// Truncates the model to `end`. The ends of transactions stay, since a cleaning may have used one that was lost
     /// afterwards.
-    pub fn cut(&mut self, end: i64) {
+    pub fn truncate(&mut self, end: i64) {
         self.has_lost |= end < self.end;
         self.records.split_off(&end);
-        self.sequenced.retain(|(at, _, _)| *at <= end);
-        let known = self.sequenced.iter();
+        self.sequence_history.retain(|(at, _, _)| *at <= end);
+        let known = self.sequence_history.iter();
         self.sequences = known.map(|(_, id, last)| (*id, *last)).collect();
         self.end = end;
     }
 
     fn end_of(&self, offset: i64, producer: i64) -> Option<TxnEnd> {
         let txn_ends = self.txn_ends.iter();
-        let mut of = txn_ends.filter(|end| end.producer == producer && end.marker > offset);
-        of.next().copied()
+        let mut matching = txn_ends.filter(|end| end.producer == producer && end.marker > offset);
+        matching.next().copied()
     }
 
     fn is_aborted(&self, offset: i64, record: &Stored) -> bool {
@@ -105,7 +105,7 @@ impl Model {
     pub fn check(&self, log: &Log, delete_retention_ms: i64, compared: &mut ComparisonCounts) {
         let reader = log.reader();
         let found = read_all(&reader, log.log_end());
-        compared.looks += 1;
+        compared.checks += 1;
         compared.records += found.len() as u64;
         compared.dropped += (self.records.len() - found.len()) as u64;
         for (offset, record) in &found {
@@ -125,12 +125,12 @@ impl Model {
         let last_cleaning = self.cleanings.last().map_or(i64::MIN, |(at, _)| *at);
         for (key, (offset, record)) in self.newest() {
             compared.keys += 1;
-            let is_there = found.contains_key(&offset);
+            let is_present = found.contains_key(&offset);
             let first = self.first_cleaned(offset).unwrap_or(i64::MAX);
-            let may_go = record.value.is_none()
+            let may_be_removed = record.value.is_none()
                 && first.saturating_add(delete_retention_ms) <= last_cleaning;
-            assert!(is_there || may_go, "the newest of {key:?}, at {offset}");
-            match (&record.value, is_there) {
+            assert!(is_present || may_be_removed, "the newest of {key:?}, at {offset}");
+            match (&record.value, is_present) {
                 (None, true) => compared.tombstones_kept += 1,
                 (None, false) => {
                     compared.tombstones_removed += 1;

@@ -7,7 +7,7 @@ use milena_disk::SimDisk;
 use milena_log::{CleanError, Fault, Flush, OpenHints};
 use milena_testkit::for_each_seed;
 
-use super::life::Workload;
+use super::workload::Workload;
 use super::model::ComparisonCounts;
 use crate::harness::at;
 
@@ -17,20 +17,20 @@ const STEPS: u64 = 70;
 struct Counts {
     crashes: u64,
     dropped_segments: u64,
-    kept_behind_gaps: u64,
+    retained_after_gaps: u64,
 }
 
 /// A log up to its crash, and the records that have to survive.
 struct CrashRun {
-    life: Workload,
+    workload: Workload,
     disk: SimDisk,
     changes: u64,
     /// The log end offset after the last successful append, and after the last successful flush.
-    taken: Offset,
+    appended: Offset,
     flushed: Offset,
     /// All recovery points that the checkpoint had, in order.
     points: Vec<Offset>,
-    owed: Vec<Flush>,
+    pending_flushes: Vec<Flush>,
 }
 
 #[test]
@@ -44,82 +44,82 @@ fn a_compacted_log_is_recovered_after_any_power_cut() {
     for_each_seed(seeds, |seed| {
         let changes = CrashRun::new(seed, None).changes;
         for crash_at in (1 + seed % step..=changes).step_by(step as usize) {
-            let lived = CrashRun::new(seed, Some(crash_at));
-            assert!(lived.disk.crashed().is_some(), "no crash at {crash_at}");
-            for how in 0..4 {
-                lived.comes_back(seed, crash_at, how, &mut counts, &mut compared);
+            let run = CrashRun::new(seed, Some(crash_at));
+            assert!(run.disk.crashed().is_some(), "no crash at {crash_at}");
+            for crash_kind in 0..4 {
+                run.check_recovery(seed, crash_at, crash_kind, &mut counts, &mut compared);
             }
         }
     });
     println!("{counts:?} {compared:?}");
-    assert!(counts.dropped_segments > 10 && counts.kept_behind_gaps > 100);
+    assert!(counts.dropped_segments > 10 && counts.retained_after_gaps > 100);
 }
 
 impl CrashRun {
     fn new(seed: u64, crash_at: Option<u64>) -> CrashRun {
         let disk = SimDisk::new(seed);
-        let mut lived = CrashRun {
-            life: Workload::new(seed, &disk),
+        let mut run = CrashRun {
+            workload: Workload::new(seed, &disk),
             changes: 0,
-            taken: Offset::ZERO,
+            appended: Offset::ZERO,
             flushed: Offset::ZERO,
             points: vec![Offset::ZERO],
-            owed: Vec::new(),
+            pending_flushes: Vec::new(),
             disk,
         };
-        let before = lived.disk.mutations();
+        let before = run.disk.mutations();
         if let Some(nth) = crash_at {
-            lived.disk.crash_at(nth);
+            run.disk.crash_at(nth);
         }
         for _ in 0..STEPS {
-            let stepped = lived.step();
-            if stepped.is_err() || lived.life.is_over {
-                assert!(lived.disk.crashed().is_some(), "{stepped:?}");
+            let stepped = run.step();
+            if stepped.is_err() || run.workload.has_failed {
+                assert!(run.disk.crashed().is_some(), "{stepped:?}");
                 break;
             }
-            lived.taken = lived.life.log.log_end();
-            lived.flushed = lived.life.log.recovery_point();
+            run.appended = run.workload.log.log_end();
+            run.flushed = run.workload.log.recovery_point();
         }
-        lived.changes = lived.disk.mutations() - before;
-        lived
+        run.changes = run.disk.mutations() - before;
+        run
     }
 
     fn step(&mut self) -> Result<(), CleanError> {
-        let life = &mut self.life;
-        life.now += life.prng.below(60) as i64;
-        life.log.on_high_watermark(life.log.log_end());
-        let now = at(life.now);
+        let workload = &mut self.workload;
+        workload.now += workload.prng.below(60) as i64;
+        workload.log.on_high_watermark(workload.log.log_end());
+        let now = at(workload.now);
         let fault = |fault: Fault| CleanError::Fault(fault);
-        match life.prng.below(100) {
-            0..40 => life.append_plain(),
-            40..58 => life.append_of_producer(),
-            58..66 => life.end_transaction(),
-            66..74 => self.owed.extend(life.log.roll(now).map_err(fault)?),
-            74..82 if !self.owed.is_empty() => {
-                let flush = self.owed.remove(0);
+        match workload.prng.below(100) {
+            0..40 => workload.append_plain(),
+            40..58 => workload.append_of_producer(),
+            58..66 => workload.end_transaction(),
+            66..74 => self.pending_flushes.extend(workload.log.roll(now).map_err(fault)?),
+            74..82 if !self.pending_flushes.is_empty() => {
+                let flush = self.pending_flushes.remove(0);
                 flush.run().map_err(fault)?;
-                life.log.finish_flush(&flush, now.mono);
+                workload.log.finish_flush(&flush, now.mono);
             }
-            74..84 => life.log.flush(now.mono).map_err(fault)?,
-            84..90 => self.points.push(life.log.recovered_from()),
-            _ => life.clean(None)?,
+            74..84 => workload.log.flush(now.mono).map_err(fault)?,
+            84..90 => self.points.push(workload.log.recovered_from()),
+            _ => workload.clean(None)?,
         }
         Ok(())
     }
 
-    fn comes_back(
+    fn check_recovery(
         &self,
         seed: u64,
         nth: u64,
-        how: u64,
+        crash_kind: u64,
         counts: &mut Counts,
         compared: &mut ComparisonCounts,
     ) {
-        let after = self.disk.fork(seed ^ nth << 8 ^ how << 40);
-        let promised = match how {
+        let after = self.disk.fork(seed ^ nth << 8 ^ crash_kind << 40);
+        let durable_end = match crash_kind {
             0 => {
                 after.kill();
-                self.taken
+                self.appended
             }
             1 | 2 => {
                 after.power_cut();
@@ -130,33 +130,33 @@ impl CrashRun {
                 self.flushed
             }
         };
-        let mut life = self.life.on(&after);
+        let mut workload = self.workload.fork_on(&after);
         // The checkpoint may be the latest one, an older one, missing, or unreadable.
         let points = [
             self.points[self.points.len() - 1],
-            self.points[life.prng.below(self.points.len() as u64) as usize],
+            self.points[workload.prng.below(self.points.len() as u64) as usize],
             Offset::ZERO,
             Offset::NONE,
         ];
-        let recovery_point = points[life.prng.below(4) as usize];
+        let recovery_point = points[workload.prng.below(4) as usize];
         // The topic's `cleanup.policy` may have changed since.
-        life.fixture.options.cleanup.compact = life.prng.chance(1, 2);
-        let (log, opened) = life.fixture.open(OpenHints {
+        workload.fixture.options.cleanup.compact = workload.prng.chance(1, 2);
+        let (log, opened) = workload.fixture.open(OpenHints {
             clean: false,
             recovery_point,
             log_start: Offset::ZERO,
         });
-        life.log = log;
-        life.log.on_high_watermark(life.log.log_end());
-        let end = life.log.log_end();
-        let what = format!("seed {seed}, change {nth}, {how}, checkpoint {recovery_point}");
-        println!("{what}");
-        assert!(end >= promised, "{what}: {end}, not {promised}: {opened:?}");
-        life.model.cut(end.0);
-        let retention = life.fixture.options.delete_retention_ms;
-        life.model.check(&life.log, retention, compared);
+        workload.log = log;
+        workload.log.on_high_watermark(workload.log.log_end());
+        let end = workload.log.log_end();
+        let context = format!("seed {seed}, change {nth}, {crash_kind}, checkpoint {recovery_point}");
+        println!("{context}");
+        assert!(end >= durable_end, "{context}: {end}, not {durable_end}: {opened:?}");
+        workload.model.truncate(end.0);
+        let retention = workload.fixture.options.delete_retention_ms;
+        workload.model.check(&workload.log, retention, compared);
         counts.crashes += 1;
         counts.dropped_segments += opened.dropped_segments as u64;
-        counts.kept_behind_gaps += u64::from(!life.model.cleanings.is_empty());
+        counts.retained_after_gaps += u64::from(!workload.model.cleanings.is_empty());
     }
 }

@@ -32,14 +32,14 @@ fn put(log: &mut Log, records: &[(&str, &str)]) {
     );
 }
 
-fn put_of(log: &mut Log, id: i64, sequence: i32, txn: bool, records: &[(&str, &str)]) {
+fn put_as_producer(log: &mut Log, id: i64, sequence: i32, txn: bool, records: &[(&str, &str)]) {
     let builder = BatchBuilder::new(Compression::None)
         .producer(id, 0, sequence)
         .transactional(txn);
     append(log, keyed(builder, records, 500));
 }
 
-fn end(log: &mut Log, id: i64, commit: bool) {
+fn end_txn(log: &mut Log, id: i64, commit: bool) {
     try_append(log, marker(id, 0, commit), 0, AppendOrigin::Coordinator).expect("a marker");
 }
 
@@ -67,7 +67,7 @@ fn all_batches(log: &Log) -> Vec<Batch> {
 }
 
 /// All batches as `base..last key=value@offset …`, and markers as `commit` or `abort`.
-fn shown(log: &Log) -> Vec<String> {
+fn dump(log: &Log) -> Vec<String> {
     let text = |bytes: Option<bytes::Bytes>| match bytes {
         Some(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         None => "-".into(),
@@ -115,7 +115,7 @@ fn the_newest_record_of_each_key_keeps_its_offset() {
     // The active segment is not cleaned, and its records do not count.
     assert_eq!(to, Offset(5));
     assert_eq!(
-        shown(&log),
+        dump(&log),
         ["0..2 c=1@2", "3..3 a=2@3", "4..4 b=2@4", "5..5 c=2@5"]
     );
     assert_eq!(
@@ -125,12 +125,12 @@ fn the_newest_record_of_each_key_keeps_its_offset() {
     assert_eq!((stats.segments_before, stats.segments_after), (2, 1));
     assert_eq!(log.reader().segment_count(), 2);
     let names = fixture.file_names();
-    let left = |suffix: &str| names.iter().filter(|n| n.ends_with(suffix)).count();
-    assert_eq!((left(".cleaned"), left(".swap"), left(".log")), (0, 0, 2));
+    let count_files = |suffix: &str| names.iter().filter(|n| n.ends_with(suffix)).count();
+    assert_eq!((count_files(".cleaned"), count_files(".swap"), count_files(".log")), (0, 0, 2));
     // After a restart, the log is the same.
-    let before = shown(&log);
+    let before = dump(&log);
     log.close_cleanly(at(2_000)).expect("it closes");
-    assert_eq!(shown(&fixture.open(OpenHints::NEW).0), before);
+    assert_eq!(dump(&fixture.open(OpenHints::NEW).0), before);
 }
 
 #[test]
@@ -141,29 +141,29 @@ fn a_tombstone_stays_until_its_delete_horizon() {
     roll(&mut log);
     put(&mut log, &[("x", "1")]);
     let (to, _) = clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
-    assert_eq!(shown(&log)[..2], ["0..1 b=1@1", "2..2 horizon a=-@2"]);
+    assert_eq!(dump(&log)[..2], ["0..1 b=1@1", "2..2 horizon a=-@2"]);
     // After `delete.retention.ms`, with new dirty records.
     roll(&mut log);
     put(&mut log, &[("x", "2")]);
     let (to, _) = clean(&mut log, Some(to), 2_999, &cleaner()).expect("it is cleaned");
-    assert_eq!(shown(&log)[..2], ["0..1 b=1@1", "2..2 horizon a=-@2"]);
+    assert_eq!(dump(&log)[..2], ["0..1 b=1@1", "2..2 horizon a=-@2"]);
     roll(&mut log);
     put(&mut log, &[("x", "3")]);
     clean(&mut log, Some(to), 3_000, &cleaner()).expect("it is cleaned");
-    assert_eq!(shown(&log), ["0..1 b=1@1", "4..4 x=2@4", "5..5 x=3@5"]);
+    assert_eq!(dump(&log), ["0..1 b=1@1", "4..4 x=2@4", "5..5 x=3@5"]);
 }
 
 #[test]
 fn aborted_records_are_removed_at_once_and_their_markers_after_a_delay() {
     let (_fixture, mut log) = new_log();
-    put_of(&mut log, 1, 0, true, &[("a", "aborted")]);
-    put_of(&mut log, 2, 0, true, &[("b", "committed")]);
-    end(&mut log, 1, false);
-    end(&mut log, 2, true);
-    put_of(&mut log, 1, 1, true, &[("z", "1")]);
-    put_of(&mut log, 2, 1, true, &[("z", "1")]);
-    end(&mut log, 1, true);
-    end(&mut log, 2, true);
+    put_as_producer(&mut log, 1, 0, true, &[("a", "aborted")]);
+    put_as_producer(&mut log, 2, 0, true, &[("b", "committed")]);
+    end_txn(&mut log, 1, false);
+    end_txn(&mut log, 2, true);
+    put_as_producer(&mut log, 1, 1, true, &[("z", "1")]);
+    put_as_producer(&mut log, 2, 1, true, &[("z", "1")]);
+    end_txn(&mut log, 1, true);
+    end_txn(&mut log, 2, true);
     roll(&mut log);
     put(&mut log, &[("x", "1")]);
     let (mut to, _) = clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
@@ -178,7 +178,7 @@ fn aborted_records_are_removed_at_once_and_their_markers_after_a_delay() {
         "7..7 commit",
         "8..8 x=1@8",
     ];
-    assert_eq!(shown(&log), first);
+    assert_eq!(dump(&log), first);
     let aborted = |log: &Log| {
         let found = log.reader().aborted_transactions(Offset(0), Offset(9));
         found.expect("the index is read").len()
@@ -189,12 +189,12 @@ fn aborted_records_are_removed_at_once_and_their_markers_after_a_delay() {
         roll(&mut log);
         put(&mut log, &[("x", "1")]);
         (to, _) = clean(&mut log, Some(to), now, &cleaner()).expect("it is cleaned");
-        let lines = shown(&log);
+        let lines = dump(&log);
         let marker = lines.iter().find(|line| line.contains("abort"));
         assert_eq!(marker.map(String::as_str), expected, "at {now}");
         assert_eq!(aborted(&log), 0);
         // A marker stays as long as there is a batch of its transaction.
-        assert!(shown(&log).iter().any(|line| line.starts_with("3..3")));
+        assert!(dump(&log).iter().any(|line| line.starts_with("3..3")));
     }
 }
 
@@ -204,7 +204,7 @@ fn an_open_transaction_holds_back_the_cleaner() {
     put(&mut log, &[("a", "1")]);
     roll(&mut log);
     put(&mut log, &[("a", "2")]);
-    put_of(&mut log, 1, 0, true, &[("a", "3")]);
+    put_as_producer(&mut log, 1, 0, true, &[("a", "3")]);
     roll(&mut log);
     put(&mut log, &[("a", "4")]);
     roll(&mut log);
@@ -214,11 +214,11 @@ fn an_open_transaction_holds_back_the_cleaner() {
         Offset(1),
         "the segment with the undecided one is not cleaned"
     );
-    end(&mut log, 1, true);
+    end_txn(&mut log, 1, true);
     roll(&mut log);
     let (to, _) = clean(&mut log, Some(to), 2_000, &cleaner()).expect("it is cleaned");
     assert_eq!(to, Offset(5));
-    assert_eq!(shown(&log), ["2..2", "3..3 a=4@3", "4..4 commit"]);
+    assert_eq!(dump(&log), ["2..2", "3..3 a=4@3", "4..4 commit"]);
 }
 
 #[test]
@@ -250,27 +250,27 @@ fn compaction_lags_and_the_dirty_ratio_decide_when_to_clean() {
         roll(&mut log);
     }
     log.flush(at(1_000).mono).expect("it is flushed");
-    let mut look = |change: &dyn Fn(&mut LogOptions), cleaned_to: i64, now: i64| {
+    let mut find_cleanable = |change: &dyn Fn(&mut LogOptions), cleaned_to: i64, now: i64| {
         let mut options = compacted();
         change(&mut options);
         log.set_options(options);
         let found = log.cleanable(Some(Offset(cleaned_to)), Offset(3), Timestamp(now));
         found.expect("it is looked at")
     };
-    let young = look(&|o| o.min_compaction_lag_ms = 1_500, 0, 3_600);
+    let young = find_cleanable(&|o| o.min_compaction_lag_ms = 1_500, 0, 3_600);
     assert_eq!(
         young.first_uncleanable,
         Offset(2),
         "2,000 is old enough, 3,000 is not"
     );
-    let late = look(&|o| o.max_compaction_lag_ms = 1_500, 1, 3_600);
+    let late = find_cleanable(&|o| o.max_compaction_lag_ms = 1_500, 1, 3_600);
     assert_eq!(late.overdue_ms, 100, "of the record of 2,000");
-    assert!(late.is_due(1.0) && !look(&|_| (), 1, 3_600).is_due(1.0));
-    let third = look(&|_| (), 2, 3_600);
+    assert!(late.is_due(1.0) && !find_cleanable(&|_| (), 1, 3_600).is_due(1.0));
+    let third = find_cleanable(&|_| (), 2, 3_600);
     assert!((third.dirty_ratio() - 1.0 / 3.0).abs() < 0.01);
     assert!(third.is_due(0.3) && !third.is_due(0.4));
     assert!(
-        look(&|_| (), 99, 3_600).is_reset,
+        find_cleanable(&|_| (), 99, 3_600).is_reset,
         "no such offset: all is dirty"
     );
 }
@@ -296,8 +296,8 @@ fn a_full_offset_map_cleans_the_log_up_to_its_last_key() {
             .0;
     }
     assert_eq!(to, Offset(20));
-    assert_eq!(shown(&log).len(), 10);
-    assert_eq!(shown(&log)[0], "10..10 k0=1@10");
+    assert_eq!(dump(&log).len(), 10);
+    assert_eq!(dump(&log)[0], "10..10 k0=1@10");
 }
 
 #[test]
@@ -312,14 +312,14 @@ fn a_buffer_smaller_than_a_batch_reads_one_batch_at_a_time() {
         ..cleaner()
     };
     clean(&mut log, None, 2_000, &tiny).expect("it is cleaned");
-    assert_eq!(shown(&log), ["2..2 a=3@2"]);
+    assert_eq!(dump(&log), ["2..2 a=3@2"]);
 }
 
 #[test]
 fn readers_can_finish_with_the_old_segments_after_a_cleaning() {
     let (_fixture, mut log) = new_log();
-    put_of(&mut log, 1, 0, true, &[("a", "aborted")]);
-    end(&mut log, 1, false);
+    put_as_producer(&mut log, 1, 0, true, &[("a", "aborted")]);
+    end_txn(&mut log, 1, false);
     for _ in 0..3 {
         put(&mut log, &[("a", "1")]);
         roll(&mut log);
@@ -344,7 +344,7 @@ fn readers_can_finish_with_the_old_segments_after_a_cleaning() {
         1,
         "the aborted transaction of the old records"
     );
-    assert_eq!(shown(&log), ["0..0", "1..1 abort", "4..4 a=1@4"]);
+    assert_eq!(dump(&log), ["0..0", "1..1 abort", "4..4 a=1@4"]);
 }
 
 #[test]
@@ -357,11 +357,11 @@ fn a_cleaning_is_abandoned_if_the_log_was_truncated_meanwhile() {
     log.flush(at(1_000).mono).expect("it is flushed");
     let now = at(2_000);
     let cleanable = log.cleanable(None, Offset(3), now.wall).expect("looked at");
-    let begun = log.begin_cleaning(&cleanable, Offset(3), now.wall, &cleaner());
-    let mut cleaning = begun.expect("it begins");
+    let started = log.begin_cleaning(&cleanable, Offset(3), now.wall, &cleaner());
+    let mut cleaning = started.expect("it begins");
     while cleaning.step().expect("a step") != CleanStep::Ready {}
     log.truncate_to(Offset(1), now).expect("it is cut");
-    assert!(!log.put_in_place(&mut cleaning, now).expect("it is tried"));
+    assert!(!log.replace_segments(&mut cleaning, now).expect("it is tried"));
     cleaning.abandon().expect("it is given up");
     assert!(
         !fixture
@@ -369,7 +369,7 @@ fn a_cleaning_is_abandoned_if_the_log_was_truncated_meanwhile() {
             .iter()
             .any(|name| name.ends_with(".cleaned"))
     );
-    assert_eq!(shown(&log), ["0..0 a=1@0"]);
+    assert_eq!(dump(&log), ["0..0 a=1@0"]);
     // The records after the truncation are dirty again, whatever the checkpoint says.
     put(&mut log, &[("a", "2")]);
     roll(&mut log);
@@ -422,12 +422,12 @@ fn a_cleaning_does_not_copy_damaged_batches() {
 fn a_producer_can_continue_after_a_cleaning_and_a_crash() {
     let (fixture, mut log) = new_log();
     for sequence in 0..4 {
-        put_of(&mut log, 1, sequence, false, &[("a", "1")]);
+        put_as_producer(&mut log, 1, sequence, false, &[("a", "1")]);
     }
     put(&mut log, &[("a", "2")]);
     roll(&mut log);
     clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
-    assert_eq!(shown(&log), ["3..3", "4..4 a=2@4"]);
+    assert_eq!(dump(&log), ["3..3", "4..4 a=2@4"]);
     drop(log);
     let (mut log, _) = fixture.open_after_crash(Offset(0), Offset(0));
     let entry = *log
@@ -435,7 +435,7 @@ fn a_producer_can_continue_after_a_cleaning_and_a_crash() {
         .next()
         .expect("the producer is known");
     assert_eq!((entry.producer_id, entry.last_sequence()), (1, 3));
-    put_of(&mut log, 1, 4, false, &[("a", "3")]);
+    put_as_producer(&mut log, 1, 4, false, &[("a", "3")]);
     assert_eq!(log.reader().latest_epoch(), Some(Epoch(0)));
 }
 

@@ -16,7 +16,7 @@ use milena_records::{
 };
 
 use super::root;
-use super::truth::{Stored, ExpectedState};
+use super::expected::{Stored, ExpectedState};
 
 /// Any error. In these tests, all errors come from the disk.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub struct Node {
     pub log: Log,
     pub epoch: Epoch,
     /// Flushes of closed segments that did not run yet.
-    pub owed: Vec<Flush>,
+    pub pending_flushes: Vec<Flush>,
 }
 
 pub fn partition() -> TopicPartition {
@@ -80,26 +80,26 @@ fn options(scale: usize) -> LogOptions {
 }
 
 impl Node {
-    pub fn start(disk: &SimDisk, truth: &ExpectedState) -> Result<Node, TestError> {
+    pub fn start(disk: &SimDisk, expected_state: &ExpectedState) -> Result<Node, TestError> {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let mut dir = LogDir::lock(disk.clone(), root())?;
         dir.load()?;
         let path = dir.partition_path(&partition());
         let hints = dir.hints(&partition());
-        let options = options(truth.scale);
-        let (log, _) = Log::open(disk, &path, partition(), options, hints, truth.now)?;
+        let options = options(expected_state.scale);
+        let (log, _) = Log::open(disk, &path, partition(), options, hints, expected_state.now)?;
         dir.log_opened(&partition());
         let epoch = log.reader().latest_epoch().unwrap_or(Epoch::ZERO);
         Ok(Node {
             dir,
             log,
             epoch,
-            owed: Vec::new(),
+            pending_flushes: Vec::new(),
         })
     }
 
     /// Appends as leader. The batch is added to the truth first, since a crash may leave it in the log.
-    pub fn append(&mut self, truth: &mut ExpectedState, batch: ValidBatch, origin: AppendOrigin) -> TestResult {
+    pub fn append(&mut self, expected_state: &mut ExpectedState, batch: ValidBatch, origin: AppendOrigin) -> TestResult {
         let base = self.log.log_end();
         let mut stamped = batch.clone();
         stamped.stamp(base, self.epoch, None);
@@ -108,41 +108,41 @@ impl Node {
             last: stamped.header().last_offset(),
             bytes: stamped.to_bytes(),
         };
-        truth.batches.retain(|batch| batch.base < base);
-        truth.batches.push(stored);
-        let done = self
+        expected_state.batches.retain(|batch| batch.base < base);
+        expected_state.batches.push(stored);
+        let appended = self
             .log
-            .append_as_leader(batch, self.epoch, origin, truth.now);
-        self.taken(truth, base, done?);
+            .append_as_leader(batch, self.epoch, origin, expected_state.now);
+        self.on_appended(expected_state, base, appended?);
         Ok(())
     }
 
-    fn taken(&mut self, truth: &mut ExpectedState, base: Offset, done: LogAppended) {
-        if done.duplicate {
-            truth.batches.retain(|batch| batch.base < base);
+    fn on_appended(&mut self, expected_state: &mut ExpectedState, base: Offset, appended: LogAppended) {
+        if appended.duplicate {
+            expected_state.batches.retain(|batch| batch.base < base);
         }
-        truth.taken = self.log.log_end();
-        self.owed.extend(done.rolled);
+        expected_state.appended = self.log.log_end();
+        self.pending_flushes.extend(appended.rolled);
     }
 
-    pub fn append_plain(&mut self, truth: &mut ExpectedState, value_bytes: usize) -> TestResult {
+    pub fn append_plain(&mut self, expected_state: &mut ExpectedState, value_bytes: usize) -> TestResult {
         let count = 1 + value_bytes % 4;
-        let batch = build(truth.now.wall, None, value_bytes * truth.scale, count);
-        self.append(truth, batch, AppendOrigin::Client)
+        let batch = build(expected_state.now.wall, None, value_bytes * expected_state.scale, count);
+        self.append(expected_state, batch, AppendOrigin::Client)
     }
 
     /// Appends batches as a follower, in one call.
-    pub fn append_replicated(&mut self, truth: &mut ExpectedState, value_bytes: usize) -> TestResult {
+    pub fn append_replicated(&mut self, expected_state: &mut ExpectedState, value_bytes: usize) -> TestResult {
         let base = self.log.log_end();
         let mut next = base;
         let mut batches = Vec::new();
-        truth.batches.retain(|batch| batch.base < base);
+        expected_state.batches.retain(|batch| batch.base < base);
         for count in 1..=3 {
-            let mut batch = build(truth.now.wall, None, value_bytes * truth.scale, count);
+            let mut batch = build(expected_state.now.wall, None, value_bytes * expected_state.scale, count);
             batch.stamp(next, self.epoch, None);
             let last = batch.header().last_offset();
             let bytes = batch.to_bytes();
-            truth.batches.push(Stored {
+            expected_state.batches.push(Stored {
                 base: next,
                 last,
                 bytes,
@@ -150,38 +150,38 @@ impl Node {
             next = last + 1;
             batches.push(batch);
         }
-        if let Some(done) = self.log.append_as_follower(&batches, truth.now)? {
-            self.taken(truth, base, done);
+        if let Some(appended) = self.log.append_as_follower(&batches, expected_state.now)? {
+            self.on_appended(expected_state, base, appended);
         }
         Ok(())
     }
 
-    pub fn assign_id(&mut self, truth: &mut ExpectedState) -> TestResult {
+    pub fn assign_id(&mut self, expected_state: &mut ExpectedState) -> TestResult {
         self.log.assign_topic_id(TOPIC_ID)?;
-        truth.has_id = true;
+        expected_state.has_id = true;
         Ok(())
     }
 
-    pub fn flush(&mut self, truth: &mut ExpectedState) -> TestResult {
-        self.owed.clear();
+    pub fn flush(&mut self, expected_state: &mut ExpectedState) -> TestResult {
+        self.pending_flushes.clear();
         let upto = self.log.log_end();
-        self.log.flush(truth.now.mono)?;
-        truth.flushed = truth.flushed.max(upto);
-        truth.cut_off.clear();
+        self.log.flush(expected_state.now.mono)?;
+        expected_state.flushed = expected_state.flushed.max(upto);
+        expected_state.before_truncations.clear();
         Ok(())
     }
 
     /// Runs the oldest flush of a closed segment.
-    pub fn pay(&mut self, truth: &mut ExpectedState) -> TestResult {
-        if self.owed.is_empty() {
+    pub fn run_pending_flush(&mut self, expected_state: &mut ExpectedState) -> TestResult {
+        if self.pending_flushes.is_empty() {
             return Ok(());
         }
-        let flush = self.owed.remove(0);
+        let flush = self.pending_flushes.remove(0);
         flush.run()?;
-        self.log.finish_flush(&flush, truth.now.mono);
-        if self.log.recovery_point() > truth.flushed {
-            truth.flushed = self.log.recovery_point();
-            truth.cut_off.clear();
+        self.log.finish_flush(&flush, expected_state.now.mono);
+        if self.log.recovery_point() > expected_state.flushed {
+            expected_state.flushed = self.log.recovery_point();
+            expected_state.before_truncations.clear();
         }
         Ok(())
     }
@@ -194,54 +194,54 @@ impl Node {
         Ok(())
     }
 
-    pub fn checkpoint_start(&mut self, truth: &mut ExpectedState) -> TestResult {
+    pub fn checkpoint_start(&mut self, expected_state: &mut ExpectedState) -> TestResult {
         let name = partition();
         let start = self.log.log_start();
         let inside = start > self.log.first_segment_base();
-        let starts: Vec<_> = inside.then_some((&name, start)).into_iter().collect();
-        self.dir.write_log_starts(starts.into_iter())?;
+        let covers_start: Vec<_> = inside.then_some((&name, start)).into_iter().collect();
+        self.dir.write_log_starts(covers_start.into_iter())?;
         if inside {
-            truth.start_confirmed = start;
+            expected_state.start_confirmed = start;
         }
         Ok(())
     }
 
-    pub fn truncate(&mut self, truth: &mut ExpectedState, offset: Offset) -> TestResult {
-        let kept = truth.batches.iter().filter(|batch| batch.last < offset);
-        let kept: Vec<Stored> = kept.cloned().collect();
-        truth.cut_off.push(truth.batches.clone());
-        truth.flushed = truth.flushed.min(offset);
-        truth.taken = truth.taken.min(offset);
-        truth.batches = kept;
-        self.owed.clear();
-        self.log.truncate_to(offset, truth.now)?;
-        truth.cut_off.clear();
+    pub fn truncate(&mut self, expected_state: &mut ExpectedState, offset: Offset) -> TestResult {
+        let retained = expected_state.batches.iter().filter(|batch| batch.last < offset);
+        let retained: Vec<Stored> = retained.cloned().collect();
+        expected_state.before_truncations.push(expected_state.batches.clone());
+        expected_state.flushed = expected_state.flushed.min(offset);
+        expected_state.appended = expected_state.appended.min(offset);
+        expected_state.batches = retained;
+        self.pending_flushes.clear();
+        self.log.truncate_to(offset, expected_state.now)?;
+        expected_state.before_truncations.clear();
         self.checkpoint()
     }
 
-    pub fn stop_cleanly(self, truth: &mut ExpectedState) -> TestResult {
+    pub fn stop_cleanly(self, expected_state: &mut ExpectedState) -> TestResult {
         let Node { dir, log, .. } = self;
         let end = log.log_end();
-        let closed = match truth.batches.len() % 2 {
-            0 => log.close_cleanly(truth.now)?,
+        let closed = match expected_state.batches.len() % 2 {
+            0 => log.close_cleanly(expected_state.now)?,
             _ => close_with_others(&dir, log)?,
         };
-        truth.flushed = end;
-        truth.cut_off.clear();
+        expected_state.flushed = end;
+        expected_state.before_truncations.clear();
         let name = partition();
         dir.write_recovery_points([(&name, closed.recovery_point)].into_iter())?;
         let inside = closed.log_start > closed.first_segment_base;
-        let starts: Vec<_> = inside
+        let covers_start: Vec<_> = inside
             .then_some((&name, closed.log_start))
             .into_iter()
             .collect();
-        dir.write_log_starts(starts.into_iter())?;
+        dir.write_log_starts(covers_start.into_iter())?;
         dir.write_clean_shutdown(1)?;
         Ok(())
     }
 
-    pub fn found(&mut self, what: &str) -> RecoveredState {
-        RecoveredState::of(&mut self.log, what)
+    pub fn read_state(&mut self, context: &str) -> RecoveredState {
+        RecoveredState::of(&mut self.log, context)
     }
 }
 
@@ -342,7 +342,7 @@ pub struct RecoveredState {
 }
 
 impl RecoveredState {
-    fn of(log: &mut Log, what: &str) -> RecoveredState {
+    fn of(log: &mut Log, context: &str) -> RecoveredState {
         // Everything is committed, so only open transactions hold back the last stable offset.
         log.on_high_watermark(log.log_end());
         let reader = log.reader();
@@ -351,17 +351,17 @@ impl RecoveredState {
         let mut at = start;
         while at < end {
             let slice = reader.read(at, 300, end, true);
-            let slice = slice.unwrap_or_else(|e| panic!("{what}: {at} of {start}..{end}: {e:?}"));
+            let slice = slice.unwrap_or_else(|e| panic!("{context}: {at} of {start}..{end}: {e:?}"));
             let file = slice
                 .file
-                .unwrap_or_else(|| panic!("{what}: nothing at {at} of {end}"));
-            let bytes = file.read().unwrap_or_else(|e| panic!("{what}: {at}: {e}"));
+                .unwrap_or_else(|| panic!("{context}: nothing at {at} of {end}"));
+            let bytes = file.read().unwrap_or_else(|e| panic!("{context}: {at}: {e}"));
             let from = found.len();
             for batch in batches(Bytes::from(bytes)) {
-                let batch = batch.unwrap_or_else(|e| panic!("{what}: {at}: {e}"));
+                let batch = batch.unwrap_or_else(|e| panic!("{context}: {at}: {e}"));
                 batch
                     .check_crc()
-                    .unwrap_or_else(|e| panic!("{what}: {at}: {e}"));
+                    .unwrap_or_else(|e| panic!("{context}: {at}: {e}"));
                 let header = batch.header();
                 found.push(Stored {
                     base: header.base_offset(),
@@ -404,17 +404,17 @@ impl RecoveredState {
         let from = self.batches.partition_point(|batch| batch.last < start);
         let follows = self.batches[from..]
             .windows(2)
-            .all(|two| two[0].last + 1 == two[1].base);
+            .all(|pair| pair[0].last + 1 == pair[1].base);
         let reaches_end = self
             .batches
             .last()
             .is_none_or(|last| last.last + 1 == self.end);
         let first_required = self.start.max(start);
-        let starts = match self.batches.get(from) {
+        let covers_start = match self.batches.get(from) {
             Some(first) => first.base <= first_required,
             None => first_required >= self.end,
         };
-        follows && reaches_end && starts
+        follows && reaches_end && covers_start
     }
 
     pub fn summary(&self) -> String {
@@ -422,13 +422,13 @@ impl RecoveredState {
         format!("{}..{}: {offsets:?}", self.start, self.end)
     }
 
-    pub fn check_same(&self, other: &RecoveredState, what: &str) {
-        assert_eq!(self.summary(), other.summary(), "{what}");
-        assert_eq!(self, other, "{what}");
+    pub fn check_same(&self, other: &RecoveredState, context: &str) {
+        assert_eq!(self.summary(), other.summary(), "{context}");
+        assert_eq!(self, other, "{context}");
     }
 
     /// Each way to find a record gives the same result as reading all records.
-    pub fn check_lookups(&self, node: &Node, what: &str) {
+    pub fn check_lookups(&self, node: &Node, context: &str) {
         let reader = node.log.reader();
         for stored in &self.batches {
             for offset in [stored.base, stored.last] {
@@ -440,17 +440,17 @@ impl RecoveredState {
                     .expect("within the log");
                 assert_eq!(
                     slice.first_offset, stored.base,
-                    "{what}: a read at {offset}"
+                    "{context}: a read at {offset}"
                 );
             }
             let epoch = stored.batch().header().leader_epoch();
             let actual = reader.epoch_for(stored.base.max(self.start));
-            assert_eq!(actual, Some(epoch), "{what}: epoch at {}", stored.base);
+            assert_eq!(actual, Some(epoch), "{context}: epoch at {}", stored.base);
         }
-        self.check_timestamps(node, what);
+        self.check_timestamps(node, context);
     }
 
-    fn check_timestamps(&self, node: &Node, what: &str) {
+    fn check_timestamps(&self, node: &Node, context: &str) {
         let reader = node.log.reader();
         let mut all = Vec::new();
         for stored in &self.batches {
@@ -474,19 +474,19 @@ impl RecoveredState {
             assert_eq!(
                 actual.map(|found| found.offset),
                 first,
-                "{what}: timestamp {target:?}"
+                "{context}: timestamp {target:?}"
             );
         }
         let largest = stamps.iter().max().copied();
         assert!(
             self.largest.map(|(at, _)| at) >= largest,
-            "{what}: the largest timestamp is {largest:?}, not {:?}",
+            "{context}: the largest timestamp is {largest:?}, not {:?}",
             self.largest
         );
     }
 
     /// Builds the log again from the batches alone, without indexes, snapshots and checkpoints, and compares the two.
-    pub fn check_against_rebuilt(&self, disk: &SimDisk, now: Now, what: &str) {
+    pub fn check_against_rebuilt(&self, disk: &SimDisk, now: Now, context: &str) {
         let disk = disk.fork(2);
         let path = root().join("t-0");
         for entry in disk.list(&path).expect("it was opened") {
@@ -502,21 +502,21 @@ impl RecoveredState {
         };
         let port: Arc<dyn Disk> = Arc::new(disk);
         let opened = Log::open(port, &path, partition(), options(1), hints, now);
-        let (mut log, _) = opened.unwrap_or_else(|e| panic!("{what}: {e}"));
-        let rebuilt = RecoveredState::of(&mut log, what);
+        let (mut log, _) = opened.unwrap_or_else(|e| panic!("{context}: {e}"));
+        let rebuilt = RecoveredState::of(&mut log, context);
         let producers = (&self.producers, &rebuilt.producers);
-        assert_eq!(self.summary(), rebuilt.summary(), "{what}: rebuilt");
+        assert_eq!(self.summary(), rebuilt.summary(), "{context}: rebuilt");
         let mut expected = self.clone();
-        expected.forget_before_start();
+        expected.clear_before_start();
         let mut actual = rebuilt.clone();
-        actual.forget_before_start();
-        assert_eq!(expected, actual, "{what}: rebuilt; producers {producers:?}");
+        actual.clear_before_start();
+        assert_eq!(expected, actual, "{context}: rebuilt; producers {producers:?}");
     }
 
     /// Leaves out what cannot be read from the batches of a log that does not begin at 0.
-    fn forget_before_start(&mut self) {
+    fn clear_before_start(&mut self) {
         self.topic_id = None;
-        let start = self.start.max(self.behind_gaps());
+        let start = self.start.max(self.offset_after_gaps());
         if start == Offset::ZERO {
             return;
         }
@@ -533,13 +533,13 @@ impl RecoveredState {
     }
 
     /// The first offset after the last gap.
-    fn behind_gaps(&self) -> Offset {
+    fn offset_after_gaps(&self) -> Offset {
         let gap = self
             .batches
             .windows(2)
-            .rfind(|two| two[0].last + 1 != two[1].base);
+            .rfind(|pair| pair[0].last + 1 != pair[1].base);
         match gap {
-            Some(two) => two[1].base,
+            Some(pair) => pair[1].base,
             None => self.batches.first().map_or(self.end, |first| first.base),
         }
     }

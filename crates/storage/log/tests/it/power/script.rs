@@ -6,7 +6,7 @@ use milena_log::{AppendOrigin, DeletionRequest};
 
 use super::node::{TestResult, Node, build, marker};
 use super::root;
-use super::truth::ExpectedState;
+use super::expected::ExpectedState;
 
 const STEPS: u64 = 60;
 const PRODUCERS: u64 = 3;
@@ -21,14 +21,14 @@ struct Producer {
 pub struct Script {
     prng: Prng,
     disk: SimDisk,
-    truth: ExpectedState,
+    expected_state: ExpectedState,
     producers: [Producer; PRODUCERS as usize],
 }
 
 /// The result of a script.
 pub struct Run {
     pub disk: SimDisk,
-    pub truth: ExpectedState,
+    pub expected_state: ExpectedState,
     /// Number of disk operations since the first start.
     pub changes: u64,
 }
@@ -45,7 +45,7 @@ impl Script {
         Script {
             prng: Prng::new(seed),
             disk,
-            truth: ExpectedState::new(Now::from_millis(0, 1_700_000_000_000), scale),
+            expected_state: ExpectedState::new(Now::from_millis(0, 1_700_000_000_000), scale),
             producers: Default::default(),
         }
     }
@@ -56,54 +56,54 @@ impl Script {
         if let Some(nth) = crash_at {
             self.disk.crash_at(nth);
         }
-        let lived = self.live();
+        let result = self.run_steps();
         let crashed = self.disk.crashed();
         assert_eq!(
-            lived.is_err(),
+            result.is_err(),
             crashed.is_some(),
-            "only the crash fails: {lived:?}"
+            "only the crash fails: {result:?}"
         );
         assert_eq!(crash_at.is_some(), crashed.is_some());
         Run {
             changes: self.disk.mutations() - before,
             disk: self.disk,
-            truth: self.truth,
+            expected_state: self.expected_state,
         }
     }
 
-    fn live(&mut self) -> TestResult {
-        let mut node = Node::start(&self.disk, &self.truth)?;
-        node.assign_id(&mut self.truth)?;
+    fn run_steps(&mut self) -> TestResult {
+        let mut node = Node::start(&self.disk, &self.expected_state)?;
+        node.assign_id(&mut self.expected_state)?;
         for _ in 0..STEPS {
             let passed = self.prng.below(50);
-            self.truth.now.wall.0 += passed as i64;
-            self.truth.now.mono += std::time::Duration::from_millis(passed);
+            self.expected_state.now.wall.0 += passed as i64;
+            self.expected_state.now.mono += std::time::Duration::from_millis(passed);
             node = self.step(node)?;
         }
-        node.stop_cleanly(&mut self.truth)
+        node.stop_cleanly(&mut self.expected_state)
     }
 
     fn step(&mut self, mut node: Node) -> Result<Node, super::node::TestError> {
-        let truth = &mut self.truth;
+        let expected_state = &mut self.expected_state;
         match self.prng.below(100) {
-            0..24 => node.append_plain(truth, self.prng.below(200) as usize)?,
-            24..30 => node.append_replicated(truth, self.prng.below(100) as usize)?,
+            0..24 => node.append_plain(expected_state, self.prng.below(200) as usize)?,
+            24..30 => node.append_replicated(expected_state, self.prng.below(100) as usize)?,
             30..55 => self.append_of_producer(&mut node)?,
             55..62 => self.end_transaction(&mut node)?,
-            62..71 => node.flush(truth)?,
+            62..71 => node.flush(expected_state)?,
             71..75 => {
-                let rolled = node.log.roll(truth.now)?;
-                node.owed.extend(rolled);
+                let rolled = node.log.roll(expected_state.now)?;
+                node.pending_flushes.extend(rolled);
             }
-            75..80 => node.pay(truth)?,
+            75..80 => node.run_pending_flush(expected_state)?,
             80..86 => node.checkpoint()?,
             86..88 => self.delete_records(&mut node)?,
             88..91 => self.retain(&mut node)?,
             91..93 => self.truncate(&mut node)?,
             93..96 => node.epoch = Epoch(node.epoch.0 + 1),
             _ => {
-                node.stop_cleanly(truth)?;
-                return Node::start(&self.disk, truth);
+                node.stop_cleanly(expected_state)?;
+                return Node::start(&self.disk, expected_state);
             }
         }
         Ok(node)
@@ -111,49 +111,49 @@ impl Script {
 
     /// Appends the next batch of a producer, or repeats an earlier one. It may be part of a transaction.
     fn append_of_producer(&mut self, node: &mut Node) -> TestResult {
-        let which = self.prng.below(PRODUCERS);
-        let producer = &mut self.producers[which as usize];
+        let index = self.prng.below(PRODUCERS);
+        let producer = &mut self.producers[index as usize];
         // Producer 0 is idempotent, but not transactional.
-        let transactional = which > 0;
+        let transactional = index > 0;
         let count = 1 + self.prng.below(3) as usize;
-        let bytes = self.prng.below(150) as usize * self.truth.scale;
-        let identity = (which as i64, 0, producer.next_sequence, transactional);
-        let batch = build(self.truth.now.wall, Some(identity), bytes, count);
+        let bytes = self.prng.below(150) as usize * self.expected_state.scale;
+        let identity = (index as i64, 0, producer.next_sequence, transactional);
+        let batch = build(self.expected_state.now.wall, Some(identity), bytes, count);
         producer.next_sequence += count as i32;
         producer.in_transaction |= transactional;
         let again = self.prng.chance(1, 5).then(|| batch.clone());
-        node.append(&mut self.truth, batch, AppendOrigin::Client)?;
+        node.append(&mut self.expected_state, batch, AppendOrigin::Client)?;
         match again {
-            Some(batch) => node.append(&mut self.truth, batch, AppendOrigin::Client),
+            Some(batch) => node.append(&mut self.expected_state, batch, AppendOrigin::Client),
             None => Ok(()),
         }
     }
 
     fn end_transaction(&mut self, node: &mut Node) -> TestResult {
-        let open = (0..PRODUCERS).find(|which| self.producers[*which as usize].in_transaction);
-        let Some(which) = open else { return Ok(()) };
-        self.producers[which as usize].in_transaction = false;
-        let end = marker(self.truth.now.wall, which as i64, 0, self.prng.chance(1, 2));
-        node.append(&mut self.truth, end, AppendOrigin::Coordinator)
+        let open = (0..PRODUCERS).find(|index| self.producers[*index as usize].in_transaction);
+        let Some(index) = open else { return Ok(()) };
+        self.producers[index as usize].in_transaction = false;
+        let end = marker(self.expected_state.now.wall, index as i64, 0, self.prng.chance(1, 2));
+        node.append(&mut self.expected_state, end, AppendOrigin::Coordinator)
     }
 
     fn delete_records(&mut self, node: &mut Node) -> TestResult {
         let (start, end) = (node.log.log_start(), node.log.log_end());
         let offset = start + self.prng.below((end - start) as u64 + 1) as i64;
         // Deleted records are below the high watermark. With a single node, that means that they are flushed.
-        node.flush(&mut self.truth)?;
-        self.truth.start = self.truth.start.max(offset);
+        node.flush(&mut self.expected_state)?;
+        self.expected_state.start = self.expected_state.start.max(offset);
         node.log.advance_log_start(&DeletionRequest(offset));
-        node.checkpoint_start(&mut self.truth)
+        node.checkpoint_start(&mut self.expected_state)
     }
 
     fn retain(&mut self, node: &mut Node) -> TestResult {
         let end = node.log.log_end();
-        self.truth.start = end;
-        let retained = node.log.retention(self.truth.now, end)?;
-        self.truth.start = node.log.log_start();
-        node.owed.extend(retained.rolled);
-        let later = self.truth.now.mono + std::time::Duration::from_secs(3600);
+        self.expected_state.start = end;
+        let retained = node.log.retention(self.expected_state.now, end)?;
+        self.expected_state.start = node.log.log_start();
+        node.pending_flushes.extend(retained.rolled);
+        let later = self.expected_state.now.mono + std::time::Duration::from_secs(3600);
         for path in node.log.take_due_deletions(later) {
             self.disk.remove_file(&path)?;
         }
@@ -162,7 +162,7 @@ impl Script {
 
     /// Truncates the log at a batch, as a follower does. The producers begin again.
     fn truncate(&mut self, node: &mut Node) -> TestResult {
-        let candidates: Vec<Offset> = self.truth.batches.iter().map(|batch| batch.base).collect();
+        let candidates: Vec<Offset> = self.expected_state.batches.iter().map(|batch| batch.base).collect();
         let within = candidates
             .into_iter()
             .filter(|base| *base > node.log.log_start());
@@ -171,12 +171,12 @@ impl Script {
             return Ok(());
         }
         let at = within[self.prng.below(within.len() as u64) as usize];
-        node.truncate(&mut self.truth, at)?;
-        for (which, producer) in self.producers.iter_mut().enumerate() {
+        node.truncate(&mut self.expected_state, at)?;
+        for (index, producer) in self.producers.iter_mut().enumerate() {
             let entry = node
                 .log
                 .active_producers()
-                .find(|entry| entry.producer_id == which as i64);
+                .find(|entry| entry.producer_id == index as i64);
             producer.next_sequence = entry.map_or(0, |entry| entry.last_sequence() + 1);
             producer.in_transaction = entry.is_some_and(|entry| entry.txn_first_offset.is_some());
         }

@@ -11,10 +11,10 @@ impl DeletionProof for Covers {
 }
 
 /// Whether an upload, a blob, a put, and the deletions of an object and of a segment pass.
-fn passes(rig: &Fixture) -> [bool; 5] {
-    let (storage, sample) = (&rig.storage, sample(0, 0, 2, KIB));
+fn passes(fixture: &Fixture) -> [bool; 5] {
+    let (storage, sample) = (&fixture.storage, sample(0, 0, 2, KIB));
     let deletion = SegmentDeletion(sample.segment.clone());
-    rig.runtime.run(async {
+    fixture.runtime.run(async {
         [
             storage.upload(&sample.segment, sample.files).await.is_ok(),
             storage.write_blob("blob").await.is_ok(),
@@ -27,64 +27,64 @@ fn passes(rig: &Fixture) -> [bool; 5] {
 
 #[test]
 fn nothing_is_written_or_deleted_without_the_marker_or_against_the_settings() {
-    let rig = Fixture::new(settings(0, MIB));
-    let (gate, changes) = (rig.storage.gate(), || {
-        (rig.store.counts().puts, rig.store.counts().deletes)
+    let fixture = Fixture::new(settings(0, MIB));
+    let (gate, changes) = (fixture.storage.gate(), || {
+        (fixture.store.counts().puts, fixture.store.counts().deletes)
     });
     for identity in [Identity::Unknown, Identity::Marker(Uuid::ONE)] {
         gate.set_identity(identity);
-        assert_eq!((passes(&rig), changes()), ([false; 5], (0, 0)));
+        assert_eq!((passes(&fixture), changes()), ([false; 5], (0, 0)));
     }
-    assert!(rig.runtime.run(rig.storage.probe("1", true)).is_err());
-    let id = rig.runtime.run(rig.storage.mark()).unwrap();
-    assert_eq!(rig.runtime.run(rig.storage.mark()), Ok(id));
+    assert!(fixture.runtime.run(fixture.storage.probe("1", true)).is_err());
+    let id = fixture.runtime.run(fixture.storage.mark()).unwrap();
+    assert_eq!(fixture.runtime.run(fixture.storage.mark()), Ok(id));
     gate.set_identity(Identity::Marker(id));
-    assert_eq!(passes(&rig), [true; 5]);
+    assert_eq!(passes(&fixture), [true; 5]);
     gate.suspend_deletions(Some("of a test".into()));
-    assert_eq!(passes(&rig), [true, true, true, false, false]);
+    assert_eq!(passes(&fixture), [true, true, true, false, false]);
     gate.suspend_deletions(None);
-    let other = rig.storage.store().delete("key", &Covers("other"));
-    assert!(rig.runtime.run(other).is_err() && rig.store.objects().contains_key("key"));
+    let other = fixture.storage.store().delete("key", &Covers("other"));
+    assert!(fixture.runtime.run(other).is_err() && fixture.store.objects().contains_key("key"));
     let before = changes();
     gate.set_access(Access::ReadOnly);
-    assert_eq!(passes(&rig), [false; 5]);
+    assert_eq!(passes(&fixture), [false; 5]);
     gate.set_access(Access::Full);
-    rig.store.set_object(&format!("milena-store/{id}"), None);
-    assert_eq!((passes(&rig), changes()), ([false; 5], before));
+    fixture.store.set_object(&format!("milena-store/{id}"), None);
+    assert_eq!((passes(&fixture), changes()), ([false; 5], before));
     assert!(!gate.is_verified());
 }
 
 #[test]
 fn unsent_responses_share_one_range_and_cannot_take_the_whole_cache() {
-    let rig = Fixture::new(StorageSettings {
+    let fixture = Fixture::new(StorageSettings {
         cache_bytes: 8 * MIB,
         ..settings(0, MIB)
     });
     let samples: Vec<_> = (0..20).map(|at| sample(at, 0, 70, 16 * KIB)).collect();
-    samples.iter().for_each(|it| drop(rig.upload(it).unwrap()));
-    let read = |sample| rig.read(sample, from(0, MIB)).unwrap().batches;
+    samples.iter().for_each(|it| drop(fixture.upload(it).unwrap()));
+    let read = |sample| fixture.read(sample, range_from(0, MIB)).unwrap().batches;
     let same: Vec<_> = (0..30).map(|_| read(&samples[0])).collect();
     assert!(same.iter().all(|it| it.as_ptr() == same[0].as_ptr()));
-    assert!(!rig.storage.is_short_of_memory());
+    assert!(!fixture.storage.is_short_of_memory());
     let others: Vec<_> = samples[1..].iter().map(read).collect();
-    assert!(rig.storage.is_short_of_memory());
+    assert!(fixture.storage.is_short_of_memory());
     assert!(others.iter().all(|it| !it.is_empty()));
     assert!(others.iter().map(Bytes::len).sum::<usize>() < 8 * MIB);
     drop((same, others));
-    assert!(!rig.storage.is_short_of_memory());
+    assert!(!fixture.storage.is_short_of_memory());
 }
 
 #[test]
 fn the_leases_of_readers_that_have_left_give_way() {
-    let rig = Fixture::new(StorageSettings {
+    let fixture = Fixture::new(StorageSettings {
         cache_bytes: MIB,
         ..settings(1, 256 * KIB)
     });
     let samples: Vec<_> = (0..8).map(|at| sample(at, 0, 60, 5 * KIB)).collect();
-    samples.iter().for_each(|it| drop(rig.upload(it).unwrap()));
+    samples.iter().for_each(|it| drop(fixture.upload(it).unwrap()));
     for sample in &samples {
-        rig.read(sample, from(0, KIB)).unwrap();
+        fixture.read(sample, range_from(0, KIB)).unwrap();
     }
     // In simulated time. A lease lasts five seconds.
-    assert!(rig.runtime.now().mono.as_millis() < 2000);
+    assert!(fixture.runtime.now().mono.as_millis() < 2000);
 }

@@ -16,7 +16,7 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
         resources: vec![resource]
     });
     table.probe_controllers(", at a controller", 4, &request);
-    for (what, kind, name) in [("topic", 2, TOPIC), ("broker", 4, "1"), ("loggers", 8, "1")] {
+    for (label, kind, name) in [("topic", 2, TOPIC), ("broker", 4, "1"), ("loggers", 8, "1")] {
         let resource = request_with!(incremental_alter_configs_request::AlterConfigsResource {
             resource_type: kind,
             resource_name: name.into(),
@@ -25,7 +25,7 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
             resources: vec![resource],
             validate_only: true,
         });
-        table.probe_controllers(&format!(", {what}, at a controller"), 1, &request);
+        table.probe_controllers(&format!(", {label}, at a controller"), 1, &request);
     }
     let request = request_with!(DescribeClusterRequest {
         endpoint_type: 2,
@@ -40,9 +40,9 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
         permission_type: 1,
     });
     table.probe_controllers(", at a controller", 3, &request);
-    let elsewhere = || Some(Str::from("no-such-cluster"));
+    let wrong_cluster = || Some(Str::from("no-such-cluster"));
     let request = request_with!(UpdateRaftVoterRequest {
-        cluster_id: elsewhere(),
+        cluster_id: wrong_cluster(),
         voter_id: 99
     });
     table.probe_controllers("", 0, &request);

@@ -4,27 +4,27 @@ use milena_base::Uuid;
 use milena_protocol::*;
 
 use super::super::{Node, Table};
-use super::{GROUP, PARTITION, TOPIC, batch, make_topic};
+use super::{GROUP, PARTITION, TOPIC, batch, create_topic};
 
 pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     let unknown = Uuid::from_parts(7, 7);
-    for (what, id) in [
+    for (label, id) in [
         (", by id", super::topic_id(table, TOPIC)),
         (", by an unknown id", unknown),
     ] {
-        records(table, what, id);
-        offsets(table, what, id);
+        records(table, label, id);
+        offsets(table, label, id);
         let topic = request_with!(metadata_request::MetadataRequestTopic { topic_id: id });
         let request = request_with!(MetadataRequest {
             topics: Some(vec![topic])
         });
-        table.probe(what, 12, &request);
+        table.probe(label, 12, &request);
     }
     table.probe(", by an unknown id", 6, &deletion(unknown));
     // A broker may still have the topic that the previous user deleted.
     let mut deleted_id = Uuid::ZERO;
     table.probe_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
-        make_topic(table, "t-doomed");
+        create_topic(table, "t-doomed");
         let id = table.until(|table| {
             Some(super::topic_id(table, "t-doomed")).filter(|id| *id != Uuid::ZERO && *id != deleted_id)
         });
@@ -44,7 +44,7 @@ fn deletion(id: Uuid) -> DeleteTopicsRequest {
     })
 }
 
-fn records<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
+fn records<N: Node>(table: &mut Table<'_, N>, label: &str, id: Uuid) {
     let partition = produce_request::PartitionProduceData {
         index: PARTITION,
         records: Some(batch(false)),
@@ -58,7 +58,7 @@ fn records<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
         timeout_ms: 1000,
         topic_data: vec![topic],
     });
-    table.probe(what, 13, &request);
+    table.probe(label, 13, &request);
     let partition = request_with!(fetch_request::FetchPartition {
         partition: PARTITION
     });
@@ -71,10 +71,10 @@ fn records<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
         topics: vec![topic],
         session_epoch: -1,
     });
-    table.probe(what, 17, &request);
+    table.probe(label, 17, &request);
 }
 
-fn offsets<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
+fn offsets<N: Node>(table: &mut Table<'_, N>, label: &str, id: Uuid) {
     let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
@@ -87,7 +87,7 @@ fn offsets<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
         generation_id_or_member_epoch: -1,
         topics: vec![topic],
     });
-    table.probe(what, 10, &request);
+    table.probe(label, 10, &request);
     let topic = request_with!(offset_fetch_request::OffsetFetchRequestTopics {
         topic_id: id,
         partition_indexes: vec![0],
@@ -99,5 +99,5 @@ fn offsets<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
     let request = request_with!(OffsetFetchRequest {
         groups: vec![group]
     });
-    table.probe(what, 10, &request);
+    table.probe(label, 10, &request);
 }

@@ -20,23 +20,23 @@ pub fn tokens<N: Node>(table: &mut Table<'_, N>) {
         renew_period_ms: -1,
     });
     table.probe("", 2, &renewal);
-    let end = request_with!(ExpireDelegationTokenRequest {
+    let expiry = request_with!(ExpireDelegationTokenRequest {
         hmac: hmac,
         expiry_time_period_ms: 3_600_000,
     });
-    table.probe("", 2, &end);
+    table.probe("", 2, &expiry);
     table.probe(", for another user", 3, &for_other);
     // The broker has all of them once it has a later one.
     let last = table.as_root(3, &for_other).token_id;
     table.until(|table| {
-        let mut known = table.as_root(3, &all).tokens.into_iter();
-        known.find(|token| token.token_id == last)
+        let mut tokens = table.as_root(3, &all).tokens.into_iter();
+        tokens.find(|token| token.token_id == last)
     });
     table.probe(", after those for another user", 3, &all);
-    let own = request_with!(CreateDelegationTokenRequest {
+    let own_token = request_with!(CreateDelegationTokenRequest {
         max_lifetime_ms: -1
     });
-    table.probe("", 3, &own);
+    table.probe("", 3, &own_token);
 }
 
 /// Each user requests a different new topic.

@@ -50,7 +50,7 @@ fn transaction<N: Node>(table: &mut Table<'_, N>) {
     );
 }
 
-fn joining(group: Str) -> ConsumerGroupHeartbeatRequest {
+fn join_heartbeat(group: Str) -> ConsumerGroupHeartbeatRequest {
     request_with!(ConsumerGroupHeartbeatRequest {
         group_id: group,
         member_id: MEMBER.into(),
@@ -61,7 +61,7 @@ fn joining(group: Str) -> ConsumerGroupHeartbeatRequest {
 
 fn consumer_group<N: Node>(table: &mut Table<'_, N>) {
     let group = || Str::from("g-consumers");
-    let mut heartbeat = joining(group());
+    let mut heartbeat = join_heartbeat(group());
     heartbeat.subscribed_topic_names = Some(vec![TOPIC.into()]);
     table.until(|table| {
         let response = table.as_root(1, &heartbeat);
@@ -138,10 +138,10 @@ fn streams_group<N: Node>(table: &mut Table<'_, N>) {
 /// Each user subscribes by regular expression in a separate group. The assignment is recorded once the expression is
 /// resolved.
 fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
-    let what = ", by a regular expression";
-    table.probe_each::<ConsumerGroupHeartbeatRequest>(what, 1, |table, name, number| {
+    let label = ", by a regular expression";
+    table.probe_each::<ConsumerGroupHeartbeatRequest>(label, 1, |table, name, number| {
         let group = Str::from(format!("g-regex-{number}"));
-        let mut heartbeat = joining(group.clone());
+        let mut heartbeat = join_heartbeat(group.clone());
         heartbeat.subscribed_topic_regex = Some(TOPIC.into());
         let first = table.as_user(name, 1, &heartbeat);
         if first.error_code != 0 {
@@ -163,7 +163,7 @@ fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
 /// Each user catches up with a topic in a session, and then all users are denied read access to it.
 fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     const NAME: &str = "t-revoked";
-    super::make_topic(table, NAME);
+    super::create_topic(table, NAME);
     let partition = request_with!(fetch_request::FetchPartition {
         partition_max_bytes: 1000
     });
@@ -177,9 +177,9 @@ fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
         topics: vec![topic],
     });
     let code = |response: FetchResponse| response.responses[0].partitions[0].error_code;
-    let mut alone = opening.clone();
-    alone.session_epoch = -1;
-    table.until(|table| (code(table.as_user("everybody", 11, &alone)) == 0).then_some(()));
+    let mut sessionless = opening.clone();
+    sessionless.session_epoch = -1;
+    table.until(|table| (code(table.as_user("everybody", 11, &sessionless)) == 0).then_some(()));
     let next = |session_id, session_epoch| {
         request_with!(FetchRequest {
             replica_id: -1,
@@ -204,10 +204,10 @@ fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     };
     let creations = vec![denial];
     table.as_root(3, &CreateAclsRequest { creations });
-    let refused = ErrorCode::TopicAuthorizationFailed.code();
-    table.until(|table| (code(table.as_user("everybody", 11, &alone)) == refused).then_some(()));
-    let what = ", in a session from before a denial";
-    table.probe_each::<FetchRequest>(what, 11, |table, name, number| {
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    table.until(|table| (code(table.as_user("everybody", 11, &sessionless)) == denied).then_some(()));
+    let label = ", in a session from before a denial";
+    table.probe_each::<FetchRequest>(label, 11, |table, name, number| {
         table.as_user(name, 11, &next(sessions[number], 2))
     });
 }

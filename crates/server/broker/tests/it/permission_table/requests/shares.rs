@@ -21,14 +21,14 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn members<N: Node>(table: &mut Table<'_, N>) {
-    for (what, topic) in [("", None), (", to a topic", Some(TOPIC))] {
+    for (label, topic) in [("", None), (", to a topic", Some(TOPIC))] {
         let request = request_with!(ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: "AAAAAAAAAAAAAAAAAAAAAQ".into(),
             member_epoch: 5,
             subscribed_topic_names: topic.map(|topic| vec![topic.into()]),
         });
-        table.probe(what, 1, &request);
+        table.probe(label, 1, &request);
         let topology = topic.map(|topic| {
             let part = request_with!(streams_group_heartbeat_request::Subtopology {
                 subtopology_id: "0".into(),
@@ -44,7 +44,7 @@ fn members<N: Node>(table: &mut Table<'_, N>) {
             member_epoch: 5,
             topology: topology,
         });
-        table.probe(what, 0, &request);
+        table.probe(label, 0, &request);
     }
 }
 
@@ -80,7 +80,7 @@ fn offsets<N: Node>(table: &mut Table<'_, N>) {
             partitions: vec![0],
         }
     );
-    for (what, topics) in [("", Some(vec![topic])), (", all", None)] {
+    for (label, topics) in [("", Some(vec![topic])), (", all", None)] {
         let group = request_with!(
             describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
                 group_id: GROUP.into(),
@@ -90,7 +90,7 @@ fn offsets<N: Node>(table: &mut Table<'_, N>) {
         let request = request_with!(DescribeShareGroupOffsetsRequest {
             groups: vec![group]
         });
-        table.probe(what, 0, &request);
+        table.probe(label, 0, &request);
     }
     let partition = request_with!(
         alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition {

@@ -1,0 +1,102 @@
+//! The input and output of a page.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use maud::Markup;
+use milena_base::Prng;
+use milena_client::Client;
+use milena_web::{Pairs, ChunkSender, Response};
+
+use crate::parts::CommandLines;
+use crate::random;
+use crate::session::Session;
+use crate::page_error::PageError;
+
+/// A page of the console.
+pub struct Page {
+    /// `/topics/{}`: the braces match any segment, which is passed in `visit.names`.
+    pub path: &'static str,
+    /// The label in the navigation bar; `None` for pages that are only linked from others.
+    pub name: Option<&'static str>,
+    pub show: fn(PageContext) -> PageFuture,
+}
+
+pub type PageFuture = Pin<Box<dyn Future<Output = Result<PageResponse, PageError>>>>;
+
+/// One request of a user.
+pub struct PageContext {
+    /// Connects when it is first used, with the user's login.
+    pub client: Client,
+    /// The segments that matched the braces in the page's path.
+    pub params: Vec<String>,
+    /// The query parameters.
+    pub query: Pairs,
+    /// The submitted form, whose token has been verified.
+    pub form: Option<Pairs>,
+    /// Writes the equivalent command lines.
+    pub commands: CommandLines,
+    pub session: Arc<Session>,
+}
+
+impl PageContext {
+    /// A field of the form or, without a form, a query parameter; empty if it is absent.
+    pub fn field(&self, name: &str) -> &str {
+        let pairs = self.form.as_ref().unwrap_or(&self.query);
+        pairs.get(name).unwrap_or_default().trim()
+    }
+
+    /// A multi-line field of the form. Leading and trailing spaces are kept. Browsers send line breaks as CRLF.
+    pub fn text_area(&self, name: &str) -> String {
+        let text = self.form.as_ref().and_then(|form| form.get(name));
+        text.unwrap_or_default().replace("\r\n", "\n")
+    }
+
+    /// Redirects to a page, which shows the notice.
+    pub fn redirect(&self, notice: impl Into<String>, path: &str) -> Result<PageResponse, PageError> {
+        let key = self.session.add_notice(notice.into());
+        let separator = if path.contains('?') { '&' } else { '?' };
+        Ok(PageResponse::Redirect(format!("{path}{separator}done={key}")))
+    }
+
+    /// Like [`PageContext::redirect`], and appends a warning to the notice if there is one.
+    pub fn redirect_with_warning(
+        &self,
+        notice: &str,
+        warning: Option<String>,
+        path: &str,
+    ) -> Result<PageResponse, PageError> {
+        let warning = warning.map(|warning| format!(" Warning: {warning}"));
+        self.redirect(format!("{notice}{}", warning.unwrap_or_default()), path)
+    }
+}
+
+/// A new client with the user's login. Each consumer or producer needs a separate one.
+pub fn new_client(session: &Session) -> Client {
+    let seed = random::seed().unwrap_or_default();
+    Client::new(session.config.clone(), Prng::new(seed))
+}
+
+/// Streams the content of a page.
+pub type StreamBody = Box<dyn FnOnce(ChunkSender) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
+
+/// The response of a page.
+pub enum PageResponse {
+    /// A title and a body.
+    Page(String, Markup),
+    /// A status, a title and a body that shows a form again, so that its input is not lost.
+    Rejected(u16, String, Markup),
+    /// A redirect.
+    Redirect(String),
+    /// A title and a streamed body. Streaming stops when the browser closes the page.
+    Streamed(String, StreamBody),
+    /// Anything else, such as a file.
+    Other(Response),
+}
+
+impl PageResponse {
+    pub fn page(title: impl Into<String>, body: Markup) -> Result<PageResponse, PageError> {
+        Ok(PageResponse::Page(title.into(), body))
+    }
+}

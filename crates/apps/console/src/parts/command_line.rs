@@ -1,0 +1,155 @@
+//! The command lines that are equivalent to the console's forms.
+
+use std::fmt::Write;
+
+use maud::{Markup, html};
+
+/// Writes command lines of Kafka's tools for this cluster.
+#[derive(Clone, Debug)]
+pub struct CommandLines {
+    /// The options of every line: the cluster's address, and a client properties file if a login is required.
+    connection: String,
+}
+
+impl CommandLines {
+    pub fn new(address: &str, has_login: bool) -> CommandLines {
+        let login = if has_login {
+            " --command-config client.properties"
+        } else {
+            ""
+        };
+        CommandLines {
+            connection: format!("--bootstrap-server {address}{login}"),
+        }
+    }
+
+    /// Returns a command line as text. In the template `template`, `{topic}` is replaced with that value, quoted for a
+    /// shell. A part in brackets is omitted if one of its values is empty: `--topic {topic}[ --config {config}]`.
+    /// `[?key …]` is included only if `key` is set, and `[!key …]` only if it is not. `{value*}` encloses a value that
+    /// contains commas in brackets, as kafka-configs requires.
+    pub fn text(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> String {
+        let value = |name: &str| {
+            let bare = name.trim_end_matches('*');
+            let entry = values.iter().find(|(entry, _)| *entry == bare);
+            let value = entry.map_or("", |(_, value)| value);
+            if bare != name && value.contains(',') {
+                format!("[{value}]")
+            } else {
+                value.to_owned()
+            }
+        };
+        format!("{} {}", self.start(tool), fill(template, &value))
+    }
+
+    /// Returns a command line as markup. Inside a form, it is updated from the fields with the same names.
+    pub fn line(&self, tool: &str, template: &str, values: &[(&str, &str)]) -> Markup {
+        let start = self.start(tool);
+        html! {
+            div.line {
+                code data-start=(start) data-rest=(template) { (self.text(tool, template, values)) }
+            }
+        }
+    }
+
+    /// Returns the command line in the remedy of a health check.
+    pub fn remedy(&self, tool: &str, arguments: &str) -> String {
+        let program = if tool.starts_with("kafka-") {
+            format!("{tool}.sh")
+        } else {
+            format!("milena {tool}")
+        };
+        milena_admin::health::command_line(&program, &self.connection, arguments)
+    }
+
+    /// Returns the line of a command that only Milena has.
+    pub fn milena(&self, command: &str) -> String {
+        format!("milena {command} {}", self.connection)
+    }
+
+    fn start(&self, tool: &str) -> String {
+        format!("{tool}.sh {}", self.connection)
+    }
+}
+
+fn fill(template: &str, value: &dyn Fn(&str) -> String) -> String {
+    let mut text = String::new();
+    for (index, part) in template.split(['[', ']']).enumerate() {
+        // Every second part was in brackets.
+        let part = if index % 2 == 1 {
+            optional(part, value)
+        } else {
+            part
+        };
+        let mut pieces = part.split('{');
+        text += pieces.next().unwrap_or_default();
+        for piece in pieces {
+            let (name, suffix) = piece.split_once('}').unwrap_or((piece, ""));
+            let _ = write!(text, "{}{suffix}", quoted(&value(name), name));
+        }
+    }
+    text
+}
+
+/// Evaluates a part in brackets.
+fn optional<'a>(part: &'a str, value: &dyn Fn(&str) -> String) -> &'a str {
+    let (is_included, rest) = match part.split_once(' ') {
+        Some((condition, rest)) if condition.starts_with('?') => {
+            (!value(&condition[1..]).is_empty(), rest)
+        }
+        Some((condition, rest)) if condition.starts_with('!') => {
+            (value(&condition[1..]).is_empty(), rest)
+        }
+        _ => (fields(part).all(|name| !value(name).is_empty()), part),
+    };
+    if is_included { rest } else { "" }
+}
+
+fn fields(part: &str) -> impl Iterator<Item = &str> {
+    let pieces = part.split('{').skip(1);
+    pieces.filter_map(|piece| piece.split_once('}').map(|(name, _)| name))
+}
+
+/// Quotes a value for a shell. An empty value becomes an upper-case placeholder.
+pub fn quoted(value: &str, name: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_./:=,@%+-".contains(c);
+    match value {
+        "" => name.trim_end_matches('*').to_uppercase(),
+        plain if plain.chars().all(is_plain) => plain.to_owned(),
+        other => format!("'{}'", other.replace('\'', "'\\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_can_be_pasted() {
+        let tools = CommandLines::new("h:9092", false);
+        let text = |template, values: &[(&str, &str)]| {
+            let line = tools.text("kafka-topics", template, values);
+            line.strip_prefix("kafka-topics.sh --bootstrap-server h:9092 ")
+                .expect("the prefix is present")
+                .to_owned()
+        };
+        let create = "--create --topic {topic}[ --config {config}]";
+        assert_eq!(text(create, &[("topic", "a.b")]), "--create --topic a.b");
+        assert_eq!(text(create, &[]), "--create --topic TOPIC");
+        let values = [("topic", "it's; rm -r {config}"), ("config", "a=[1]")];
+        assert_eq!(
+            text(create, &values),
+            "--create --topic 'it'\\''s; rm -r {config}' --config 'a=[1]'"
+        );
+        assert_eq!(text("{a*} {b*}", &[("a", "x,y"), ("b", "z")]), "'[x,y]' z");
+        let either = "a[?key  -k] [?key {key}:][!key none]";
+        assert_eq!(
+            (text(either, &[]), text(either, &[("key", "b")])),
+            ("a none".into(), "a -k b:".into())
+        );
+        let with_login = CommandLines::new("h:9092", true).text("kafka-topics", "--list", &[]);
+        assert_eq!(
+            with_login,
+            "kafka-topics.sh --bootstrap-server h:9092 --command-config client.properties --list"
+        );
+    }
+}

@@ -1,0 +1,178 @@
+//! Compares the numbers on the pages with a node whose contents are known.
+
+use std::collections::BTreeMap;
+
+use milena_base::Prng;
+use milena_client::producer::{ProducerConfig, Record};
+use milena_client::{Client, ClientConfig, Producer, groups};
+
+use crate::browser::{Browser, link};
+use crate::node::Node;
+
+const INTERNAL_TOPICS: [(&str, &str); 5] = [
+    ("offsets.topic.replication.factor", "1"),
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.replication.factor", "1"),
+    ("transaction.state.log.min.isr", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+];
+
+fn properties(node: &Node) -> BTreeMap<String, String> {
+    BTreeMap::from([("bootstrap.servers".into(), node.address())])
+}
+
+fn client(node: &Node) -> Client {
+    Client::new(ClientConfig::new(&properties(node)).unwrap(), Prng::new(1))
+}
+
+fn commit(node: &Node, group: &str, topic: &'static str, offset: i64) {
+    let offsets = BTreeMap::from([((topic.into(), 0), offset)]);
+    milena_client::run(groups::commit(&mut client(node), group, &offsets)).unwrap();
+}
+
+/// Writes one record to the topic `t` in a transaction, after aborting the open one.
+fn transact(node: &Node, value: &'static str, commits: bool) {
+    let mut properties = properties(node);
+    properties.insert("transactional.id".into(), "writer".into());
+    milena_client::run(async {
+        let mut producer = Producer::new(client(node), ProducerConfig::new(&properties)?);
+        producer.init_transactions().await?;
+        if value.is_empty() {
+            return Ok(());
+        }
+        producer.begin_transaction()?;
+        let record = Record {
+            topic: "t".into(),
+            value: Some(value.into()),
+            ..Record::default()
+        };
+        producer.append(record).await?;
+        producer.flush().await?;
+        if commits {
+            producer.commit_transaction().await
+        } else {
+            Ok(())
+        }
+    })
+    .unwrap();
+}
+
+#[test]
+fn sizes_are_those_of_the_files() {
+    let node = Node::start(&[("log.retention.hours", "5")]);
+    let browser = Browser::new(&node.console());
+    for (topic, length) in [("a-small", 1), ("b-large", 300)] {
+        browser.submit_with_token("/new-topic", &[("topic", topic), ("partitions", "1")]);
+        let value = "x".repeat(length);
+        browser.submit_with_token(&format!("/topics/{topic}/new-record"), &[("value", &value)]);
+    }
+    let bytes = |topic: &str| {
+        let file = node.log_dir().join(format!("{topic}-0/{:020}.log", 0));
+        file.metadata().unwrap().len()
+    };
+    let (small, large) = (bytes("a-small"), bytes("b-large"));
+    let size = format!("{large} B");
+    let listed = browser.get("/topics?sort=size").rows();
+    assert_eq!(listed[1][..4], ["b-large", "1", "1", &size]);
+    assert_eq!(listed[2][..4], ["a-small", "1", "1", &format!("{small} B")]);
+    assert_eq!(
+        browser.get("/topics/b-large").row("0")[1..6],
+        ["1", "1", &size, "0", "1"]
+    );
+
+    let dir = node.log_dir().display().to_string();
+    let broker = browser.get(&link(&browser.get("/brokers").text, "1").unwrap());
+    assert_eq!(
+        broker.row("b-large")[1..],
+        ["0", "leader", "1", &size, &dir]
+    );
+    assert_eq!(
+        broker.row(&dir)[1..3],
+        ["2", &format!("{} B", small + large)]
+    );
+    assert_eq!(
+        broker.row("log.retention.hours")[1..],
+        ["5", "server.properties", "168 (default)"]
+    );
+    assert_eq!(broker.row("num.partitions")[1..3], ["1", "default"]);
+    assert_eq!(browser.get("/brokers/2").status, 404);
+}
+
+#[test]
+fn sizes_that_the_user_may_not_see_are_unknown() {
+    let node = crate::with_users();
+    let (admin, alice) = crate::admin_and_alice(&node);
+    admin.submit_with_token("/new-topic", &[("topic", "t")]);
+    crate::allow_alice(&admin, "DESCRIBE", "t");
+    let page = alice.get("/topics");
+    assert_eq!(page.row("t")[3], "–");
+    assert!(page.text.contains("The replicas on broker 1 are unknown"));
+}
+
+#[test]
+fn only_records_count_as_lag_and_aborted_ones_are_marked() {
+    let node = Node::start(&INTERNAL_TOPICS);
+    let browser = Browser::new(&node.console());
+    browser.submit_with_token("/new-topic", &[("topic", "t"), ("partitions", "1")]);
+    transact(&node, "kept", true);
+    transact(&node, "dropped", false);
+    for (group, offset) in [("behind", 0), ("done", 1), ("beyond", 99)] {
+        commit(&node, group, "t", offset);
+    }
+    assert_eq!(browser.get("/groups").row("done")[4], "2");
+    assert!(browser.get("/topics/t/records").rows()[1][4].starts_with("undecided dropped"));
+
+    // The log now has a record, a commit marker, an aborted record and an abort marker.
+    transact(&node, "", false);
+    for page in [browser.get("/groups"), browser.get("/topics/t")] {
+        assert_eq!(page.row("done")[3..], ["1", "0", "–"]);
+        assert_eq!(page.row("beyond")[4], "offset beyond the end");
+        let lagging = page.row("behind");
+        assert!(lagging[4] == "4" && lagging[5] != "–", "{lagging:?}");
+    }
+    assert_eq!(
+        browser.get("/groups/done").row("t")[2..6],
+        ["1", "4", "0", "–"]
+    );
+    for path in ["/groups/beyond", "/"] {
+        let warning = "Group beyond has an offset beyond the end of 1 partition";
+        assert!(browser.get(path).text.contains(warning), "{path}");
+    }
+
+    let page = browser.get("/topics/t/records");
+    let rows = page.rows();
+    assert!(
+        rows[1][4].starts_with("aborted dropped") && rows[2][4].starts_with("kept"),
+        "{rows:?}"
+    );
+    transact(&node, "later", true);
+    let file = browser.get(&link(&page.text, "Download").unwrap()).text;
+    let summary = |line: &str| {
+        let record: serde_json::Value = serde_json::from_str(line).unwrap();
+        format!("{} {}", record["value"], record["transaction"])
+    };
+    let lines: Vec<String> = file.lines().map(summary).collect();
+    assert_eq!(lines, [r#""dropped" "aborted""#, r#""kept" "committed""#]);
+}
+
+#[test]
+fn escaped_text_is_shown_and_found_as_people_write_it() {
+    let node = Node::start(&[]);
+    let browser = Browser::new(&node.console());
+    browser.submit_with_token("/new-topic", &[("topic", "t")]);
+    browser.submit_with_token(
+        "/topics/t/new-record",
+        &[("value", r#"{"city":"Z\u00fcrich"}"#)],
+    );
+    let found = browser.get("/topics/t/records?value=Z%C3%9CRICH").text;
+    assert!(
+        found.contains("Zürich") && !found.contains("u00fc"),
+        "{found}"
+    );
+    assert!(
+        browser
+            .get("/topics/t/records?as=text")
+            .text
+            .contains("u00fc")
+    );
+}

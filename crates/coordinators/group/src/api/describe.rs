@@ -1,0 +1,79 @@
+//! Code shared by the describe APIs of all group types: the lookup, and the error for a missing group.
+
+use milena_base::ErrorCode;
+use milena_coordinator::{ShardOperation, Ticket};
+use milena_protocol::{
+    Failable, Str, consumer_group_describe_response as consumer,
+    share_group_describe_response as share, streams_group_describe_response as streams,
+};
+
+use crate::shard::{CommittedState, GroupShard, Write};
+use crate::context::ShardContext;
+
+/// A lookup of one group.
+pub(super) struct Describe<F> {
+    pub id: Str,
+    /// The group type for error messages such as "is not a share group".
+    pub kind: &'static str,
+    /// Returns the committed group, or `None` if there is no group of this type.
+    pub find: F,
+}
+
+/// A group's entry in a describe response.
+pub(super) trait Described: Failable + Send + 'static {
+    /// The entry for a group that cannot be described.
+    fn missing(group_id: Str, error: ErrorCode, reason: Option<Str>) -> Self;
+}
+
+macro_rules! described {
+    ($($kind:ident)*) => { $(
+        impl Described for $kind::DescribedGroup {
+            fn missing(group_id: Str, error: ErrorCode, error_message: Option<Str>) -> Self {
+                Self { group_id, error_code: error.code(), error_message, ..Self::default() }
+            }
+        }
+    )* };
+}
+described! { consumer share streams }
+
+impl<F, D> ShardOperation<GroupShard> for Describe<F>
+where
+    F: FnOnce(&GroupShard, &CommittedState, &Str) -> Option<D> + Send + 'static,
+    D: Described,
+{
+    type Output = D;
+
+    fn decide(
+        self,
+        shard: &mut GroupShard,
+        ticket: Ticket<D>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
+        let committed = context.committed(shard);
+        let Describe { id, kind, find } = self;
+        let described = match find(shard, &committed, &id) {
+            Some(group) => group,
+            None if id.is_empty() => D::missing(id, ErrorCode::InvalidGroupId, None),
+            None => {
+                let reason = if committed.groups.contains(&id) {
+                    format!("Group {id} is not a {kind} group.")
+                } else {
+                    format!("Group {id} not found.")
+                };
+                D::missing(id, ErrorCode::GroupIdNotFound, Some(reason.into()))
+            }
+        };
+        context.reply(ticket, described);
+        None
+    }
+
+    fn reject(self, error: ErrorCode) -> D {
+        // An empty group id is invalid in every describe API.
+        let error = if self.id.is_empty() {
+            ErrorCode::InvalidGroupId
+        } else {
+            error
+        };
+        D::missing(self.id, error, None)
+    }
+}

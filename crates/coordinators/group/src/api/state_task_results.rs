@@ -1,0 +1,42 @@
+//! Delivers the share coordinator's results to a share group. There is no response.
+
+use std::collections::BTreeMap;
+
+use milena_base::{ErrorCode, TopicIdPartition};
+use milena_coordinator::{ShardOperation, Ticket};
+
+use crate::shard::{FollowUp, GroupShard, Write};
+use crate::share::{ShareProgress, StateResults};
+use crate::context::{StateTaskId, ShardContext};
+
+/// The results of a [`crate::StateTask`], for all its partitions.
+#[derive(Clone, Debug)]
+pub struct StateTaskResults {
+    pub task_id: StateTaskId,
+    /// Only [`crate::StateOperation::ReadProgress`] returns a value.
+    pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
+}
+
+impl ShardOperation<GroupShard> for StateTaskResults {
+    type Output = Result<(), ErrorCode>;
+
+    fn decide(
+        self,
+        shard: &mut GroupShard,
+        _: Ticket<Self::Output>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
+        let group = shard.share_manager.group_of(self.task_id)?.clone();
+        let group = shard.share_group(&group);
+        let results = StateResults {
+            task_id: self.task_id,
+            results: self.results,
+        };
+        let write = shard.share_manager.on_results(&results, group.as_ref(), context)?;
+        Some(write.map_follow_up(FollowUp::Share))
+    }
+
+    fn reject(self, error: ErrorCode) -> Self::Output {
+        Err(error)
+    }
+}

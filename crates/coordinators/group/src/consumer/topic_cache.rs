@@ -1,0 +1,82 @@
+//! Soft state about topics: the groups that must refresh their topic metadata, topic hashes, and settings.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use milena_base::Now;
+use milena_protocol::Str;
+
+use crate::assignor::Assignor;
+use crate::config::ConsumerGroupSettings;
+use crate::consumer::ConsumerGroups;
+use crate::consumer::group::ConsumerGroup;
+use crate::kind::GroupKind;
+use crate::topics::MetadataCache;
+
+/// Topic state that is kept outside the groups.
+#[derive(Debug, Default)]
+pub(crate) struct TopicCache {
+    pub(crate) metadata: MetadataCache,
+    /// Groups whose regular expressions are about to be resolved.
+    pub(crate) resolving: BTreeSet<Str>,
+    /// The latest metadata version that added topics.
+    pub(crate) last_new_topic_version: i64,
+}
+
+impl ConsumerGroups {
+    /// Resets the state after the partition is loaded.
+    pub(crate) fn reset(&mut self) {
+        self.cache = TopicCache {
+            last_new_topic_version: self.topics.version(),
+            ..TopicCache::default()
+        };
+    }
+
+    pub(crate) fn remove(&mut self, group_id: &Str) {
+        self.cache.metadata.remove(group_id);
+    }
+
+    /// Drops the entries of groups that do not exist. An entry is added before its group is written, and some groups
+    /// never are.
+    pub(crate) fn retain(&mut self, exists: impl Fn(&Str) -> bool) {
+        self.cache.metadata.retain(exists);
+    }
+
+    /// Whether the group's topics may have changed since its last refresh.
+    pub(crate) fn is_stale(&self, group: &ConsumerGroup, now: Now) -> bool {
+        self.cache.metadata.is_stale(&group.id, group.epoch, now)
+    }
+
+    pub(crate) fn mark_fresh(&mut self, group_id: &Str, epoch: i32, now: Now) {
+        self.cache.metadata.mark_fresh(group_id, epoch, now);
+    }
+
+    /// Handles topics that were created, deleted or expanded. `created` is true if at least one is new.
+    pub(crate) fn topics_changed(
+        &mut self,
+        names: &[Str],
+        created: bool,
+        groups: &OrdMap<Str, Arc<ConsumerGroup>>,
+    ) {
+        self.cache.metadata.invalidate(names);
+        if created {
+            self.cache.last_new_topic_version = self.topics.version();
+        }
+        let is_affected =
+            |group: &Arc<ConsumerGroup>| names.iter().any(|n| group.is_subscribed_to(n));
+        let is_unaffected = |id: &Str| groups.get(id).is_some_and(|group| !is_affected(group));
+        self.retain(is_unaffected);
+    }
+
+    /// The first of `group.consumer.assignors`.
+    pub(crate) fn default_assignor(&self) -> Assignor {
+        let first = self.config.consumer.assignors.first();
+        first.copied().unwrap_or(Assignor::Uniform)
+    }
+
+    pub(crate) fn settings_of(&self, group_id: &str) -> ConsumerGroupSettings {
+        let overrides = self.topics.consumer_settings(group_id);
+        overrides.unwrap_or(self.config.consumer.defaults)
+    }
+}

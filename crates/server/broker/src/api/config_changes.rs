@@ -1,0 +1,322 @@
+//! AlterConfigs and IncrementalAlterConfigs. A broker validates changes to its own configs and to the cluster-wide
+//! defaults. It responds for the resources that it rejects and forwards the rest to the controller, which authorizes
+//! them again.
+
+use std::collections::BTreeSet;
+
+use milena_base::ErrorCode;
+use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, AlterError, ResourceType};
+use milena_controller::ControllerRequest;
+use milena_metadata::ConfigResource;
+use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
+use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
+use milena_protocol::{ApiKey, ErrorResponse, Str};
+
+use super::{ResponseFilters, Broker, Caller, Operation, Outbox, Reply, Resource};
+use super::{controller_call, remove_unauthorized};
+use crate::view::View;
+use crate::view::configs::overrides;
+use crate::view::loggers::Refusal;
+use crate::view::settings::ListenerKind;
+
+/// A request that changes the configs of resources.
+pub(super) trait AlterConfigsApi: ErrorResponse + Into<ControllerRequest> {
+    /// The request entry for one resource.
+    type Entry;
+    /// The response entry for one resource.
+    type EntryResult: Send + Sync + 'static;
+
+    fn entries_mut(&mut self) -> &mut Vec<Self::Entry>;
+    fn results_mut(response: &mut Self::Response) -> &mut Vec<Self::EntryResult>;
+
+    /// The type of a resource, and its name.
+    fn resource(entry: &Self::Entry) -> (i8, &Str);
+    fn entry_result(entry: &Self::Entry, error_code: i16, reason: Option<Str>) -> Self::EntryResult;
+
+    /// Whether a broker makes this change by itself, so that its CLUSTER_ACTION permission is enough.
+    fn is_broker_initiated(_: &Self::Entry) -> bool {
+        false
+    }
+
+    /// Handles a resource locally. Returns `None` if the controller must handle it.
+    fn decide(&self, entry: &Self::Entry, view: &View, listener: ListenerKind) -> Option<LocalResult>;
+}
+
+/// The parts of an [`AlterConfigsApi`] that are identical for AlterConfigs and IncrementalAlterConfigs apart from their
+/// types.
+macro_rules! common_parts {
+    ($entry:ty, $result:ident) => {
+        type Entry = $entry;
+        type EntryResult = $result;
+
+        fn entries_mut(&mut self) -> &mut Vec<$entry> {
+            &mut self.resources
+        }
+
+        fn results_mut(response: &mut Self::Response) -> &mut Vec<$result> {
+            &mut response.responses
+        }
+
+        fn resource(entry: &$entry) -> (i8, &Str) {
+            (entry.resource_type, &entry.resource_name)
+        }
+
+        fn entry_result(entry: &$entry, error_code: i16, error_message: Option<Str>) -> $result {
+            $result {
+                error_code,
+                error_message,
+                resource_type: entry.resource_type,
+                resource_name: entry.resource_name.clone(),
+            }
+        }
+    };
+}
+pub(super) use common_parts;
+
+/// The result of handling a resource on this node.
+pub(super) type LocalResult = Result<(), Refusal>;
+
+/// `final_filters` holds the changes to apply to the complete response.
+pub(super) fn alter<Q: AlterConfigsApi>(
+    broker: &Broker,
+    caller: &Caller,
+    mut request: Q,
+    final_filters: ResponseFilters,
+    out: &mut Outbox,
+) -> Reply {
+    let mut filters = ResponseFilters::default();
+    let listener = broker.view.listener_kind(caller.listener);
+    let authorize = |entry: &Q::Entry| match (Q::resource(entry), listener) {
+        // AlterConfigs does not support loggers, and returns that error without authorizing the client.
+        ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Broker)
+            if Q::API_KEY == ApiKey::AlterConfigs =>
+        {
+            Ok(())
+        }
+        ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Controller) => {
+            caller.authorize(Operation::ClusterAction, Resource::Cluster)
+        }
+        (_, ListenerKind::Controller)
+            if Q::is_broker_initiated(entry)
+                && caller
+                    .authorize(Operation::ClusterAction, Resource::Cluster)
+                    .is_ok() =>
+        {
+            Ok(())
+        }
+        ((kind, name), _) => authorize_resource(caller, Operation::AlterConfigs, kind, name),
+    };
+    remove_unauthorized(
+        caller,
+        &mut request,
+        Q::entries_mut,
+        Q::results_mut,
+        authorize,
+        &mut filters,
+    );
+    let mut results = Vec::new();
+    let entry = std::mem::take(request.entries_mut());
+    let duplicates = match listener {
+        ListenerKind::Broker => duplicate_resources::<Q>(&entry),
+        // The controller returns its own error for this case.
+        ListenerKind::Controller => BTreeSet::new(),
+    };
+    for entry in entry {
+        let (kind, name) = Q::resource(&entry);
+        let decided = if duplicates.contains(&(kind, name.clone())) {
+            Some(invalid_request("Each resource must appear at most once."))
+        } else {
+            request.decide(&entry, &broker.view, listener)
+        };
+        match decided {
+            Some(Ok(())) => results.push(Q::entry_result(&entry, ErrorCode::None.code(), None)),
+            Some(Err((code, reason))) => {
+                results.push(Q::entry_result(&entry, code.code(), Some(reason.into())));
+            }
+            None => request.entries_mut().push(entry),
+        }
+    }
+    filters.add(|response: &mut Q::Response| Q::results_mut(response).extend(results));
+    filters.extend(final_filters);
+    if request.entries_mut().is_empty() {
+        return caller.respond_filtered(Q::Response::default(), filters);
+    }
+    let call = controller_call(&broker.view, caller, request, None, filters);
+    out.actions.push(broker.view.route(call));
+    Reply::Parked
+}
+
+fn duplicate_resources<Q: AlterConfigsApi>(entries: &[Q::Entry]) -> BTreeSet<(i8, Str)> {
+    let mut seen = BTreeSet::new();
+    let resources = entries.iter().map(Q::resource);
+    resources
+        .filter(|resource| !seen.insert(*resource))
+        .map(|(kind, name)| (kind, name.clone()))
+        .collect()
+}
+
+/// Authorizes a change to a resource's configs. Names and values are validated only afterwards.
+pub(super) fn authorize_resource(
+    caller: &Caller,
+    operation: Operation,
+    kind: i8,
+    name: &str,
+) -> Result<(), ErrorCode> {
+    let resource = match kind {
+        ConfigResource::TOPIC => Resource::Topic(name),
+        ConfigResource::GROUP => Resource::Group(name),
+        _ => Resource::Cluster,
+    };
+    caller.authorize(operation, resource)
+}
+
+fn invalid_request<T>(reason: impl Into<String>) -> Result<T, Refusal> {
+    Err((ErrorCode::InvalidRequest, reason.into()))
+}
+
+fn refusal(error: AlterError) -> Refusal {
+    (error.code, error.message)
+}
+
+/// Checks that each key appears once and has a value unless it is being deleted. A null value would otherwise delete a
+/// key that the client meant to set.
+fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(), Refusal> {
+    let (mut seen, mut without_value) = (BTreeSet::new(), Vec::new());
+    for (name, is_value_missing) in entries {
+        if !seen.insert(name) {
+            return invalid_request("Error due to duplicate config keys");
+        }
+        if is_value_missing {
+            without_value.push(name);
+        }
+    }
+    if without_value.is_empty() {
+        Ok(())
+    } else {
+        invalid_request(format!(
+            "Null value not supported for : {}",
+            without_value.join(",")
+        ))
+    }
+}
+
+pub(super) fn check_incremental_entries(resource: &Altered) -> Result<(), Refusal> {
+    let configs = resource.configs.iter();
+    check_entries(configs.map(|c| {
+        let deletes = AlterOp::from_id(c.config_operation) == Some(AlterOp::Delete);
+        (c.name.as_str(), c.value.is_none() && !deletes)
+    }))
+}
+
+/// Resolves a broker resource, which must name either this broker or the cluster-wide default.
+fn broker_resource(view: &View, kind: i8, name: &str) -> Result<Option<ConfigResource>, Refusal> {
+    match (ResourceType::from_id(kind), name) {
+        // IncrementalAlterConfigs handles loggers earlier, and Kafka's AlterConfigs does not support them.
+        (ResourceType::Unknown | ResourceType::BrokerLogger, _) => {
+            invalid_request(format!("Unknown resource type {kind}"))
+        }
+        (ResourceType::Broker, "") => Ok(Some(ConfigResource::default_broker())),
+        (ResourceType::Broker, _) => {
+            let node_id = view.node().0;
+            match name.parse::<i32>() {
+                Ok(id) if id == node_id => Ok(Some(ConfigResource::broker(node_id))),
+                Ok(_) => invalid_request(format!(
+                    "Unexpected broker id, expected {node_id}, but received {name}"
+                )),
+                Err(_) => invalid_request(invalid_node_id_message(name)),
+            }
+        }
+        _ => Ok(None),
+    }
+}
+
+fn invalid_node_id_message(name: &str) -> String {
+    format!("Node id must be an integer, but it is: {name}")
+}
+
+/// Changes this node's log levels.
+pub(super) fn alter_loggers(view: &View, resource: &Altered, validate_only: bool) -> Result<(), Refusal> {
+    let (name, node_id) = (&resource.resource_name, view.node().0);
+    match name.parse::<i32>() {
+        Err(_) => return invalid_request(invalid_node_id_message(name)),
+        Ok(id) if id != node_id => {
+            return invalid_request(format!(
+                "Unexpected node id. Expected {node_id}, but received {name}"
+            ));
+        }
+        Ok(_) => {}
+    }
+    match view.loggers() {
+        Some(loggers) => loggers.alter(resource, validate_only),
+        None => invalid_request("This process does not support changing log levels."),
+    }
+}
+
+pub(super) fn check_incremental(view: &View, resource: &Altered) -> Result<(), Refusal> {
+    let name = &resource.resource_name;
+    let Some(target) = broker_resource(view, resource.resource_type, name)? else {
+        return Ok(());
+    };
+    let mut ops = Vec::with_capacity(resource.configs.len());
+    for config in &resource.configs {
+        let Some(op) = AlterOp::from_id(config.config_operation) else {
+            return Ok(()); // the controller reports this error
+        };
+        let value = config.value.as_ref().map(|value| value.to_string());
+        ops.push((config.name.to_string(), op, value));
+    }
+    let current = overrides(&view.image(), &target);
+    let layers = view.layers();
+    let changes = layers
+        .check_broker_ops(!name.is_empty(), &current, &ops)
+        .map_err(refusal)?;
+    check_security(view, &target, &current, &changes)
+}
+
+/// Opens the key stores that a change names and checks who could log in afterwards, so that an invalid change is
+/// rejected before it is stored.
+fn check_security(
+    view: &View,
+    target: &ConfigResource,
+    current: &ConfigValues,
+    changes: &ConfigChanges,
+) -> Result<(), Refusal> {
+    let is_default = *target == ConfigResource::default_broker();
+    let changes_key = |pattern: &str| changes.iter().any(|(key, _)| key.contains(pattern));
+    if is_default || !(changes_key(".ssl.") || changes_key("sasl.")) {
+        return Ok(());
+    }
+    let default = overrides(&view.image(), &ConfigResource::default_broker());
+    let new = alter::apply(current, changes);
+    let (layers, _) = view.layers().with_dynamic(&default, &new);
+    let config = layers.current();
+    let checked = if changes_key(".ssl.") {
+        view.check_certificates(config)
+    } else {
+        Ok(())
+    };
+    checked
+        .and_then(|()| view.check_logins(config))
+        .map_err(|reason| (ErrorCode::InvalidRequest, reason))
+}
+
+pub(super) fn check_replacement(view: &View, resource: &Replaced) -> Result<(), Refusal> {
+    let configs = resource.configs.iter();
+    check_entries(configs.map(|c| (c.name.as_str(), c.value.is_none())))?;
+    let name = &resource.resource_name;
+    let Some(target) = broker_resource(view, resource.resource_type, name)? else {
+        return Ok(());
+    };
+    let new: Vec<_> = resource
+        .configs
+        .iter()
+        .map(|c| (c.name.to_string(), c.value.as_ref().map(|v| v.to_string())))
+        .collect();
+    let current = overrides(&view.image(), &target);
+    let changes = alter::replace(ResourceType::Broker, &current, &new);
+    let layers = view.layers();
+    layers
+        .check_broker_change(!name.is_empty(), &current, &changes)
+        .map_err(refusal)?;
+    check_security(view, &target, &current, &changes)
+}

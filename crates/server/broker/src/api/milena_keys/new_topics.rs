@@ -1,0 +1,163 @@
+//! Milena-specific configs in a CreateTopics request. They are stored just after the response, once the topic has an
+//! id.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_base::{ErrorCode, Uuid};
+use milena_config::{ExtensionKey, Owner};
+use milena_controller::ControllerResponse;
+use milena_metadata::ConfigResource;
+use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use milena_protocol::create_topics_response::CreatableTopicResult;
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::{
+    ApiKey, CreateTopicsRequest, CreateTopicsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, Str,
+};
+use tracing::warn;
+
+use super::{check_topic, invalid};
+use crate::api::{ResponseFilters, Broker, Caller, Operation, Outbox, Resource, controller_call};
+use crate::events::controller_call::ControllerCallback;
+use crate::view::View;
+use crate::view::configs::Overrides;
+use crate::view::loggers::Refusal;
+
+/// The first version with topic ids in the response.
+const IDS_FROM: i16 = 7;
+
+/// The keys of each topic, by its name.
+type ExtractedConfigs = BTreeMap<Str, Vec<CreatableTopicConfig>>;
+
+/// Removes Milena-specific configs from the request, because an Apache Kafka controller would reject the topic. The
+/// returned value stores them later.
+pub(in crate::api) fn extract_from_new_topics(
+    broker: &Broker,
+    caller: &Caller,
+    request: &mut CreateTopicsRequest,
+) -> ResponseFilters {
+    let (mut extracted, mut rejected) = (ExtractedConfigs::new(), Vec::new());
+    request.topics.retain_mut(|topic| {
+        let is_milena_key =
+            |config: &mut CreatableTopicConfig| ExtensionKey::find(Owner::Topic, &config.name).is_some();
+        // The last value of a key applies, as for Kafka's own keys.
+        let milena_configs = topic.configs.extract_if(.., is_milena_key);
+        let milena_configs: BTreeMap<_, _> = milena_configs.map(|config| (config.name.clone(), config)).collect();
+        let milena_configs: Vec<_> = milena_configs.into_values().collect();
+        if milena_configs.is_empty() {
+            return true;
+        }
+        match check(&broker.view, caller, topic, &milena_configs) {
+            Ok(()) => {
+                extracted.insert(topic.name.clone(), milena_configs);
+                true
+            }
+            Err((code, reason)) => {
+                rejected.push(CreatableTopicResult {
+                    name: topic.name.clone(),
+                    error_code: code.code(),
+                    error_message: Some(reason.into()),
+                    ..CreatableTopicResult::default()
+                });
+                false
+            }
+        }
+    });
+    let mut filters = ResponseFilters::default();
+    if !rejected.is_empty() {
+        filters.add(|response: &mut CreateTopicsResponse| response.topics.extend(rejected));
+    }
+    if !extracted.is_empty() && !request.validate_only {
+        let (view, caller) = (broker.view.clone(), caller.clone());
+        filters.add_with(move |response: &mut CreateTopicsResponse, out| {
+            store(&view, &caller, response, extracted, out);
+        });
+    }
+    filters
+}
+
+fn check(
+    view: &View,
+    caller: &Caller,
+    topic: &CreatableTopic,
+    milena_configs: &[CreatableTopicConfig],
+) -> Result<(), Refusal> {
+    let name = &milena_configs[0].name;
+    if caller.version() < IDS_FROM {
+        let reason = format!("{name} can only be set after the topic is created");
+        return Err(invalid(reason));
+    }
+    let authorized = caller.authorize(Operation::AlterConfigs, Resource::Cluster);
+    authorized.map_err(|code| {
+        let reason = format!("{name} requires the ALTER_CONFIGS permission on the cluster");
+        (code, reason)
+    })?;
+    let others = topic.configs.iter();
+    let overrides: Overrides = others
+        .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
+        .collect();
+    for config in milena_configs {
+        let key = ExtensionKey::find(Owner::Topic, &config.name).expect("the key is Milena-specific");
+        let value = config.value.as_deref();
+        let value = value.ok_or_else(|| invalid(format!("{} has no value", key.name)))?;
+        key.check(value).map_err(|reason| invalid(reason.0))?;
+        check_topic(view, &topic.name, &overrides, key, Some(value))?;
+    }
+    Ok(())
+}
+
+/// Stores the keys of the topics that were created.
+fn store(
+    view: &View,
+    caller: &Caller,
+    response: &CreateTopicsResponse,
+    mut extracted: ExtractedConfigs,
+    out: &mut Outbox,
+) {
+    let mut configs = Vec::new();
+    for topic in &response.topics {
+        let milena_configs = extracted.remove(&topic.name).unwrap_or_default();
+        if topic.error_code != ErrorCode::None.code() || topic.topic_id == Uuid::ZERO {
+            continue;
+        }
+        configs.extend(milena_configs.into_iter().filter_map(|config| {
+            let key = ExtensionKey::find(Owner::Topic, &config.name)?;
+            Some(AlterableConfig {
+                name: key.stored(&topic.topic_id.to_string()).into(),
+                value: config.value,
+                ..AlterableConfig::default()
+            })
+        }));
+    }
+    if configs.is_empty() {
+        return;
+    }
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: ConfigResource::BROKER,
+            resource_name: Str::EMPTY,
+            configs,
+        }],
+        ..IncrementalAlterConfigsRequest::default()
+    };
+    let caller = caller.for_api(ApiKey::IncrementalAlterConfigs);
+    let mut call = controller_call(view, &caller, request, None, ResponseFilters::default());
+    call.callback = Some(Arc::new(LogStoreFailure));
+    out.actions.push(view.route(call));
+}
+
+/// The client already has its response, so a failure can only be logged.
+#[derive(Debug)]
+struct LogStoreFailure;
+
+impl ControllerCallback for LogStoreFailure {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
+        let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
+        for result in response.responses.iter().filter(|result| result.error_code != 0) {
+            let reason = result.error_message.as_deref().unwrap_or_default();
+            let code = result.error_code;
+            warn!("failed to store the configs of a new topic (error {code}): {reason}");
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Routes requests to a coordinator, the active controller or the local quorum replica. Also removes the unauthorized
+//! parts of a request, so that the rest can be processed.
+
+use milena_auth::Principal;
+use milena_base::{ErrorCode, Instant, Uuid};
+use milena_config::SecurityProtocol;
+use milena_controller::{ControllerResponse, ControllerRequest, RequestContext};
+use milena_coordinator as coordinator;
+use milena_protocol::{ErrorResponse, Request, Str};
+use milena_raft::RaftRequest;
+use milena_share::ShareShard;
+
+use super::is_quick;
+use crate::broker::Broker;
+use crate::events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest};
+use crate::events::caller::{ResponseFilters, Caller, ClientRequest, Operation, Resource};
+use crate::events::coordinators::{CoordinatorEvent, Kind};
+use crate::events::mailbox::Action;
+use crate::events::reply::{Outbox, Reply};
+use crate::view::View;
+use crate::view::settings::ListenerKind;
+
+/// Wraps a client request for a mailbox.
+pub(super) fn client_request<R>(caller: &Caller, request: R, filters: ResponseFilters) -> Box<ClientRequest<R>> {
+    Box::new(ClientRequest {
+        caller: caller.clone(),
+        request,
+        filters,
+        quick: is_quick(caller.to.api),
+    })
+}
+
+/// Routes a request to a coordinator: `Action::Groups`, `Action::Transactions` or `Action::ShareState`.
+pub(super) fn to_coordinator<K: Kind>(
+    mailbox: fn(CoordinatorEvent<K>) -> Action,
+    caller: &Caller,
+    request: impl coordinator::Request<K::Shard>,
+    filters: ResponseFilters,
+    out: &mut Outbox,
+) -> Reply {
+    let request = CoordinatorEvent::Request(client_request(caller, request, filters));
+    out.actions.push(mailbox(request));
+    Reply::Parked
+}
+
+/// Routes a request to the share coordinator. Only brokers are authorized to send these.
+pub(super) fn to_share_state(
+    caller: &Caller,
+    request: impl ErrorResponse + coordinator::Request<ShareShard>,
+    out: &mut Outbox,
+) -> Reply {
+    match caller.authorize(Operation::ClusterAction, Resource::Cluster) {
+        Ok(()) => to_coordinator(Action::ShareState, caller, request, ResponseFilters::default(), out),
+        Err(code) => caller.reject(&request, code),
+    }
+}
+
+/// Routes a request to the active controller, which responds once the resulting records are committed.
+pub(super) fn to_controller(
+    broker: &Broker,
+    caller: &Caller,
+    request: impl Into<ControllerRequest>,
+    required_acls: RequiredAcls,
+    out: &mut Outbox,
+) -> Reply {
+    let call = controller_call(
+        &broker.view,
+        caller,
+        request,
+        Some(required_acls),
+        ResponseFilters::default(),
+    );
+    out.actions.push(broker.view.route(call));
+    Reply::Parked
+}
+
+/// Builds a controller request for a client. `required_acls` lists the permissions that the final node must check.
+pub(super) fn controller_call(
+    view: &View,
+    caller: &Caller,
+    request: impl Into<ControllerRequest>,
+    required_acls: Option<RequiredAcls>,
+    filters: ResponseFilters,
+) -> Box<ControllerCall> {
+    let context = RequestContext {
+        version: caller.version(),
+        principal: caller.principal().to_owned(),
+        client_id: caller.client_id.as_deref().unwrap_or_default().to_owned(),
+        forwarded: caller.to.envelope.is_some() || is_on_broker_listener(view, caller),
+        is_local: false,
+        previous_disconnected: false,
+    };
+    let request = QuorumRequest::Controller(Box::new(request.into()), context);
+    new_call(view, caller, request, required_acls, filters)
+}
+
+/// Routes a request to the local quorum replica or to the quorum leader.
+pub(super) fn to_quorum(
+    broker: &Broker,
+    caller: &Caller,
+    request: RaftRequest,
+    operation: Operation,
+    out: &mut Outbox,
+) -> Reply {
+    let (request, operation) = (QuorumRequest::Quorum(request), RequiredAcls::Cluster(operation));
+    let call = new_call(&broker.view, caller, request, Some(operation), ResponseFilters::default());
+    out.actions.push(broker.view.route(call));
+    Reply::Parked
+}
+
+/// A request received on a controller listener is handled locally and never forwarded.
+fn new_call(
+    view: &View,
+    caller: &Caller,
+    request: QuorumRequest,
+    required_acls: Option<RequiredAcls>,
+    filters: ResponseFilters,
+) -> Box<ControllerCall> {
+    Box::new(ControllerCall {
+        request,
+        client: Some(Client {
+            caller: caller.clone(),
+            required_acls,
+            filters,
+        }),
+        callback: None,
+        is_forwardable: is_on_broker_listener(view, caller),
+        deadline: Instant::NEVER,
+    })
+}
+
+fn is_on_broker_listener(view: &View, caller: &Caller) -> bool {
+    view.listener_kind(caller.listener) == ListenerKind::Broker
+}
+
+/// Clients that are unauthenticated, or that authenticated with a delegation token, may not request tokens. For a
+/// forwarded request, the broker has already checked this.
+pub(super) fn may_request_tokens(view: &View, caller: &Caller) -> bool {
+    let protocol = view.settings.listeners[caller.listener].security_protocol;
+    let is_authenticated = protocol != SecurityProtocol::Plaintext.id()
+        && (protocol != SecurityProtocol::Ssl.id() || *caller.principal != Principal::ANONYMOUS);
+    !caller.principal.by_token && (caller.to.envelope.is_some() || is_authenticated)
+}
+
+/// Authorizes an operation on a topic given by name or id. An unknown id is reported later, to any client.
+pub(super) fn authorize_topic(
+    caller: &Caller,
+    view: &View,
+    operation: Operation,
+    (name, id): (&Str, Uuid),
+) -> Result<(), ErrorCode> {
+    if caller.authorizer.is_none() {
+        return Ok(());
+    }
+    let name = if name.is_empty() {
+        view.topic_name(id)
+    } else {
+        Some(name.clone())
+    };
+    name.map_or(Ok(()), |name| {
+        caller.authorize(operation, Resource::Topic(&name))
+    })
+}
+
+/// Removes the entries that `authorize` denies from a request, and adds their errors to the response. `entries` and
+/// `results` select the lists in the request and the response.
+pub(super) fn remove_unauthorized<Q: ErrorResponse, I, A: Send + Sync + 'static>(
+    caller: &Caller,
+    request: &mut Q,
+    entries: fn(&mut Q) -> &mut Vec<I>,
+    results: fn(&mut Q::Response) -> &mut Vec<A>,
+    authorize: impl Fn(&I) -> Result<(), ErrorCode>,
+    filters: &mut ResponseFilters,
+) {
+    let refusal = |request: Q, code| request.error_response(code);
+    remove_unauthorized_with(caller, request, entries, results, refusal, authorize, filters);
+}
+
+/// Like `remove_unauthorized`, for requests that the controller handles.
+pub(super) fn remove_unauthorized_for_controller<Q, I, A: Send + Sync + 'static>(
+    caller: &Caller,
+    request: &mut Q,
+    entries: fn(&mut Q) -> &mut Vec<I>,
+    results: fn(&mut Q::Response) -> &mut Vec<A>,
+    authorize: impl Fn(&I) -> Result<(), ErrorCode>,
+    filters: &mut ResponseFilters,
+) where
+    Q: Request + Into<ControllerRequest>,
+    Q::Response: TryFrom<ControllerResponse>,
+{
+    let refusal = |request: Q, code| {
+        let errors = request.into().error_response(code, caller.version());
+        Q::Response::try_from(errors).unwrap_or_default()
+    };
+    remove_unauthorized_with(caller, request, entries, results, refusal, authorize, filters);
+}
+
+/// Like `remove_unauthorized`, with an API-specific error response.
+pub(super) fn remove_unauthorized_with<Q: Request, I, A: Send + Sync + 'static>(
+    caller: &Caller,
+    request: &mut Q,
+    entries: fn(&mut Q) -> &mut Vec<I>,
+    results: fn(&mut Q::Response) -> &mut Vec<A>,
+    refusal: impl Fn(Q, ErrorCode) -> Q::Response,
+    authorize: impl Fn(&I) -> Result<(), ErrorCode>,
+    filters: &mut ResponseFilters,
+) {
+    if caller.authorizer.is_none() {
+        return;
+    }
+    let mut errors = Vec::new();
+    for item in std::mem::take(entries(request)) {
+        match authorize(&item) {
+            Ok(()) => entries(request).push(item),
+            Err(code) => {
+                let mut single = Q::default();
+                entries(&mut single).push(item);
+                errors.append(results(&mut refusal(single, code)));
+            }
+        }
+    }
+    filters.add(move |response: &mut Q::Response| results(response).extend(errors));
+}

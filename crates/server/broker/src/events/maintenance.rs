@@ -1,0 +1,65 @@
+//! The events of the mailboxes in `maintenance/`.
+
+use std::path::PathBuf;
+
+use milena_base::{Instant, TopicIdPartition, TopicPartition};
+use milena_log::Flush;
+use milena_metadata::Image;
+use milena_protocol::AlterReplicaLogDirsRequest;
+use milena_raft::SnapshotBuilder;
+
+use super::caller::Caller;
+
+/// A task for the housekeeping mailbox.
+#[derive(Debug)]
+pub enum HousekeepingTask {
+    /// A segment was closed.
+    Flush {
+        partition: TopicIdPartition,
+        flush: Flush,
+    },
+    /// A deleted partition's directory, which was renamed, is to be removed at this time.
+    RemoveDir {
+        dir: usize,
+        path: PathBuf,
+        due: Instant,
+    },
+    /// A replica moved to another directory or a future replica was deleted, so the checkpoints must be rewritten.
+    Checkpoint,
+    /// A metadata snapshot is to be written.
+    Snapshot {
+        builder: Box<SnapshotBuilder>,
+        image: Box<Image>,
+    },
+    /// Newly created logs that have no `partition.metadata` yet.
+    NewLogs(Vec<TopicIdPartition>),
+    /// The logs found at startup are open, or will be opened on first access.
+    LogsLoaded,
+    Stop,
+}
+
+/// An event for the log cleaner.
+#[derive(Clone, Copy, Debug)]
+pub enum CleanerEvent {
+    /// The broker configuration changed, so the next scan may be due earlier.
+    Reconfigured,
+    Stop,
+}
+
+/// An event for the mailbox that moves replicas between log directories.
+#[derive(Debug)]
+pub enum MovesEvent {
+    Request(Box<(Caller, AlterReplicaLogDirsRequest)>),
+    /// The directory of a future replica was found at startup.
+    Found {
+        name: TopicPartition,
+        dir: usize,
+        path: PathBuf,
+    },
+    /// The metadata may have the wrong directory for this replica. The assignment is sent to the controller until it
+    /// matches.
+    ReportDirectory(TopicIdPartition),
+    /// The metadata or a directory of a moving replica changed.
+    Check,
+    Stop,
+}

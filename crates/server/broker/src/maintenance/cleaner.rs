@@ -1,0 +1,473 @@
+//! The log cleaner. It picks the dirtiest compacted log, cleans it incrementally, and maintains the cleaner checkpoint.
+//! It has separate threads, so flushes and retention never wait for it.
+//!
+//! Up to `log.cleaner.threads` logs are cleaned concurrently. A free shard claims the dirtiest partition that no other
+//! has, so a few large logs never queue behind one another. A shard with several cleanings runs them round-robin. A
+//! cleaning's memory is allocated when it starts and freed when it ends.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use milena_base::{Instant, Now, Offset, Prng, TopicIdPartition};
+use milena_coordinator::Owner;
+use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fault, Log};
+use milena_replica::AppendFailure;
+use tracing::{info, warn};
+
+use crate::broker::Broker;
+use crate::events::mailbox::Mailbox;
+use crate::events::reply::Outbox;
+use crate::events::shards::{Deliver, Sharded, broadcast, prng_of};
+use crate::events::maintenance::CleanerEvent;
+use crate::partitions::hosted::Hosted;
+
+/// A changed rate takes effect within this time.
+const THROTTLE_PAUSE_S_MAX: f64 = 0.5;
+
+/// A log that is being cleaned.
+struct Job {
+    id: TopicIdPartition,
+    hosted: Arc<Hosted>,
+    cleaning: Cleaning,
+    started_at: Instant,
+    steps: u64,
+}
+
+/// A log that is to be cleaned.
+struct Candidate {
+    id: TopicIdPartition,
+    hosted: Arc<Hosted>,
+    cleanable: Cleanable,
+    high_watermark: Offset,
+}
+
+/// The state that all shards share.
+#[derive(Default)]
+struct Pool {
+    /// Held while a shard scans the logs and claims some, so that no other shard cleans a candidate in between.
+    scanning: Mutex<()>,
+    /// The logs that are being cleaned, with the index of their shard.
+    claimed: Mutex<BTreeMap<TopicIdPartition, usize>>,
+    /// Logs that cannot be cleaned. Each is reported once.
+    uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .expect("another cleaner thread broke an invariant")
+}
+
+/// One shard of the log cleaner.
+pub struct Cleaner {
+    broker: Broker,
+    owner: Owner,
+    pool: Arc<Pool>,
+    prng: Prng,
+    jobs: VecDeque<Job>,
+    next_scan: Instant,
+    /// The bytes of I/O in excess of the throttle, and when they were counted.
+    excess_bytes: f64,
+    excess_at: Instant,
+    /// When to check the throttle again.
+    next_step: Instant,
+    stopped: bool,
+}
+
+impl Cleaner {
+    pub fn sharded(broker: &Broker, mut prng: Prng, now: Now) -> Sharded<Cleaner> {
+        let pool = Arc::new(Pool::default());
+        let shard = |owner| {
+            let prng = prng_of(owner, &mut prng);
+            Cleaner::new(broker.clone(), owner, pool.clone(), prng, now)
+        };
+        Sharded::new(broker.view.settings.threads.cleaners, shard, route)
+    }
+
+    fn new(broker: Broker, owner: Owner, pool: Arc<Pool>, prng: Prng, now: Now) -> Cleaner {
+        let layers = broker.view.layers();
+        let is_enabled = layers.current().boolean("log.cleaner.enable")
+            && layers.current().int("log.cleaner.threads") > 0;
+        Cleaner {
+            next_scan: if is_enabled {
+                now.mono + layers.current().millis("log.cleaner.backoff.ms")
+            } else {
+                Instant::NEVER
+            },
+            broker,
+            prng,
+            owner,
+            pool,
+            jobs: VecDeque::new(),
+            excess_bytes: 0.0,
+            excess_at: now.mono,
+            next_step: now.mono,
+            stopped: false,
+        }
+    }
+
+    fn jobs_max(&self) -> usize {
+        let view = &self.broker.view;
+        view.settings.threads.cleanings(view.layers().current())
+    }
+
+    /// Starts as many cleanings as allowed, dirtiest logs first.
+    fn scan(&mut self, now: Now, out: &mut Outbox) {
+        let jobs_max = self.jobs_max();
+        let layers = self.broker.view.layers();
+        self.next_scan = now.mono + layers.current().millis("log.cleaner.backoff.ms");
+        let shard_capacity = jobs_max
+            .div_ceil(self.owner.count)
+            .saturating_sub(self.jobs.len());
+        if shard_capacity == 0 {
+            return;
+        }
+        let pool = self.pool.clone();
+        let _scanning = lock(&pool.scanning);
+        let capacity = shard_capacity.min(jobs_max.saturating_sub(lock(&pool.claimed).len()));
+        if capacity == 0 {
+            return;
+        }
+        let mut candidates = self.candidates(now, out);
+        self.update_metrics(now);
+        candidates.sort_by(|a, b| {
+            let ratio = |candidate: &Candidate| candidate.cleanable.dirty_ratio();
+            ratio(b).total_cmp(&ratio(a))
+        });
+        for candidate in candidates.into_iter().take(capacity) {
+            self.begin(candidate, jobs_max, now, out);
+        }
+    }
+
+    /// Updates the metrics with the results of the last scan.
+    fn update_metrics(&self, now: Now) {
+        let dir = |id: &TopicIdPartition| self.broker.partitions.dir_index(*id);
+        let counts = &self.broker.view.counts.cleaner;
+        let uncleanable = lock(&self.pool.uncleanable).clone();
+        counts.record_scan(now.mono, uncleanable.iter().filter_map(dir));
+    }
+
+    /// The logs that need cleaning. Also corrects checkpoints that are inconsistent with their logs.
+    fn candidates(&mut self, now: Now, out: &mut Outbox) -> Vec<Candidate> {
+        let mut found = Vec::new();
+        let mut stale_dirs = BTreeSet::new();
+        let mut dirtiest = 0.0;
+        self.broker.partitions.open_all_now();
+        let is_hosted = |id: &TopicIdPartition| self.broker.partitions.hosted_open(*id).is_some();
+        lock(&self.pool.uncleanable).retain(is_hosted);
+        for (id, hosted) in self.broker.partitions.filter_open(Hosted::is_compacted) {
+            let is_busy = lock(&self.pool.claimed).contains_key(&id) || hosted.future().is_some();
+            let dir = self.broker.partitions.dirs.get(hosted.dir());
+            let is_unavailable = dir.is_offline() || dir.health.is_stalled();
+            if is_busy || is_unavailable || lock(&self.pool.uncleanable).contains(&id) {
+                continue;
+            }
+            self.flush_closed(id, &hosted, now, out);
+            let cleaned_to = hosted.cleaned_to();
+            let high_watermark = hosted.partition.high_watermark();
+            let checked = hosted
+                .partition
+                .with_log(|log| cleanable(log, cleaned_to, high_watermark, now));
+            match checked {
+                Some(Ok((cleanable, is_due))) => {
+                    if cleanable.is_reset {
+                        hosted.set_cleaned_to(cleanable.first_dirty);
+                        stale_dirs.insert(hosted.dir());
+                    }
+                    dirtiest = cleanable.dirty_ratio().max(dirtiest);
+                    if is_due {
+                        found.push(Candidate {
+                            id,
+                            hosted,
+                            cleanable,
+                            high_watermark,
+                        });
+                    }
+                }
+                None => {}
+                Some(Err(fault)) => self.broker.partitions.on_fault(fault, out),
+            }
+        }
+        for dir in stale_dirs {
+            self.write_checkpoint(dir, out);
+        }
+        let percent = (100.0 * dirtiest) as i64;
+        self.broker
+            .view
+            .counts
+            .cleaner
+            .dirtiest_percent
+            .set(percent);
+        found
+    }
+
+    /// Flushes segments that a crash left unflushed, since those are not cleaned. Usually there are none.
+    fn flush_closed(&self, id: TopicIdPartition, hosted: &Hosted, now: Now, out: &mut Outbox) {
+        let flushed = match hosted.partition.with_log(Log::start_flush_of_closed) {
+            Some(Ok(Some(flush))) => hosted.partition.make_durable(&flush, now),
+            Some(Err(fault)) => Err(AppendFailure::Fault(fault)),
+            Some(Ok(None)) | None => return,
+        };
+        match flushed {
+            Ok(true) => self.broker.waiting.wake(id, out),
+            Err(AppendFailure::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
+            Ok(false) | Err(AppendFailure::Rejected(..)) => {}
+        }
+    }
+
+    fn begin(&mut self, candidate: Candidate, jobs_max: usize, now: Now, out: &mut Outbox) {
+        let Candidate {
+            id,
+            hosted,
+            cleanable,
+            high_watermark,
+        } = candidate;
+        let options = self.options(jobs_max);
+        let started = hosted
+            .partition
+            .with_log(|log| log.begin_cleaning(&cleanable, high_watermark, now.wall, &options));
+        match started {
+            Some(Ok(cleaning)) => {
+                lock(&self.pool.claimed).insert(id, self.owner.index);
+                self.jobs.push_back(Job {
+                    id,
+                    hosted,
+                    cleaning,
+                    started_at: now.mono,
+                    steps: 0,
+                });
+            }
+            Some(Err(error)) => self.on_error(id, &hosted, error, out),
+            None => {}
+        }
+    }
+
+    fn options(&mut self, jobs_max: usize) -> CleanerOptions {
+        let layers = self.broker.view.layers();
+        let config = layers.current();
+        let jobs = jobs_max as u64;
+        let mut secret = [0; 16];
+        self.prng.fill(&mut secret);
+        CleanerOptions {
+            dedupe_buffer_bytes: config.long("log.cleaner.dedupe.buffer.size").max(0) as u64 / jobs,
+            dedupe_buffer_load_factor: config.double("log.cleaner.io.buffer.load.factor"),
+            io_buffer_bytes: config.int("log.cleaner.io.buffer.size").max(0) as usize
+                / jobs_max
+                / 2,
+            secret,
+        }
+    }
+
+    /// Runs one step of the next job.
+    fn step_next_job(&mut self, now: Now, out: &mut Outbox) {
+        let Some(mut job) = self.jobs.pop_front() else {
+            return;
+        };
+        let hosted = self.broker.partitions.hosted(job.id);
+        let is_still_cleanable = hosted.is_some_and(|hosted| Arc::ptr_eq(&hosted, &job.hosted))
+            && job.hosted.future().is_none()
+            && job.hosted.rules().check.compacted;
+        job.steps += 1;
+        let stepped = if is_still_cleanable {
+            job.cleaning.step()
+        } else {
+            Err(CleanError::LogChanged)
+        };
+        match stepped {
+            Ok(CleanStep::Worked { bytes }) => {
+                self.throttle(bytes, now);
+                self.jobs.push_back(job);
+            }
+            Ok(CleanStep::Ready) => self.swap_segments(job, now, out),
+            Ok(CleanStep::Done { cleaned_to }) => self.finish(job, cleaned_to, now, out),
+            Err(error) => self.abandon(job, error, out),
+        }
+    }
+
+    /// Delays the next step until recent I/O is within the rate. It rechecks at least once a second, because the rate
+    /// may change.
+    fn throttle(&mut self, bytes: u64, now: Now) {
+        let layers = self.broker.view.layers();
+        let config = layers.current();
+        let rate = config
+            .double("log.cleaner.io.max.bytes.per.second")
+            .max(1.0)
+            * self.rate_share();
+        let elapsed = now.mono.since(self.excess_at).as_secs_f64();
+        self.excess_bytes = (self.excess_bytes - elapsed * rate).max(0.0) + bytes as f64;
+        self.excess_at = now.mono;
+        let pause = (self.excess_bytes / rate).min(THROTTLE_PAUSE_S_MAX);
+        self.next_step = now.mono + Duration::from_secs_f64(pause);
+    }
+
+    /// This shard's fraction of the broker's I/O rate, which is its fraction of the cleanings in progress.
+    fn rate_share(&self) -> f64 {
+        let claimed = lock(&self.pool.claimed);
+        let local = claimed.values().filter(|shard| **shard == self.owner.index);
+        local.count().max(1) as f64 / claimed.len().max(1) as f64
+    }
+
+    fn swap_segments(&mut self, mut job: Job, now: Now, out: &mut Outbox) {
+        let cleaning = &mut job.cleaning;
+        let hosted = &job.hosted;
+        let swapped = hosted.partition.with_log(|log| match hosted.future() {
+            None => log.replace_segments(cleaning, now),
+            Some(_) => Ok(false), // it is copied as it is
+        });
+        match swapped {
+            Some(Ok(true)) => self.jobs.push_back(job),
+            Some(Ok(false)) | None => self.abandon(job, CleanError::LogChanged, out),
+            Some(Err(fault)) => self.abandon(job, CleanError::Fault(fault), out),
+        }
+    }
+
+    fn finish(&mut self, job: Job, cleaned_to: Offset, now: Now, out: &mut Outbox) {
+        let name = job.hosted.partition.name.clone();
+        let stats = job.cleaning.stats();
+        info!(
+            partition = %name,
+            to = cleaned_to.0,
+            keys = stats.keys,
+            records = stats.records_read,
+            kept = stats.records_kept,
+            bytes = stats.bytes_read,
+            bytes_kept = stats.bytes_written,
+            steps = job.steps,
+            ms = now.mono.since(job.started_at).as_millis() as u64,
+            "cleaned"
+        );
+        if stats.keyless > 0 {
+            warn!(partition = %name, records = stats.keyless, "records without a key were dropped");
+        }
+        let (dir, elapsed) = (job.hosted.dir(), now.mono.since(job.started_at));
+        let counts = &self.broker.view.counts.cleaner;
+        counts.record_cleaning(elapsed, stats.bytes_read, stats.bytes_written);
+        job.hosted.set_cleaned_to(cleaned_to);
+        self.write_checkpoint(dir, out);
+        // The memory is freed before another shard can start a cleaning in its place.
+        drop(job.cleaning);
+        lock(&self.pool.claimed).remove(&job.id);
+        // There may be more to clean, in this log or another.
+        self.next_scan = now.mono;
+    }
+
+    fn abandon(&mut self, job: Job, error: CleanError, out: &mut Outbox) {
+        let Job {
+            id,
+            hosted,
+            cleaning,
+            ..
+        } = job;
+        let abandoned = cleaning.abandon();
+        self.on_error(id, &hosted, error, out);
+        lock(&self.pool.claimed).remove(&id);
+        if let Err(fault) = abandoned {
+            self.broker.partitions.on_fault(fault, out);
+        }
+    }
+
+    fn on_error(
+        &mut self,
+        id: TopicIdPartition,
+        hosted: &Hosted,
+        error: CleanError,
+        out: &mut Outbox,
+    ) {
+        match error {
+            // The log was deleted or truncated. The next scan reconsiders it.
+            CleanError::LogChanged => {}
+            CleanError::Fault(fault) => self.broker.partitions.on_fault(fault, out),
+            CleanError::Uncleanable(reason) => {
+                let name = &hosted.partition.name;
+                warn!(partition = %name, "the log will not be cleaned until the next restart: {reason}");
+                lock(&self.pool.uncleanable).insert(id);
+            }
+        }
+    }
+
+    fn write_checkpoint(&self, dir: usize, out: &mut Outbox) {
+        let directory = self.broker.partitions.dirs.get(dir);
+        if directory.is_offline() {
+            return;
+        }
+        let all = self
+            .broker
+            .partitions
+            .filter_open(|hosted| hosted.dir() == dir);
+        // Skip partitions that have since left the directory, because another may have reused the name.
+        let present = all.iter().filter(|(_, hosted)| hosted.is_in_dir(dir));
+        let written = directory
+            .log_dir
+            .write_cleaner_offsets(present.filter_map(|(_, hosted)| {
+                let cleaned_to = hosted.cleaned_to()?;
+                Some((&hosted.partition.name, cleaned_to))
+            }));
+        if let Err(fault) = written {
+            self.broker.partitions.on_fault(fault, out);
+        }
+    }
+}
+
+fn route(event: CleanerEvent, count: usize, deliver: Deliver<'_, CleanerEvent>) {
+    broadcast(count, deliver, || event);
+}
+
+/// The cleanable range of a log, and whether it needs cleaning.
+fn cleanable(
+    log: &mut Log,
+    cleaned_to: Option<Offset>,
+    high_watermark: Offset,
+    now: Now,
+) -> Result<(Cleanable, bool), Fault> {
+    let cleanable = log.cleanable(cleaned_to, high_watermark, now.wall)?;
+    let is_due = cleanable.is_due(log.options().min_cleanable_dirty_ratio);
+    Ok((cleanable, is_due))
+}
+
+impl Mailbox for Cleaner {
+    type Event = CleanerEvent;
+
+    fn step(&mut self, event: CleanerEvent, now: Now, out: &mut Outbox) {
+        match event {
+            CleanerEvent::Reconfigured => {
+                if self.next_scan != Instant::NEVER {
+                    let layers = self.broker.view.layers();
+                    self.next_scan = self
+                        .next_scan
+                        .min(now.mono + layers.current().millis("log.cleaner.backoff.ms"));
+                }
+            }
+            CleanerEvent::Stop => {
+                for job in std::mem::take(&mut self.jobs) {
+                    self.abandon(job, CleanError::LogChanged, out);
+                }
+                self.stopped = true;
+            }
+        }
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        if self.next_scan <= now.mono {
+            self.scan(now, out);
+        }
+        if self.next_step <= now.mono && !self.jobs.is_empty() {
+            self.throttle(0, now);
+            if self.next_step <= now.mono {
+                self.step_next_job(now, out);
+            }
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        if self.jobs.is_empty() {
+            self.next_scan
+        } else {
+            self.next_scan.min(self.next_step)
+        }
+    }
+
+    fn is_finished(&self) -> bool {
+        self.stopped
+    }
+}

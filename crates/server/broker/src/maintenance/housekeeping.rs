@@ -1,0 +1,536 @@
+//! Background work that no client waits for: flushing closed segments, retention, checkpoints and deletions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
+use milena_log::{Fault, Flush, TopicIdStep, Log, LogDir, RetentionResult, remove_files};
+use milena_metadata::Image;
+use milena_node_dirs::metadata_log::SnapshotWriter;
+use milena_raft::SnapshotBuilder;
+use milena_replica::AppendFailure;
+use tracing::{info, warn};
+
+use crate::broker::Broker;
+use crate::events::mailbox::Mailbox;
+use crate::events::metadata::{MetadataEvent, QuorumEvent};
+use crate::events::reply::Outbox;
+use crate::events::maintenance::HousekeepingTask;
+use crate::partitions::checkpoints::{self, CheckpointRow, rows};
+use crate::partitions::hosted::Hosted;
+
+/// The delay before opening the remaining logs, which gives priority to partitions that clients request.
+const OPEN_REMAINING_DELAY: Duration = Duration::from_millis(500);
+/// The delay before writing `partition.metadata` for new logs, so that its I/O does not slow further topic creations.
+/// An earlier first append writes the file itself.
+const NEW_LOGS_DELAY: Duration = Duration::from_secs(1);
+/// The delay before syncing the renames of deleted partitions, so that thousands can share one sync.
+const RENAMES_DELAY: Duration = Duration::from_millis(500);
+/// How often the free space of the log directories is sampled.
+const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+/// Up to this many new logs are synced individually. More are synced together.
+const INDIVIDUAL_SYNCS_MAX: usize = 32;
+
+/// When each kind of repeated work is next due.
+struct Schedule {
+    /// When logs that no client has asked for since the start are opened.
+    open_remaining: Instant,
+    retention: Instant,
+    high_watermarks: Instant,
+    recovery_points: Instant,
+    log_starts: Instant,
+    cleaned_to: Instant,
+    flushes: Instant,
+    producers: Instant,
+    new_logs: Instant,
+    renames: Instant,
+    disks: Instant,
+}
+
+/// The mailbox of flushes, retention, checkpoints and deletes.
+pub struct Housekeeper {
+    broker: Broker,
+    schedule: Schedule,
+    removals: BTreeMap<(Instant, PathBuf), usize>,
+    /// Log directories in which partitions' directories were renamed.
+    renamed: BTreeSet<usize>,
+    new_logs: Vec<TopicIdPartition>,
+    /// Each partition's checkpointed offsets as of the last check.
+    last_offsets: Vec<(TopicIdPartition, [Offset; 4])>,
+    /// Which checkpoints are out of date. An idle node writes none.
+    stale: [bool; 4],
+    stopped: bool,
+}
+
+impl Housekeeper {
+    pub fn new(broker: Broker, now: Now) -> Housekeeper {
+        let s = &broker.view.settings;
+        let schedule = Schedule {
+            open_remaining: Instant::NEVER,
+            // Scheduled once the logs are loaded.
+            retention: Instant::NEVER,
+            high_watermarks: now.mono + s.high_watermark_checkpoint_interval,
+            recovery_points: now.mono + s.recovery_point_checkpoint_interval,
+            log_starts: now.mono + s.log_start_checkpoint_interval,
+            cleaned_to: now.mono + s.recovery_point_checkpoint_interval,
+            flushes: now.mono + s.flush_check_interval,
+            producers: now.mono + s.producer_expiry_interval,
+            new_logs: Instant::NEVER,
+            renames: Instant::NEVER,
+            disks: now.mono,
+        };
+        Housekeeper {
+            broker,
+            schedule,
+            removals: BTreeMap::new(),
+            renamed: BTreeSet::new(),
+            new_logs: Vec::new(),
+            last_offsets: Vec::new(),
+            stale: [false; 4],
+            stopped: false,
+        }
+    }
+
+    fn flush(&self, id: TopicIdPartition, flush: &Flush, now: Now, out: &mut Outbox) {
+        let Some(hosted) = self.broker.partitions.hosted(id) else {
+            return; // deleted meanwhile
+        };
+        if self.broker.partitions.is_stalled(&hosted) {
+            return; // the next flush covers this one
+        }
+        match hosted.partition.make_durable(flush, now) {
+            Ok(true) => self.broker.waiting.on_high_watermark_moved(id, &hosted, out),
+            Ok(false) => {}
+            Err(AppendFailure::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
+            Err(AppendFailure::Rejected(..)) => {}
+        }
+    }
+
+    /// Opens the remaining logs. Those that fail to open are left to the publisher.
+    fn open_remaining_logs(&mut self, now: Now, out: &mut Outbox) {
+        let broker = &self.broker;
+        let rest = broker.partitions.unopened.all();
+        if rest.is_empty() {
+            return;
+        }
+        let logs = rest.len();
+        for (id, hosted) in broker
+            .partitions
+            .parallel_map(rest, |id| (id, broker.partitions.open_now(id)))
+        {
+            let has_no_topic_id =
+                |hosted: Arc<Hosted>| hosted.partition.with_log(|log| log.needs_topic_id_write());
+            match hosted.map(has_no_topic_id) {
+                Some(Some(true)) => self.new_logs.push(id),
+                Some(_) => {}
+                None => {
+                    reached("a log that was left for later does not open");
+                    out.post(MetadataEvent::OpenFailed(id));
+                }
+            }
+            broker.partitions.unopened.remove(id);
+        }
+        if !self.new_logs.is_empty() {
+            self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_DELAY);
+        }
+        info!(logs, "all logs are open");
+    }
+
+    fn retention(&mut self, now: Now, out: &mut Outbox) {
+        for (id, hosted) in self.broker.partitions.all_responsive() {
+            let high_watermark = hosted.partition.high_watermark();
+            let _io_guard = self.broker.partitions.begin_io(&hosted);
+            let result = hosted.partition.with_log(|log| {
+                log.close_idle_files();
+                log.retention(now, high_watermark)
+            });
+            match result {
+                Some(Ok(retained)) => {
+                    log_retention(&hosted, &retained);
+                    if let Some(flush) = retained.rolled {
+                        self.flush(id, &flush, now, out);
+                    }
+                }
+                Some(Err(fault)) => self.broker.partitions.on_fault(fault, out),
+                None => {}
+            }
+        }
+    }
+
+    fn expire_producers(&self, now: Now) {
+        for (_, hosted) in self.broker.partitions.all_responsive() {
+            hosted.partition.expire_producers(now.wall);
+        }
+    }
+
+    /// Flushes logs whose `flush.ms` has passed or that have deferred writes, and removes files whose delay has passed.
+    fn flush_and_remove(&mut self, now: Now, out: &mut Outbox) {
+        for (id, hosted) in self.broker.partitions.all_responsive() {
+            let io_guard = self.broker.partitions.begin_io(&hosted);
+            let is_full = self.broker.partitions.dirs.get(hosted.dir()).is_full();
+            let work = hosted
+                .partition
+                .with_log(|log| flush_work(log, is_full, now));
+            let Some((due, flush)) = work else { continue };
+            for path in due {
+                // A directory that is missing had the name of one that was deleted later, and was removed with it.
+                if let Err(error) = remove_files(&*self.broker.partitions.dirs.disk, &[path]) {
+                    warn!("failed to remove a deleted segment's file: {error}");
+                }
+            }
+            drop(io_guard);
+            match flush {
+                Ok(Some(flush)) => self.flush(id, &flush, now, out),
+                Ok(None) => {}
+                Err(fault) => self.broker.partitions.on_fault(fault, out),
+            }
+        }
+    }
+
+    /// Writes `partition.metadata` into new logs, so that their first records need not wait for that.
+    fn write_topic_ids(&mut self, out: &mut Outbox) {
+        self.schedule.new_logs = Instant::NEVER;
+        self.maintain_reserves();
+        let mut by_dir: BTreeMap<usize, Vec<Arc<Hosted>>> = BTreeMap::new();
+        for id in std::mem::take(&mut self.new_logs) {
+            if let Some(hosted) = self.broker.partitions.hosted(id) {
+                by_dir.entry(hosted.dir()).or_default().push(hosted);
+            }
+        }
+        for (dir, new) in by_dir {
+            let log_dir = &self.broker.partitions.dirs.get(dir).log_dir;
+            let is_batched = new.len() > INDIVIDUAL_SYNCS_MAX && log_dir.can_sync_file_system();
+            let written = if is_batched {
+                write_topic_ids_batched(log_dir, &new)
+            } else {
+                for_each_log(&new, Log::write_topic_id)
+            };
+            if let Err(fault) = written {
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    fn sync_renames(&mut self, out: &mut Outbox) {
+        self.schedule.renames = Instant::NEVER;
+        for dir in std::mem::take(&mut self.renamed) {
+            if let Err(fault) = self.broker.partitions.dirs.get(dir).log_dir.sync_names() {
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    fn maintain_reserves(&self) {
+        // The number of partitions is unknown until the logs are loaded.
+        if self.broker.partitions.dirs.is_in_use() {
+            self.broker.partitions.maintain_reserves();
+        }
+    }
+
+    fn sample_disks(&self, now: Now) {
+        let dirs = &self.broker.partitions.dirs;
+        let stalled = dirs.stalled();
+        for (index, dir) in dirs.all().iter().enumerate() {
+            if !dir.is_offline()
+                && !stalled.contains(&index)
+                && let Ok(space) = dirs.disk.space(dir.log_dir.path())
+            {
+                let disks = &self.broker.view.counts.disks;
+                disks.record(index, space.free, now.mono);
+            }
+        }
+    }
+
+    fn remove_dirs(&mut self, now: Now, out: &mut Outbox) {
+        while let Some(entry) = self.removals.first_entry() {
+            if entry.key().0 > now.mono {
+                return;
+            }
+            let ((_, path), dir) = entry.remove_entry();
+            if let Err(fault) = self.broker.partitions.dirs.get(dir).log_dir.remove(&path) {
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    fn checkpoint(
+        &mut self,
+        out: &mut Outbox,
+        write: fn(&milena_log::LogDir, &[CheckpointRow]) -> Result<(), Fault>,
+    ) {
+        self.broker.partitions.open_all_now();
+        let stalled = self.broker.partitions.dirs.stalled();
+        for (index, dir) in self.broker.partitions.dirs.all().iter().enumerate() {
+            if dir.is_offline() || stalled.contains(&index) {
+                continue;
+            }
+            let _io_guard = dir.health.begin();
+            let _checkpoint_lock = dir.lock_checkpoints();
+            if let Err(fault) = write(
+                &dir.log_dir,
+                &rows(self.broker.partitions.all_hosted(), index),
+            ) {
+                if fault.is_transient() {
+                    self.stale = [true; 4];
+                }
+                self.broker.partitions.on_fault(fault, out);
+            }
+        }
+    }
+
+    /// Writes a snapshot to a temporary file, syncs it, and renames it.
+    fn write_snapshot(
+        &self,
+        mut builder: SnapshotBuilder,
+        image: &Image,
+        now: Now,
+    ) -> Result<(), String> {
+        let disk = self.broker.partitions.dirs.disk.clone();
+        let dir = &self.broker.view.settings.metadata_dir;
+        let to_message = |fault: milena_raft::Fault| fault.to_string();
+        let mut writer = SnapshotWriter::create(disk, dir, builder.id()).map_err(to_message)?;
+        // One record at a time: together they may take more memory than the image itself.
+        let mut result = Ok(());
+        let written = image.write(image.metadata_version(), &mut |(record, version)| {
+            if result.is_ok() {
+                let value = record.encode(version).map_err(|e| e.to_string());
+                result = value.and_then(|value| {
+                    builder.append(value, now.wall);
+                    writer.append(&builder.take()).map_err(to_message)
+                });
+            }
+        });
+        written.map_err(|e| e.0)?;
+        result?;
+        writer.append(&builder.finish(now.wall)).map_err(to_message)?;
+        writer.freeze().map(|_| ()).map_err(to_message)
+    }
+
+    /// Checks whether any offset of a due checkpoint has changed, without locking any partition.
+    fn mark_stale_checkpoints(&mut self, due: [bool; 4]) {
+        let (last_offsets, stale) = (&mut self.last_offsets, &mut self.stale);
+        let mut index = 0;
+        self.broker.partitions.for_each_hosted(|(id, hosted)| {
+            match last_offsets.get_mut(index) {
+                Some((last_id, old)) if last_id == id => {
+                    for kind in (0..4).filter(|kind| due[*kind]) {
+                        let new = offset(hosted, kind);
+                        stale[kind] |= std::mem::replace(&mut old[kind], new) != new;
+                    }
+                }
+                // Partitions were added or removed.
+                _ => {
+                    last_offsets.truncate(index);
+                    last_offsets.push((*id, [0, 1, 2, 3].map(|kind| offset(hosted, kind))));
+                    *stale = [true; 4];
+                }
+            }
+            index += 1;
+        });
+        // A topic may have been created and deleted since the last check.
+        let mut dirs = self.broker.partitions.dirs.all().iter();
+        if index < last_offsets.len() || dirs.any(|dir| dir.log_dir.has_stale_lines()) {
+            last_offsets.truncate(index);
+            *stale = [true; 4];
+        }
+    }
+
+    /// Writes the due checkpoints whose contents have changed.
+    fn write_checkpoints(&mut self, due: [bool; 4], out: &mut Outbox) {
+        if !due.contains(&true) {
+            return;
+        }
+        self.mark_stale_checkpoints(due);
+        let writes = [
+            checkpoints::write_high_watermarks,
+            checkpoints::write_recovery_points,
+            checkpoints::write_log_starts,
+            checkpoints::write_cleaned_to,
+        ];
+        for (kind, write) in writes.into_iter().enumerate() {
+            if due[kind] && std::mem::take(&mut self.stale[kind]) {
+                self.checkpoint(out, write);
+            }
+        }
+    }
+}
+
+/// A partition's value in a checkpoint, indexed like [`Housekeeper::stale`].
+fn offset(hosted: &Hosted, kind: usize) -> Offset {
+    let partition = &hosted.partition;
+    match kind {
+        0 => partition.high_watermark(),
+        1 => partition.reader().recovery_point(),
+        2 => partition.reader().log_start(),
+        _ => hosted.cleaned_to().unwrap_or(Offset::NONE),
+    }
+}
+
+fn for_each_log(
+    logs: &[Arc<Hosted>],
+    mut work: impl FnMut(&mut Log) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let result = logs
+        .iter()
+        .filter_map(|hosted| hosted.partition.with_log(&mut work));
+    result.collect()
+}
+
+fn write_topic_ids_batched(dir: &LogDir, new: &[Arc<Hosted>]) -> Result<(), Fault> {
+    reached("many new logs get their topic's id together");
+    for_each_log(new, |log| log.write_topic_id_step(TopicIdStep::Stage))?;
+    dir.sync()?;
+    for_each_log(new, |log| log.write_topic_id_step(TopicIdStep::Rename))?;
+    dir.sync()?;
+    for_each_log(new, |log| log.write_topic_id_step(TopicIdStep::Done))
+}
+
+fn log_retention(hosted: &Hosted, retained: &RetentionResult) {
+    let name = &hosted.partition.name;
+    if retained.segments > 0 {
+        let reason = retained.reasons.join(", ");
+        info!(partition = %name, segments = retained.segments, bytes = retained.bytes, log_start = retained.log_start.0, "retention dropped segments: {reason}");
+    }
+    if let Some(time) = retained.future_timestamp {
+        warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
+    }
+}
+
+fn flush_work(
+    log: &mut Log,
+    is_full: bool,
+    now: Now,
+) -> (Vec<PathBuf>, Result<Option<Flush>, Fault>) {
+    let due = log.take_due_deletions(now.mono);
+    let flush = if log.is_flush_due_by_time(now.mono) || log.has_deferred_writes() && !is_full {
+        log.start_flush()
+    } else {
+        Ok(None)
+    };
+    (due, flush)
+}
+
+impl Mailbox for Housekeeper {
+    type Event = HousekeepingTask;
+
+    fn step(&mut self, task: HousekeepingTask, now: Now, out: &mut Outbox) {
+        match task {
+            // Shutdown syncs all pending data together.
+            HousekeepingTask::Flush { .. } if self.broker.partitions.is_stopping() => {}
+            HousekeepingTask::Flush { partition, flush } => self.flush(partition, &flush, now, out),
+            HousekeepingTask::RemoveDir { dir, path, due } => {
+                self.removals.insert((due, path), dir);
+                self.renamed.insert(dir);
+                self.schedule.renames = self.schedule.renames.min(now.mono + RENAMES_DELAY);
+            }
+            HousekeepingTask::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
+            HousekeepingTask::Snapshot { builder, image } => {
+                let id = builder.id();
+                let written = self.write_snapshot(*builder, &image, now);
+                match &written {
+                    Ok(()) => info!(offset = id.offset.0, "wrote a metadata snapshot"),
+                    Err(reason) => warn!("a metadata snapshot was not written: {reason}"),
+                }
+                out.post(QuorumEvent::SnapshotWritten(id, written.is_ok()));
+            }
+            HousekeepingTask::NewLogs(ids) => {
+                self.new_logs.extend(ids);
+                self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_DELAY);
+            }
+            HousekeepingTask::LogsLoaded => {
+                // As in Kafka, the first check runs soon after startup.
+                let s = &self.broker.view.settings;
+                let delay = s.retention_check_interval.min(s.initial_task_delay);
+                self.schedule.retention = now.mono + delay;
+                self.schedule.open_remaining = now.mono + OPEN_REMAINING_DELAY;
+            }
+            HousekeepingTask::Stop => self.stopped = true,
+        }
+    }
+
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        let s = self.broker.view.settings.clone();
+        let due = |at: &mut Instant, interval| {
+            let is_due = *at <= now.mono;
+            if is_due {
+                *at = now.mono + interval;
+            }
+            is_due
+        };
+        if self.schedule.open_remaining <= now.mono {
+            self.schedule.open_remaining = Instant::NEVER;
+            self.open_remaining_logs(now, out);
+        }
+        if due(&mut self.schedule.retention, s.retention_check_interval) {
+            self.retention(now, out);
+        }
+        if due(&mut self.schedule.flushes, s.flush_check_interval) {
+            self.flush_and_remove(now, out);
+            self.maintain_reserves();
+        }
+        let checkpoints = [
+            due(
+                &mut self.schedule.high_watermarks,
+                s.high_watermark_checkpoint_interval,
+            ),
+            due(
+                &mut self.schedule.recovery_points,
+                s.recovery_point_checkpoint_interval,
+            ),
+            due(
+                &mut self.schedule.log_starts,
+                s.log_start_checkpoint_interval,
+            ),
+            due(
+                &mut self.schedule.cleaned_to,
+                s.recovery_point_checkpoint_interval,
+            ),
+        ];
+        self.write_checkpoints(checkpoints, out);
+        if due(&mut self.schedule.producers, s.producer_expiry_interval) {
+            self.expire_producers(now);
+            self.broker.waiting.sessions.expire(now.mono);
+            self.broker.view.creations.expire(now);
+            self.broker.view.quotas.expire(now.mono);
+        }
+        if self.schedule.new_logs <= now.mono {
+            self.write_topic_ids(out);
+        }
+        if self.schedule.renames <= now.mono {
+            self.sync_renames(out);
+        }
+        self.remove_dirs(now, out);
+        if due(&mut self.schedule.disks, DISK_SAMPLE_INTERVAL) {
+            self.sample_disks(now);
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        let s = &self.schedule;
+        let times = [
+            s.open_remaining,
+            s.retention,
+            s.high_watermarks,
+            s.recovery_points,
+            s.log_starts,
+            s.cleaned_to,
+            s.flushes,
+            s.producers,
+            s.new_logs,
+            s.renames,
+            s.disks,
+        ];
+        let removal = self.removals.keys().map(|(at, _)| *at).next();
+        times
+            .into_iter()
+            .chain(removal)
+            .min()
+            .unwrap_or(Instant::NEVER)
+    }
+
+    fn is_finished(&self) -> bool {
+        self.stopped
+    }
+}

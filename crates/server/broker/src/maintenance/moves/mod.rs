@@ -1,0 +1,379 @@
+//! The mailbox that moves replicas between this broker's log directories (KIP-113). It builds a future replica, reports
+//! the new directory to the controller (KIP-858), and swaps the two logs. See Kafka's `ReplicaAlterLogDirsThread`.
+//!
+//! Both Milena and Apache Kafka can resume after a crash at any step, because the new directory keeps its `-future`
+//! suffix until the old one is renamed to `-delete`.
+
+mod recovery;
+mod request;
+mod unconfirmed;
+
+pub(crate) use request::response_for_each;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{Instant, Now, Prng, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::names::{DirectoryKind, directory_as};
+use milena_log::{Fault, Log};
+use milena_replica::{CopyError, copy_some};
+use tracing::{info, warn};
+
+use crate::events::mailbox::Mailbox;
+use crate::events::reply::Outbox;
+use crate::events::maintenance::{HousekeepingTask, MovesEvent};
+use crate::partitions::Partitions;
+use crate::partitions::hosted::FutureReplica;
+use crate::partitions::hosted::Hosted;
+use crate::partitions::recovery_points::LoweredRecoveryPoints;
+use unconfirmed::Unconfirmed;
+
+/// How much is copied in one step.
+const STEP_BYTES: u32 = 1024 * 1024;
+/// A step that copies no more than this has nearly caught up. A continuously written log is never fully copied.
+const CAUGHT_UP_BYTES: u64 = 64 * 1024;
+/// The backoff of a future replica that fell behind just before the swap.
+const BEHIND_BACKOFF: Duration = Duration::from_millis(5);
+/// The backoff of a throttled move.
+const THROTTLED_BACKOFF: Duration = Duration::from_millis(100);
+/// How often the new directory is reported to the controller again.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+struct Move {
+    hosted: Arc<Hosted>,
+    future: Arc<FutureReplica>,
+    /// A sequence number. Earlier moves run first.
+    sequence: u64,
+    next: Instant,
+    /// When the new directory was last reported to the controller.
+    reported_at: Option<Instant>,
+}
+
+/// The state of a move after a step.
+enum StepResult {
+    /// The next step is due at this time.
+    Next(Instant),
+    /// The future replica has replaced the original.
+    Done,
+    /// The move is cancelled: the copy is deleted.
+    Cancelled,
+    /// A directory is offline. Its contents stay until the next restart.
+    Interrupted,
+}
+
+/// The mailbox that moves replicas between log directories.
+pub struct Moves {
+    partitions: Arc<Partitions>,
+    prng: Prng,
+    moves: BTreeMap<TopicIdPartition, Move>,
+    next_sequence: u64,
+    /// The time until which copying is throttled.
+    throttled_until: Instant,
+    unconfirmed: Unconfirmed,
+    stopped: bool,
+}
+
+impl Moves {
+    pub fn new(partitions: Arc<Partitions>, prng: Prng) -> Moves {
+        Moves {
+            partitions,
+            prng,
+            moves: BTreeMap::new(),
+            next_sequence: 0,
+            throttled_until: Instant::ZERO,
+            unconfirmed: Unconfirmed::default(),
+            stopped: false,
+        }
+    }
+
+    /// Starts a move and pauses compaction. A copy that has a record but misses its later tombstone would resurrect the
+    /// record.
+    fn begin(&mut self, id: TopicIdPartition, hosted: Arc<Hosted>, dir: usize, log: Log) {
+        let future = Arc::new(FutureReplica::new(dir, log));
+        hosted.set_future(Some(future.clone()));
+        // The log cleaner looks for the copy under this lock.
+        hosted.partition.with_log(|_| ());
+        let moving = Move {
+            hosted,
+            future,
+            sequence: self.next_sequence,
+            next: Instant::ZERO,
+            reported_at: None,
+        };
+        self.next_sequence += 1;
+        self.moves.insert(id, moving);
+    }
+
+    fn advance(&mut self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+        let Some(mut moving) = self.moves.remove(&id) else {
+            return;
+        };
+        match self.step_move(id, &mut moving, now, out) {
+            StepResult::Next(next) => {
+                moving.next = next;
+                self.moves.insert(id, moving);
+            }
+            StepResult::Done => {}
+            StepResult::Cancelled => self.cancel(id, moving, now, out),
+            StepResult::Interrupted => {
+                // A clean shutdown closes an abandoned copy, and the next startup resumes it.
+                if !self.partitions.dirs.get(moving.hosted.dir()).is_offline() {
+                    moving.hosted.set_future(None);
+                }
+                self.revert_assignment(id, &moving);
+            }
+        }
+    }
+
+    /// Reports unconfirmed directory assignments to the controller.
+    fn report_directories(&mut self, now: Now, out: &mut Outbox) {
+        let partitions = self.partitions.clone();
+        let image = partitions.view.image();
+        let current_dir = |id| {
+            let hosted = partitions.hosted(id)?;
+            let is_reportable =
+                hosted.future().is_none() && !partitions.dirs.get(hosted.dir()).is_offline();
+            is_reportable.then(|| hosted.dir())
+        };
+        let supports_assignment = image.metadata_version().supports_directory_assignment();
+        let is_confirmed = |id: TopicIdPartition| {
+            let assigned = image.topics.partition(id.topic_id, id.partition);
+            let assigned = assigned.and_then(|partition| partition.directory(partitions.view.node().0));
+            !supports_assignment || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
+        };
+        for id in self.unconfirmed.due(now.mono, is_confirmed) {
+            if let Some(dir) = current_dir(id) {
+                partitions.report_directory(id, dir, out);
+            }
+        }
+    }
+
+    fn step_move(
+        &mut self,
+        id: TopicIdPartition,
+        moving: &mut Move,
+        now: Now,
+        out: &mut Outbox,
+    ) -> StepResult {
+        let partitions = self.partitions.clone();
+        let current = partitions.hosted(id);
+        if !current.is_some_and(|hosted| Arc::ptr_eq(&hosted, &moving.hosted)) {
+            return StepResult::Cancelled;
+        }
+        let offline = |dir| partitions.dirs.get(dir).is_offline();
+        if offline(moving.hosted.dir()) || offline(moving.future.dir) {
+            return StepResult::Interrupted;
+        }
+        if self.throttled_until <= now.mono && partitions.throttles.moves.is_exceeded(now) {
+            self.throttled_until = now.mono + THROTTLED_BACKOFF;
+        }
+        if self.throttled_until > now.mono {
+            return StepResult::Next(self.throttled_until);
+        }
+        let reader = moving.hosted.partition.reader();
+        let mut log = moving.future.lock();
+        let Some(copy) = log.as_mut() else {
+            return StepResult::Interrupted;
+        };
+        let recovery_point = copy.recovery_point();
+        let copied = copy_some(&reader, copy, STEP_BYTES, now);
+        let is_lowered = copy.recovery_point() < recovery_point;
+        drop((reader, log));
+        if is_lowered {
+            partitions.write_lowered(&LoweredRecoveryPoints::in_dir(moving.future.dir), out);
+        }
+        match copied {
+            Ok(bytes) => {
+                partitions.throttles.moves.record(bytes as usize, now);
+                if bytes < CAUGHT_UP_BYTES {
+                    self.on_caught_up(id, moving, now, out)
+                } else {
+                    StepResult::Next(now.mono)
+                }
+            }
+            Err(error) => self.on_error(moving, error, now, out),
+        }
+    }
+
+    fn on_error(&self, moving: &Move, error: CopyError, now: Now, out: &mut Outbox) -> StepResult {
+        let retry_at = now.mono + self.partitions.view.settings.replica_fetch_backoff;
+        match error {
+            CopyError::Behind => {
+                reached("a copy is overtaken when it is to take over");
+                StepResult::Next(now.mono + BEHIND_BACKOFF)
+            }
+            CopyError::LogRemoved => StepResult::Cancelled,
+            CopyError::Unreadable(error) => {
+                let name = &moving.hosted.partition.name;
+                warn!(partition = %name, "failed to copy the log to another directory: {error}");
+                StepResult::Cancelled
+            }
+            CopyError::Fault(fault) => {
+                let is_transient = fault.is_transient();
+                self.partitions.on_fault(fault, out);
+                if is_transient {
+                    StepResult::Next(retry_at)
+                } else {
+                    StepResult::Interrupted
+                }
+            }
+        }
+    }
+
+    /// Handles a copy that has (nearly) caught up. It takes over only once the metadata names its directory, because
+    /// otherwise the controller would not react to that directory's failure.
+    fn on_caught_up(
+        &mut self,
+        id: TopicIdPartition,
+        moving: &mut Move,
+        now: Now,
+        out: &mut Outbox,
+    ) -> StepResult {
+        let partitions = self.partitions.clone();
+        let image = partitions.view.image();
+        let target = partitions.dirs.get(moving.future.dir).id;
+        let assigned = image.topics.partition(id.topic_id, id.partition);
+        let recorded = assigned.and_then(|p| p.directory(partitions.view.node().0));
+        let is_untracked = !image.metadata_version().supports_directory_assignment();
+        if is_untracked || recorded == Some(target) {
+            return self.replace(moving, now, out);
+        }
+        if moving
+            .reported_at
+            .is_none_or(|reported_at| now.mono.since(reported_at) >= REPORT_INTERVAL)
+        {
+            moving.reported_at = Some(now.mono);
+            partitions.report_directory(id, moving.future.dir, out);
+        }
+        StepResult::Next(now.mono + partitions.view.settings.replica_fetch_backoff)
+    }
+
+    /// Swaps the logs. The old directory is renamed for deletion first, so a crash never leaves two current logs. If it
+    /// leaves none, the copy is used, because the metadata names its directory.
+    fn replace(&mut self, moving: &Move, now: Now, out: &mut Outbox) -> StepResult {
+        let partitions = self.partitions.clone();
+        let dirs = &partitions.dirs;
+        let Move { hosted, future, .. } = moving;
+        let name = &hosted.partition.name;
+        let (from, to) = (hosted.dir(), future.dir);
+        let deleted_path = self.deletion_path(from, name);
+        let swap = |old: &mut Log, new: &mut Log| -> Result<(), Fault> {
+            let before = old.dir();
+            old.rename_dir(&deleted_path)?;
+            let renamed = new.rename_dir(&dirs.get(to).log_dir.partition_path(name));
+            if renamed.is_err() {
+                old.rename_dir(&before)?;
+            }
+            renamed?;
+            hosted.set_dir(to);
+            Ok(())
+        };
+        let mut log = future.lock();
+        // Flush most of the data before taking the partition lock, which blocks appends.
+        let flushed = log.as_mut().map_or(Ok(()), |log| log.flush(now.mono));
+        let replaced = match flushed {
+            Ok(()) => hosted.partition.replace_log(&mut log, swap, now),
+            Err(fault) => Err(CopyError::Fault(fault)),
+        };
+        drop(log);
+        let old = match replaced {
+            Ok(old) => old,
+            Err(error) => return self.on_error(moving, error, now, out),
+        };
+        hosted.set_future(None);
+        let dir = dirs.get(to).log_dir.path().display();
+        info!(partition = %name, "moved to {dir}");
+        self.remove_later(from, deleted_path, &old, now, out);
+        StepResult::Done
+    }
+
+    fn deletion_path(&mut self, dir: usize, name: &TopicPartition) -> PathBuf {
+        let unique = Uuid::random(&mut self.prng);
+        let name = directory_as(name, DirectoryKind::Deleted, unique);
+        self.partitions.dirs.get(dir).log_dir.path().join(name)
+    }
+
+    /// Cancels a move and deletes the future replica.
+    fn cancel(&mut self, id: TopicIdPartition, moving: Move, now: Now, out: &mut Outbox) {
+        moving.hosted.set_future(None);
+        self.revert_assignment(id, &moving);
+        let dir = moving.future.dir;
+        let Some(mut copy) = moving.future.take_log() else {
+            return;
+        };
+        let deleted_path = self.deletion_path(dir, &moving.hosted.partition.name);
+        match copy.rename_dir(&deleted_path) {
+            Ok(()) => self.remove_later(dir, deleted_path, &copy, now, out),
+            Err(fault) => self.partitions.on_fault(fault, out),
+        }
+    }
+
+    /// Removes the log from the checkpoints and schedules its files for deletion.
+    fn remove_later(&self, dir: usize, path: PathBuf, log: &Log, now: Now, out: &mut Outbox) {
+        self.partitions
+            .dirs
+            .get(dir)
+            .log_dir
+            .partition_removed(log.partition());
+        out.post(HousekeepingTask::Checkpoint);
+        out.post(HousekeepingTask::RemoveDir {
+            dir,
+            path,
+            due: now.mono + log.options().file_delete_delay,
+        });
+    }
+
+    /// Reverts the directory assignment that was reported to the controller.
+    fn revert_assignment(&mut self, id: TopicIdPartition, moving: &Move) {
+        if moving.reported_at.is_some() {
+            self.unconfirmed.add(id);
+        }
+    }
+}
+
+impl Mailbox for Moves {
+    type Event = MovesEvent;
+
+    fn step(&mut self, event: MovesEvent, now: Now, out: &mut Outbox) {
+        match event {
+            MovesEvent::Request(request) => self.on_request(&request.0, request.1, now, out),
+            MovesEvent::Found { name, dir, path } => self.on_future_found(&name, dir, path, now, out),
+            MovesEvent::Check => {
+                let all = self.moves.values_mut();
+                all.for_each(|moving| moving.next = moving.next.min(now.mono));
+            }
+            MovesEvent::ReportDirectory(id) => self.unconfirmed.add(id),
+            MovesEvent::Stop => self.stopped = true,
+        }
+    }
+
+    /// Runs one step of the active move that has waited longest.
+    fn tick(&mut self, now: Now, out: &mut Outbox) {
+        if self.unconfirmed.deadline() <= now.mono {
+            self.report_directories(now, out);
+        }
+        let due = self.moves.iter().filter(|(_, m)| m.next <= now.mono);
+        let mut due: Vec<_> = due.map(|(id, m)| (m.sequence, m.next, *id)).collect();
+        let concurrency = self.partitions.view.settings.concurrent_moves;
+        if due.len() > concurrency {
+            due.select_nth_unstable(concurrency);
+            due.truncate(concurrency);
+        }
+        if let Some((_, _, id)) = due.into_iter().min_by_key(|(_, next, _)| *next) {
+            self.advance(id, now, out);
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        let next = self.moves.values().map(|moving| moving.next);
+        next.min()
+            .unwrap_or(Instant::NEVER)
+            .min(self.unconfirmed.deadline())
+    }
+
+    fn is_finished(&self) -> bool {
+        self.stopped
+    }
+}

@@ -1,0 +1,119 @@
+//! Handles future replicas left over from before a shutdown or crash.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_base::{ErrorCode, Now, Offset, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::names::{DirectoryKind, directory_as};
+use milena_log::{AppendError, Log, OpenHints};
+use milena_replica::CopyError;
+use tracing::{info, warn};
+
+use super::Moves;
+use crate::events::reply::Outbox;
+use crate::events::maintenance::HousekeepingTask;
+use crate::partitions::hosted::Hosted;
+use crate::partitions::recovery_points::LoweredRecoveryPoints;
+
+impl Moves {
+    /// Resumes a move whose replica is in another local directory. A redundant copy is deleted, and the copy of an
+    /// unknown topic is set aside.
+    pub(super) fn on_future_found(
+        &mut self,
+        name: &TopicPartition,
+        dir: usize,
+        path: PathBuf,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let partitions = self.partitions.clone();
+        let topic = partitions.view.topic_id(&name.topic);
+        let id = topic.map(|topic| TopicIdPartition::new(topic, name.partition));
+        let Some((id, hosted)) = id.and_then(|id| Some((id, partitions.hosted(id)?))) else {
+            return; // its replica's directory is offline
+        };
+        let hints = partitions.dirs.get(dir).log_dir.hints(name);
+        let hints = if hints.clean {
+            hints
+        } else {
+            // The checkpoint may refer to an earlier replica in this directory.
+            OpenHints {
+                clean: false,
+                recovery_point: Offset::ZERO,
+                log_start: Offset::ZERO,
+            }
+        };
+        let mut log = match self.open(id, &hosted, &path, hints, now) {
+            Ok(log) => log,
+            Err(CopyError::Fault(fault)) => return partitions.on_fault(fault, out),
+            Err(_) => return, // the partition was removed meanwhile; the next startup checks again
+        };
+        let is_same_topic = log.topic_id() == Some(id.topic_id);
+        if !is_same_topic {
+            return self.mark_stray(name, dir, log, out);
+        }
+        if hosted.dir() != dir && hosted.future().is_none() {
+            // The log may have been compacted while its copy was offline. The copy could then resurrect a record whose
+            // tombstone is gone.
+            let is_cleaned = hosted.is_compacted() || hosted.cleaned_to().is_some();
+            if is_cleaned && let Err(fault) = log.truncate_fully_and_start_at(Offset::ZERO, now) {
+                return partitions.on_fault(fault, out);
+            }
+            info!(partition = %name, from = log.log_end().0, "resuming the move to another directory");
+            reached("a copy to another directory goes on after a start");
+            partitions.dirs.get(dir).log_dir.log_opened(name);
+            self.begin(id, hosted, dir, log);
+            return partitions.write_lowered(&LoweredRecoveryPoints::in_dir(dir), out);
+        }
+        reached("a copy to another directory is found that nobody waits for");
+        warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());
+        let deleted_path = self.deletion_path(dir, name);
+        match log.rename_dir(&deleted_path) {
+            Ok(()) => self.remove_later(dir, deleted_path, &log, now, out),
+            Err(fault) => partitions.on_fault(fault, out),
+        }
+    }
+
+    /// Keeps the copy of a topic that the metadata does not know. A move may have stopped after it deleted the
+    /// original.
+    fn mark_stray(&mut self, name: &TopicPartition, dir: usize, mut log: Log, out: &mut Outbox) {
+        let stray = directory_as(name, DirectoryKind::Stray, Uuid::random(&mut self.prng));
+        let stray = self.partitions.dirs.get(dir).log_dir.path().join(stray);
+        match log.rename_dir(&stray) {
+            Ok(()) => {
+                self.partitions
+                    .dirs
+                    .get(dir)
+                    .log_dir
+                    .partition_removed(name);
+                out.post(HousekeepingTask::Checkpoint);
+                warn!(
+                    "{} was set aside: it belongs to an unknown topic with the same name, and may be the only copy of its records",
+                    stray.display()
+                );
+            }
+            Err(fault) => self.partitions.on_fault(fault, out),
+        }
+    }
+
+    /// Opens or creates a future replica's log.
+    pub(super) fn open(
+        &self,
+        id: TopicIdPartition,
+        hosted: &Arc<Hosted>,
+        path: &Path,
+        hints: OpenHints,
+        now: Now,
+    ) -> Result<Log, CopyError> {
+        let options = hosted.partition.with_log(|log| log.options().clone());
+        let options = options.ok_or(CopyError::LogRemoved)?;
+        let name = hosted.partition.name.clone();
+        let disk = self.partitions.dirs.disk.clone();
+        let (mut log, _) = Log::open(disk, path, name, options, hints, now)?;
+        match log.assign_topic_id(id.topic_id) {
+            // The log belongs to another topic with this name. The caller checks for that.
+            Ok(()) | Err(AppendError::Refused(ErrorCode::InconsistentTopicId, _)) => Ok(log),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

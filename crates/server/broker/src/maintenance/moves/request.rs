@@ -1,0 +1,154 @@
+//! Handles AlterReplicaLogDirs. A replica that does not exist yet is later created in the requested directory.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_base::{ErrorCode, Now, TopicIdPartition, TopicPartition, Uuid};
+use milena_log::names::{DirectoryKind, directory_as};
+use milena_log::{Log, OpenHints};
+use milena_protocol::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use milena_protocol::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, Str};
+use milena_replica::CopyError;
+use tracing::{info, warn};
+
+use super::Moves;
+use crate::events::caller::Caller;
+use crate::events::reply::Outbox;
+use crate::partitions::hosted::Hosted;
+
+/// The longest name that a directory may have.
+const NAME_BYTES_MAX: usize = 255;
+
+/// Builds a response with an error code for each replica.
+pub(crate) fn response_for_each(
+    request: AlterReplicaLogDirsRequest,
+    mut code: impl FnMut(&TopicPartition, &str) -> ErrorCode,
+) -> AlterReplicaLogDirsResponse {
+    // If a partition is listed twice, the last directory applies and the response lists it once.
+    let mut paths: BTreeMap<(Str, i32), Str> = BTreeMap::new();
+    for dir in request.dirs {
+        for topic in dir.topics {
+            let partitions = topic.partitions.into_iter();
+            paths.extend(partitions.map(|index| ((topic.name.clone(), index), dir.path.clone())));
+        }
+    }
+    let mut results: BTreeMap<Str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
+    for ((topic, partition_index), path) in paths {
+        let name = TopicPartition::new(topic.as_str(), partition_index);
+        let error_code = code(&name, &path).code();
+        let partitions = results.entry(topic).or_default();
+        partitions.push(AlterReplicaLogDirPartitionResult {
+            partition_index,
+            error_code,
+        });
+    }
+    let results = results.into_iter();
+    AlterReplicaLogDirsResponse {
+        results: results
+            .map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult {
+                topic_name,
+                partitions,
+            })
+            .collect(),
+        ..AlterReplicaLogDirsResponse::default()
+    }
+}
+
+impl Moves {
+    pub(super) fn on_request(
+        &mut self,
+        caller: &Caller,
+        request: AlterReplicaLogDirsRequest,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let response = response_for_each(request, |name, path| {
+            let moved = self.move_to(name, path, now, out);
+            moved.err().unwrap_or(ErrorCode::None)
+        });
+        out.reply(caller.to, &response);
+    }
+
+    fn move_to(
+        &mut self,
+        name: &TopicPartition,
+        path: &str,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), ErrorCode> {
+        let partitions = self.partitions.clone();
+        let future_name = directory_as(name, DirectoryKind::Future, Uuid::ZERO);
+        if future_name.len() > NAME_BYTES_MAX {
+            return Err(ErrorCode::InvalidTopicException);
+        }
+        let to = partitions
+            .dirs
+            .at_path(path)
+            .ok_or(ErrorCode::LogDirNotFound)?;
+        if partitions.dirs.get(to).is_offline() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        if partitions.dirs.get(to).is_cordoned() {
+            return Err(ErrorCode::InvalidReplicaAssignment);
+        }
+        let topic = partitions.view.topic_id(&name.topic);
+        let id = topic.map(|topic| TopicIdPartition::new(topic, name.partition));
+        let hosted = id.and_then(|id| Some((id, partitions.hosted(id)?)));
+        let Some((id, hosted)) = hosted else {
+            partitions.dirs.prefer(name.clone(), topic, to);
+            return Err(match id.map(|id| partitions.view.not_hosted_error(id)) {
+                Some(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
+                _ => ErrorCode::UnknownTopicOrPartition,
+            });
+        };
+        if partitions.dirs.get(hosted.dir()).is_offline() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        match hosted.future() {
+            Some(future) if future.dir == to => return Ok(()),
+            Some(_) => {
+                if let Some(moving) = self.moves.remove(&id) {
+                    info!(partition = %name, "cancelled the move to another directory");
+                    self.cancel(id, moving, now, out);
+                }
+            }
+            None => {}
+        }
+        if hosted.dir() == to {
+            return Ok(());
+        }
+        if partitions.dirs.all().iter().any(|dir| dir.is_offline()) {
+            return Err(ErrorCode::KafkaStorageError); // one of them may hold a copy already
+        }
+        let created = self.create_future(id, &hosted, to, now);
+        let log = created.map_err(|error| match error {
+            CopyError::Fault(fault) => {
+                warn!(partition = %name, "cannot move the log to {path}: {fault}");
+                partitions.on_fault(fault, out);
+                ErrorCode::KafkaStorageError
+            }
+            _ => ErrorCode::ReplicaNotAvailable,
+        })?;
+        info!(partition = %name, "moving to {path}");
+        self.begin(id, hosted, to, log);
+        Ok(())
+    }
+
+    fn create_future(
+        &mut self,
+        id: TopicIdPartition,
+        hosted: &Arc<Hosted>,
+        to: usize,
+        now: Now,
+    ) -> Result<Log, CopyError> {
+        let name = &hosted.partition.name;
+        let unique = Uuid::random(&mut self.prng);
+        let dir = directory_as(name, DirectoryKind::Future, unique);
+        let log_dir = &self.partitions.dirs.get(to).log_dir;
+        log_dir.remove_stale_lines(name)?;
+        let path = log_dir.path().join(dir);
+        self.open(id, hosted, &path, OpenHints::NEW, now)
+    }
+}

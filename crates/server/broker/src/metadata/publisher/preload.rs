@@ -1,0 +1,84 @@
+//! Opens logs in parallel at startup, before roles are applied. Single-replica partitions are opened lazily.
+
+use std::sync::Arc;
+
+use milena_base::{Now, TopicIdPartition, TopicPartition};
+use milena_config::TopicSettings;
+use milena_log::Fault;
+use milena_metadata::{Delta, Image};
+use tracing::info;
+
+use super::{Publisher, assignment};
+use crate::partitions::dirs::OpenLog;
+use crate::partitions::unopened::UnopenedLog;
+
+/// The result of [`Dirs::open`](crate::Dirs::open).
+pub(super) type Opened = Result<OpenLog, Fault>;
+
+impl Publisher {
+    /// Opens the logs of all assigned partitions whose directory is known for certain.
+    pub(super) fn preload_logs(&mut self, delta: &Delta, now: Now) {
+        if self.published_once {
+            return; // new logs are created in one parent directory, which does not parallelize
+        }
+        let broker = self.broker.clone();
+        let mut to_open = Vec::new();
+        for change in delta.partitions() {
+            let id = TopicIdPartition::new(change.topic_id, change.partition);
+            let local = change.new.filter(|assigned| self.is_assigned_here(assigned));
+            let Some(assigned) = local.filter(|_| broker.partitions.dir_index(id).is_none()) else {
+                continue;
+            };
+            let name = TopicPartition::new(change.topic.name.as_str(), change.partition);
+            let index = assigned.directory(self.node_id().0);
+            let index = index.and_then(|id| broker.partitions.dirs.index_of(id));
+            if let Some(index) =
+                index.filter(|index| broker.partitions.dirs.must_contain(*index, &name))
+            {
+                let settings = self.settings(delta.image(), &name.topic);
+                if assigned.replicas.len() == 1 {
+                    let unopened = UnopenedLog {
+                        name,
+                        dir: index,
+                        settings,
+                        assignment: assignment(assigned),
+                        since: now,
+                    };
+                    broker.partitions.unopened.insert(id, unopened);
+                } else {
+                    to_open.push((id, index, name, broker.view.log_options(&settings, id)));
+                }
+            }
+        }
+        if to_open.len() < 2 {
+            return;
+        }
+        let was_clean = broker.partitions.dirs.were_clean();
+        info!(logs = to_open.len(), was_clean, "opening logs");
+        let opened = broker
+            .partitions
+            .parallel_map(to_open, |(id, index, name, options)| {
+                (
+                    id,
+                    (
+                        index,
+                        broker.partitions.dirs.open(index, &name, options, now),
+                    ),
+                )
+            });
+        self.preloaded = opened.into_iter().collect();
+        info!("logs are open");
+    }
+
+    /// Returns a topic's settings. The last result is cached because a topic's partitions are consecutive.
+    pub(super) fn settings(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
+        match &self.cached_topic {
+            Some((name, settings)) if name == topic => settings.clone(),
+            _ => {
+                let settings = Arc::new(self.broker.view.topic_settings(image, topic));
+                self.cached_topic = Some((topic.to_owned(), settings.clone()));
+                settings
+            }
+        }
+    }
+}

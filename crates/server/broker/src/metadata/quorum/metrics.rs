@@ -1,0 +1,85 @@
+//! Updates the quorum metrics: the state of this replica, and commit and election latencies.
+
+use std::collections::VecDeque;
+
+use milena_base::{Instant, Now, Offset};
+
+use super::Quorum;
+use crate::counts::quorum::ROLES;
+
+/// The maximum number of uncommitted batches that are timed.
+const UNCOMMITTED_MAX: usize = 1000;
+
+#[derive(Debug, Default)]
+pub(super) struct MetricsState {
+    /// The log end offset at the last update.
+    end: Option<Offset>,
+    /// The end offsets and times of the batches that this replica appended as leader.
+    uncommitted: VecDeque<(Offset, Instant)>,
+    /// When the current election started on this node.
+    election_started_at: Option<Instant>,
+}
+
+impl Quorum {
+    /// Updates the metrics that the leader keeps about other nodes.
+    pub(super) fn update_peer_metrics(&mut self, now: Now) {
+        let counts = &self.broker.view.counts.quorum;
+        counts.observers.set(self.raft.observers(now) as i64);
+        let contacts = self.active.map(|_| self.controller.contacts().collect());
+        *counts.heartbeats.lock().expect("no panic while held") = contacts.unwrap_or_default();
+    }
+
+    pub(super) fn update_metrics(&mut self, now: Now) {
+        let counts = &self.broker.view.counts.quorum;
+        let (raft, current) = (&self.raft, self.raft.leader_and_epoch());
+        let (role, end) = (raft.role_name(), raft.log().end_offset());
+        let high_watermark = raft.high_watermark();
+        let index = ROLES.iter().position(|name| *name == role);
+        counts.role.set(index.unwrap_or_default() as i64);
+        counts.leader.set(current.leader.map_or(-1, |id| id.0.into()));
+        counts.vote.set(raft.vote().map_or(-1, |id| id.0.into()));
+        counts.epoch.set(current.epoch.0.into());
+        counts
+            .high_watermark
+            .set(high_watermark.map_or(-1, |hw| hw.0));
+        counts.log_end.set(end.0);
+        counts.log_end_epoch.set(raft.log().last_epoch().0.into());
+        counts.voters.set(raft.voters().len() as i64);
+        counts.changes_voters.set(raft.has_uncommitted_voters().into());
+        let is_leader = role == "leader";
+        let grown = self.metrics.end.map_or(0, |before| end.0 - before.0);
+        self.metrics.end = Some(end);
+        if grown > 0 {
+            let records = if is_leader {
+                &counts.appended
+            } else {
+                &counts.fetched
+            };
+            records.record(grown as f64, now.mono);
+        }
+        let millis = |since: Instant| now.mono.since(since).as_secs_f64() * 1_000.0;
+        let uncommitted = &mut self.metrics.uncommitted;
+        if !is_leader {
+            uncommitted.clear();
+        } else if grown > 0 && uncommitted.len() < UNCOMMITTED_MAX {
+            uncommitted.push_back((end, now.mono));
+        }
+        while let Some((end, since)) = uncommitted.front()
+            && high_watermark.is_some_and(|hw| hw >= *end)
+        {
+            counts.commits.record(millis(*since), now.mono);
+            uncommitted.pop_front();
+        }
+        match role {
+            "prospective" | "prospective-voted" | "candidate" => {
+                self.metrics.election_started_at.get_or_insert(now.mono);
+            }
+            _ => {
+                let started_at = self.metrics.election_started_at.take().filter(|_| is_leader);
+                started_at
+                    .into_iter()
+                    .for_each(|since| counts.elections.record(millis(since), now.mono));
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Early warnings that Apache Kafka does not export: expiring certificates, filling disks and lost dead letters.
+
+use milena_metrics::{Family, Kind, Label, Sink};
+
+use crate::broker::Broker;
+
+static CERTIFICATE_EXPIRY: Family = Family::without_bean(
+    Kind::Gauge,
+    "kafka_certificate_expiry_timestamp_seconds",
+    "Expiry time of a certificate that this node presents, in seconds since the Unix epoch.",
+);
+static DAYS_UNTIL_FULL: Family = Family::without_bean(
+    Kind::Gauge,
+    "kafka_log_directory_full_in_days",
+    "Days until the disk of a log directory is full, at the rate of the last day. Infinite if it is not filling.",
+);
+static DEAD_LETTERS_LOST: Family = Family::without_bean(
+    Kind::Counter,
+    "kafka_consumergroup_dead_letters_lost_total",
+    "Records that a share group gave up on and that could not be written as dead letters. The server log identifies \
+     them.",
+);
+
+pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
+    let counts = &broker.view.counts;
+    let certificates = counts.certificates.all();
+    if !certificates.is_empty() && sink.family(&CERTIFICATE_EXPIRY) {
+        for certificate in certificates {
+            let labels = [
+                ("listener", Label::Text(&certificate.listener)),
+                ("subject", Label::Text(&certificate.subject)),
+            ];
+            sink.series(&labels, certificate.expires_at as f64);
+        }
+    }
+    if sink.family(&DAYS_UNTIL_FULL) {
+        for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
+            if let Some(days) = counts.disks.days_until_full(index).filter(|_| !dir.is_offline()) {
+                let path = super::log_dirs::quoted(dir);
+                sink.series(&[("logDirectory", Label::Text(&path))], days);
+            }
+        }
+    }
+    let lost = counts.dead_letters.all();
+    if !lost.is_empty() && sink.family(&DEAD_LETTERS_LOST) {
+        for (group, records) in lost {
+            sink.series(&[("consumergroup", Label::Text(&group))], records as f64);
+        }
+    }
+}

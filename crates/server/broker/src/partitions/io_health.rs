@@ -1,0 +1,249 @@
+//! Detects unresponsive log directories. An append normally writes to the page cache in microseconds, but a frozen,
+//! full or broken device can block it indefinitely, and it cannot be cancelled.
+//!
+//! A thread registers its I/O in a directory with [`IoHealth::begin`]. If I/O is in progress and none completes, the
+//! directory is isolated in stages. First, its requests move to a dedicated thread. Then background work skips it.
+//! Finally, its partitions move to other leaders if possible.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
+
+use milena_base::{Instant, Now, TopicIdPartition};
+use milena_log::Fault;
+use tracing::{info, warn};
+
+use super::Partitions;
+use super::dirs::Dir;
+use super::hosted::Hosted;
+use crate::events::coordinators::Deferred;
+use crate::events::metadata::LifecycleEvent;
+use crate::events::reply::Outbox;
+use crate::stripes::{Stripes, stripe_key};
+
+/// A directory is slow if I/O is in progress and none has completed for this long. An append takes a thousandth of
+/// this.
+const SLOW_AFTER: Duration = Duration::from_millis(20);
+/// After this long a directory is silent: it is reported in the log, and all mailboxes skip it.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+/// After this long the directory's partitions move to other leaders.
+const FAILOVER_AFTER: Duration = Duration::from_secs(30);
+/// How often to check whether other brokers can lead. The check scans all partitions.
+const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A longer gap between checks means that the whole process was paused, which says nothing about a device.
+const CHECK_GAP_MAX: Duration = Duration::from_secs(1);
+
+const RESPONSIVE: u8 = 0;
+const SLOW: u8 = 1;
+const STALLED: u8 = 2;
+
+/// Tracks the I/O in progress in one directory.
+#[derive(Default)]
+pub struct IoHealth {
+    counts: Stripes<IoCounts>,
+    stage: AtomicU8,
+}
+
+#[derive(Default)]
+struct IoCounts {
+    started: AtomicU64,
+    completed: AtomicU64,
+}
+
+/// A guard for I/O that may block on the device.
+pub struct IoGuard<'a>(&'a IoCounts);
+
+impl Drop for IoGuard<'_> {
+    fn drop(&mut self) {
+        self.0.completed.fetch_add(1, Ordering::Release);
+    }
+}
+
+impl IoHealth {
+    pub fn begin(&self) -> IoGuard<'_> {
+        self.begin_on(0)
+    }
+
+    fn begin_on(&self, stripe: u64) -> IoGuard<'_> {
+        let counts = self.counts.get(stripe);
+        counts.started.fetch_add(1, Ordering::Release);
+        IoGuard(counts)
+    }
+
+    fn sum(&self, count: fn(&IoCounts) -> &AtomicU64) -> u64 {
+        let counts = self.counts.iter().map(count);
+        counts.map(|count| count.load(Ordering::Acquire)).sum()
+    }
+
+    /// Whether threads that serve many clients should avoid the directory.
+    pub fn is_slow(&self) -> bool {
+        self.stage.load(Ordering::Acquire) >= SLOW
+    }
+
+    /// Whether all threads should avoid the directory.
+    pub fn is_stalled(&self) -> bool {
+        self.stage.load(Ordering::Acquire) >= STALLED
+    }
+}
+
+/// The state of a directory at the last check.
+#[derive(Clone, Copy, Default)]
+struct DirState {
+    completed: u64,
+    was_idle: bool,
+    /// Since when I/O has been in progress with none completing.
+    since: Instant,
+    /// When to check again whether other brokers can lead.
+    next_failover_check: Instant,
+}
+
+/// Monitors all directories. The I/O layer drives it, because it owns the clock.
+pub struct IoWatchdog {
+    partitions: Arc<Partitions>,
+    states: Vec<DirState>,
+    last_check: Instant,
+    /// Whether this broker asked to be fenced because no directory is responsive.
+    has_requested_fencing: bool,
+}
+
+impl IoWatchdog {
+    pub fn new(partitions: Arc<Partitions>) -> IoWatchdog {
+        IoWatchdog {
+            states: vec![DirState::default(); partitions.dirs.all().len()],
+            partitions,
+            last_check: Instant::ZERO,
+            has_requested_fencing: false,
+        }
+    }
+
+    /// Checks all directories and returns whether any I/O is in progress. Call it every few milliseconds while that is
+    /// true, and occasionally otherwise.
+    pub fn check(&mut self, now: Now, out: &mut Outbox) -> bool {
+        let was_paused = now.mono.since(self.last_check) > CHECK_GAP_MAX;
+        self.last_check = now.mono;
+        let partitions = self.partitions.clone();
+        for (index, dir) in partitions.dirs.all().iter().enumerate() {
+            let completed = dir.health.sum(|counts| &counts.completed);
+            let is_idle = dir.health.sum(|counts| &counts.started) == completed;
+            let state = &mut self.states[index];
+            if is_idle || state.was_idle || completed != state.completed || was_paused {
+                *state = DirState {
+                    completed,
+                    was_idle: is_idle,
+                    since: now.mono,
+                    next_failover_check: now.mono + FAILOVER_AFTER,
+                };
+            }
+            self.update_stage(index, now, out);
+        }
+        let slow = partitions.dirs.all().iter().any(|dir| dir.health.is_slow());
+        partitions.any_slow.store(slow, Ordering::Release);
+        self.states.iter().any(|state| !state.was_idle)
+    }
+
+    fn update_stage(&mut self, index: usize, now: Now, out: &mut Outbox) {
+        let dir = self.partitions.dirs.get(index);
+        let state = &mut self.states[index];
+        let stage = match now.mono.since(state.since) {
+            stalled_for if stalled_for >= STALLED_AFTER => STALLED,
+            stalled_for if stalled_for >= SLOW_AFTER => SLOW,
+            _ => RESPONSIVE,
+        };
+        let path = dir.log_dir.path().display();
+        let before = dir.health.stage.swap(stage, Ordering::AcqRel);
+        if before < STALLED && stage == STALLED {
+            warn!(
+                "log directory {path} has not responded for {} s: writes to it are blocked, while other directories \
+                 are still served; check its device",
+                STALLED_AFTER.as_secs()
+            );
+        }
+        if before == STALLED && stage < STALLED {
+            let suffix = if dir.is_offline() {
+                "; it stays offline until the next restart"
+            } else {
+                ""
+            };
+            info!("log directory {path} is responding again{suffix}");
+            if std::mem::take(&mut self.has_requested_fencing) {
+                out.post(LifecycleEvent::DisksStalled(false));
+            }
+        } else if now.mono >= state.next_failover_check {
+            state.next_failover_check = now.mono + FAILOVER_CHECK_INTERVAL;
+            if !dir.is_offline() && self.others_can_lead(index) {
+                self.fail_over(index, out);
+            }
+        }
+    }
+
+    /// Whether this broker leads a partition in this directory that has another in-sync replica.
+    fn others_can_lead(&self, index: usize) -> bool {
+        let image = self.partitions.view.image();
+        let node_id = self.partitions.view.node().0;
+        let has_other_isr = |(id, hosted): &(TopicIdPartition, Arc<Hosted>)| {
+            let assigned = image.topics.partition(id.topic_id, id.partition);
+            hosted.dir() == index
+                && assigned.is_some_and(|p| p.leader == node_id && p.isr.iter().any(|id| *id != node_id))
+        };
+        self.partitions.all_open().iter().any(has_other_isr)
+    }
+
+    /// If other directories are responsive, this one is treated as failed until the next restart. Otherwise the broker
+    /// gives up leadership until a directory responds, which needs no restart.
+    fn fail_over(&mut self, index: usize, out: &mut Outbox) {
+        let dirs = &self.partitions.dirs;
+        let path = dirs.get(index).log_dir.path();
+        let is_responsive = |dir: &Dir| !dir.is_offline() && !dir.health.is_stalled();
+        if dirs.all().iter().any(is_responsive) {
+            let error = std::io::ErrorKind::TimedOut.into();
+            return self.partitions.take_offline(&Fault::new(path, error), out);
+        }
+        if !std::mem::replace(&mut self.has_requested_fencing, true) {
+            warn!(
+                "all log directories are unresponsive: other brokers lead the partitions until one recovers"
+            );
+            out.post(LifecycleEvent::DisksStalled(true));
+        }
+    }
+}
+
+impl Partitions {
+    /// Whether any log directory is slow.
+    pub(crate) fn is_any_slow(&self) -> bool {
+        self.any_slow.load(Ordering::Acquire)
+    }
+
+    /// Whether a partition's directory is slow.
+    pub(crate) fn is_slow(&self, hosted: &Hosted) -> bool {
+        self.is_any_slow() && self.dirs.get(hosted.dir()).health.is_slow()
+    }
+
+    /// Whether an append would block on a slow directory.
+    pub fn would_block(&self, work: &dyn Deferred) -> bool {
+        let is_slow = |dir| self.dirs.get(dir).health.is_slow();
+        self.is_any_slow() && work.dir().is_some_and(is_slow)
+    }
+
+    /// Whether a partition's directory is silent, in which case taking its lock might block forever.
+    pub(crate) fn is_stalled(&self, hosted: &Hosted) -> bool {
+        self.dirs.get(hosted.dir()).health.is_stalled()
+    }
+
+    /// All hosted partitions except those in silent directories.
+    pub(crate) fn all_responsive(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
+        let mut all = self.all_hosted();
+        all.retain(|(_, hosted)| !self.is_stalled(hosted));
+        all
+    }
+
+    /// Like [`Partitions::begin_io`], but returns `None` if the directory is silent.
+    pub(crate) fn begin_io_unless_stalled(&self, hosted: &Hosted) -> Option<IoGuard<'_>> {
+        (!self.is_stalled(hosted)).then(|| self.begin_io(hosted))
+    }
+
+    /// Registers I/O in a partition's directory that may block on the device.
+    pub(crate) fn begin_io(&self, hosted: &Hosted) -> IoGuard<'_> {
+        let health = &self.dirs.get(hosted.dir()).health;
+        health.begin_on(stripe_key(hosted.partition.id))
+    }
+}

@@ -1,0 +1,331 @@
+//! Replicates partitions from their leaders. It sends the requests that the fetchers plan ([`milena_replica::fetcher`])
+//! and applies the responses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{BrokerId, Epoch, Instant, Now, TopicIdPartition};
+use milena_coordinator::Owner;
+use milena_protocol::{FetchRequest, ListOffsetsRequest};
+use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
+
+use super::responses::{on_fetched, on_offsets};
+use super::remote_start::{RemoteStarts, StartRequest};
+use super::requests::{fetch_request, offsets_request};
+use super::retry::EarlyRetry;
+use super::shards::fetcher_of;
+use crate::broker::Broker;
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
+use crate::events::replication::Leader;
+use crate::events::reply::Outbox;
+use crate::events::shards::Tags;
+use crate::partitions::Partitions;
+use crate::view::View;
+
+/// The maximum fetch wait while any local replica is out of sync, so that one that catches up is resumed promptly.
+const WAIT_MS_MAX: i32 = 100;
+
+/// One fetcher among those of its leader (`num.replica.fetchers`).
+type FetcherId = (BrokerId, u16);
+
+/// The mailbox that a copier works for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    InSync,
+    CatchUp,
+}
+
+/// The kind of request in flight.
+enum RequestInFlight {
+    Fetch,
+    Offsets(Vec<(TopicIdPartition, Epoch, LeaderOffset)>),
+}
+
+struct FetcherSlot {
+    fetcher: Fetcher,
+    /// The in-flight request and its tag.
+    in_flight: Option<(u64, RequestInFlight)>,
+    starts: RemoteStarts,
+    retry: EarlyRetry,
+}
+
+/// Replicates partitions from their leaders. Each partition belongs to one fetcher, chosen by leader and partition
+/// number, so its responses arrive in order.
+pub(super) struct ReplicaFetcher {
+    broker: Broker,
+    role: Role,
+    /// Whether the fetch wait time is shortened.
+    pub shortens_wait: bool,
+    owner: Owner,
+    /// The number of fetchers for each leader, in all shards together.
+    fetchers: u16,
+    slots: BTreeMap<FetcherId, FetcherSlot>,
+    followed: BTreeMap<TopicIdPartition, Leader>,
+    tags: Tags,
+}
+
+impl ReplicaFetcher {
+    pub fn new(broker: Broker, role: Role, owner: Owner) -> ReplicaFetcher {
+        ReplicaFetcher {
+            role,
+            shortens_wait: role == Role::CatchUp,
+            fetchers: fetcher_count(&broker.view),
+            broker,
+            slots: BTreeMap::new(),
+            followed: BTreeMap::new(),
+            owner,
+            tags: Tags::new(owner),
+        }
+    }
+
+    /// Sets the leader to fetch each partition from. `None` stops fetching it.
+    pub fn follow_all(
+        &mut self,
+        all: impl IntoIterator<Item = (TopicIdPartition, Option<Leader>)>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let mut affected = BTreeSet::new();
+        for (id, leader) in all {
+            let before = self.followed.get(&id).copied();
+            self.follow(id, leader, now);
+            let leaders = before.into_iter().chain(leader);
+            affected.extend(leaders.map(|leader| self.fetcher_id(id, leader)));
+        }
+        for fetcher_id in affected {
+            self.send_request(fetcher_id, now, out);
+        }
+    }
+
+    fn follow(&mut self, id: TopicIdPartition, leader: Option<Leader>, now: Now) {
+        let before = match leader {
+            Some(leader) => self.followed.insert(id, leader),
+            None => self.followed.remove(&id),
+        };
+        let is_new = before != leader;
+        let before = before.map(|leader| self.fetcher_id(id, leader));
+        let fetcher_id = leader.map(|leader| self.fetcher_id(id, leader));
+        if let Some(old) = before.filter(|old| fetcher_id != Some(*old))
+            && let Some(slot) = self.slots.get_mut(&old)
+        {
+            slot.fetcher.unfollow(id);
+        }
+        if let (Some(fetcher_id), Some((_, epoch))) = (fetcher_id, leader) {
+            let backoff = self.broker.view.settings.replica_fetch_backoff;
+            let slot = self.slots.entry(fetcher_id).or_insert_with(|| FetcherSlot {
+                fetcher: Fetcher::new(backoff),
+                in_flight: None,
+                starts: RemoteStarts::default(),
+                retry: EarlyRetry::new(backoff),
+            });
+            slot.fetcher.follow(id, epoch);
+            if is_new {
+                slot.retry.changed_at = now.mono;
+            }
+        }
+    }
+
+    /// Partitions of one topic go to different fetchers.
+    fn fetcher_id(&self, id: TopicIdPartition, leader: Leader) -> FetcherId {
+        (leader.0, fetcher_of(id, self.owner, self.fetchers))
+    }
+
+    /// Redistributes the partitions if the configured number of fetchers has changed.
+    pub fn reconfigure(&mut self, now: Now, out: &mut Outbox) {
+        let fetchers = fetcher_count(&self.broker.view);
+        if fetchers != self.fetchers {
+            let followed = self.followed.clone();
+            followed.keys().for_each(|id| self.follow(*id, None, now));
+            self.fetchers = fetchers;
+            for (id, leader) in followed {
+                self.follow(id, Some(leader), now);
+            }
+        }
+        self.send_requests(now, out);
+    }
+
+    /// Sends every fetcher's next request.
+    pub fn send_requests(&mut self, now: Now, out: &mut Outbox) {
+        let fetcher_ids: Vec<FetcherId> = self.slots.keys().copied().collect();
+        for fetcher_id in fetcher_ids {
+            self.send_request(fetcher_id, now, out);
+        }
+    }
+
+    /// The lane of a fetcher's requests, and the mailbox that receives the responses.
+    fn route(&self, fetcher_id: FetcherId) -> (PeerChannel, Requester) {
+        match self.role {
+            Role::InSync => (PeerChannel::Fetch(fetcher_id.1), Requester::FOLLOWERS),
+            Role::CatchUp => (PeerChannel::CatchUp(fetcher_id.1), Requester::CATCH_UP),
+        }
+    }
+
+    /// Advances the partitions that start from remote storage.
+    fn advance_remote_starts(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
+        let (channel, requester) = self.route(fetcher_id);
+        let Some(slot) = self.slots.get_mut(&fetcher_id) else {
+            return;
+        };
+        let (broker, tag) = (&self.broker, self.tags.next_tag());
+        slot.starts.advance(broker, &mut slot.fetcher, now, out);
+        let Some(request) = slot.starts.next_request(&broker.view, tag) else {
+            return;
+        };
+        let to = PeerAddress::Broker(fetcher_id.0);
+        let deadline = now.mono + broker.view.settings.replica_socket_timeout;
+        out.call(match request {
+            StartRequest::Offsets(request) => {
+                PeerCall::new(to, channel, request, deadline, requester, tag)
+            }
+            StartRequest::Epochs(request) => PeerCall::new(to, channel, request, deadline, requester, tag),
+        });
+    }
+
+    fn send_request(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
+        self.advance_remote_starts(fetcher_id, now, out);
+        let (channel, requester) = self.route(fetcher_id);
+        let fetchers = self.slots.len() * self.owner.count;
+        let Some(slot) = self.slots.get_mut(&fetcher_id) else {
+            return;
+        };
+        if slot.in_flight.is_none() && slot.fetcher.is_empty() {
+            return self.close(fetcher_id, now, out);
+        }
+        let (broker, role) = (&self.broker, self.role);
+        let Some(next) = slot
+            .fetcher
+            .next(now.mono, |id| log_state(&broker.partitions, id, role, now))
+        else {
+            return;
+        };
+        let tag = self.tags.next_tag();
+        let to = PeerAddress::Broker(fetcher_id.0);
+        let deadline = now.mono + broker.view.settings.replica_socket_timeout;
+        let call = match next {
+            NextRequest::Fetch(next) => {
+                slot.in_flight = Some((tag, RequestInFlight::Fetch));
+                let mut request = fetch_request(&broker.view, &next);
+                request.max_wait_ms = request.max_wait_ms.min(slot.retry.wait_ms_max(now.mono));
+                if self.shortens_wait {
+                    request.max_wait_ms = request.max_wait_ms.min(WAIT_MS_MAX);
+                }
+                if role == Role::CatchUp && slot.fetcher.is_under_quota() {
+                    // All fetchers may have a request in flight, and a response counts only once it has arrived.
+                    let quota_share = broker.partitions.throttles.follower_allowance(now) / fetchers;
+                    let quota_share = i32::try_from(quota_share.max(1)).unwrap_or(i32::MAX);
+                    request.max_bytes = request.max_bytes.min(quota_share);
+                }
+                PeerCall {
+                    version_max: broker.view.fetch_version_max(),
+                    ..PeerCall::new(to, channel, request, deadline, requester, tag)
+                }
+            }
+            NextRequest::Offsets(partitions) => {
+                let request = offsets_request(&broker.view, &partitions);
+                slot.in_flight = Some((tag, RequestInFlight::Offsets(partitions)));
+                PeerCall::new(to, channel, request, deadline, requester, tag)
+            }
+        };
+        out.call(call);
+    }
+
+    /// Removes an idle fetcher and closes its session, which would otherwise occupy the leader's cache. The response is
+    /// ignored, because the session expires if the request is lost.
+    fn close(&mut self, fetcher_id: FetcherId, now: Now, out: &mut Outbox) {
+        let slot = self.slots.remove(&fetcher_id);
+        let Some(last) = slot.and_then(|slot| slot.fetcher.close()) else {
+            return;
+        };
+        let (view, (channel, requester)) = (&self.broker.view, self.route(fetcher_id));
+        let request = FetchRequest {
+            max_wait_ms: 0,
+            ..fetch_request(view, &last)
+        };
+        let (to, tag) = (PeerAddress::Broker(fetcher_id.0), self.tags.next_tag());
+        let deadline = now.mono + view.settings.replica_socket_timeout;
+        out.call(PeerCall {
+            version_max: view.fetch_version_max(),
+            ..PeerCall::new(to, channel, request, deadline, requester, tag)
+        });
+    }
+
+    /// Applies a leader's response. Returns and removes the out-of-sync replicas that have reached the leader's high
+    /// watermark.
+    pub fn on_response(
+        &mut self,
+        response: PeerResponse,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Vec<(TopicIdPartition, Epoch)> {
+        if let Some((&fetcher_id, slot)) = self
+            .slots
+            .iter_mut()
+            .find(|(_, slot)| slot.starts.awaits(response.tag))
+        {
+            slot.starts.on_response(response);
+            self.send_request(fetcher_id, now, out);
+            return Vec::new();
+        }
+        let has_tag = |slot: &FetcherSlot| {
+            let in_flight = slot.in_flight.as_ref();
+            in_flight.is_some_and(|(tag, _)| *tag == response.tag)
+        };
+        let Some((fetcher_id, slot)) = self.slots.iter_mut().find(|(_, slot)| has_tag(slot)) else {
+            return Vec::new();
+        };
+        let fetcher_id = *fetcher_id;
+        let (_, in_flight) = slot.in_flight.take().expect("it has this tag");
+        let mut caught_up = Vec::new();
+        match in_flight {
+            RequestInFlight::Fetch => {
+                let response = response.decode::<FetchRequest>();
+                let on_caught_up = |id, epoch| {
+                    if self.role == Role::CatchUp {
+                        caught_up.push((id, epoch));
+                    }
+                };
+                let (fetcher, retry) = (&mut slot.fetcher, &mut slot.retry);
+                on_fetched(&self.broker, fetcher, retry, response, now, out, on_caught_up);
+            }
+            RequestInFlight::Offsets(in_flight) => {
+                let response = response.decode::<ListOffsetsRequest>();
+                on_offsets(&self.broker, &mut slot.fetcher, &in_flight, response, now, out);
+            }
+        }
+        for (id, _) in &caught_up {
+            self.follow(*id, None, now);
+        }
+        self.send_request(fetcher_id, now, out);
+        caught_up
+    }
+
+    pub fn deadline(&self) -> Instant {
+        let slots = self
+            .slots
+            .values()
+            .map(|slot| slot.fetcher.deadline().min(slot.starts.deadline()));
+        slots.min().unwrap_or(Instant::NEVER)
+    }
+}
+
+fn fetcher_count(view: &View) -> u16 {
+    view.settings.threads.fetchers(view.layers().current()) as u16
+}
+
+fn log_state(
+    partitions: &Partitions,
+    id: TopicIdPartition,
+    role: Role,
+    now: Now,
+) -> Option<LogState> {
+    let hosted = partitions.hosted(id)?;
+    let reader = hosted.partition.reader();
+    // A fetcher assumes lag until a partition's first response, which must not hold back an in-sync replica.
+    let is_lagging = role == Role::CatchUp || hosted.lag() > 0;
+    Some(LogState {
+        log_end: reader.log_end(),
+        log_start: reader.log_start(),
+        last_epoch: reader.latest_epoch(),
+        has_quota: is_lagging && hosted.rules().throttled_follower,
+        throttled: is_lagging && partitions.throttles.is_follower_throttled(&hosted, now),
+    })
+}

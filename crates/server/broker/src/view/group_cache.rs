@@ -1,0 +1,38 @@
+//! A per-name cache of values derived from the metadata, computed once per metadata offset.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use milena_base::Offset;
+use milena_protocol::Str;
+
+use super::View;
+
+/// The maximum number of cached names.
+const NAMES_MAX: usize = 10_000;
+
+/// The cached values by name, each with the metadata offset that it was derived from.
+pub(crate) struct MetadataMemo<T>(Mutex<BTreeMap<Str, (Offset, T)>>);
+
+impl<T> Default for MetadataMemo<T> {
+    fn default() -> MetadataMemo<T> {
+        MetadataMemo(Mutex::default())
+    }
+}
+
+impl<T: Clone> MetadataMemo<T> {
+    /// Returns the current value, calling `compute` if the metadata has changed.
+    pub fn get_or_compute(&self, view: &View, name: &str, compute: impl FnOnce() -> T) -> T {
+        let upto = view.published();
+        let mut cache = self.0.lock().expect("no panic while held");
+        if let Some((_, found)) = cache.get(name).filter(|(offset, _)| *offset == upto) {
+            return found.clone();
+        }
+        if cache.len() >= NAMES_MAX {
+            cache.clear();
+        }
+        let found = compute();
+        cache.insert(Str::copy(name), (upto, found.clone()));
+        found
+    }
+}

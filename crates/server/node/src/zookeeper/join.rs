@@ -1,0 +1,242 @@
+//! Joins or founds a cluster through ZooKeeper before the node starts.
+
+use std::future::Ready;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{Instant, Prng};
+use milena_config::NodeConfig;
+use milena_disk::{Disk, OsDisk};
+use milena_web::Sockets;
+use milena_zk_migration::{Addresses, Member, MembershipError, NodeStorage, ZooKeeperStart};
+use milena_zookeeper::{Address, Tree, nodes};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot::{Sender, channel};
+use tracing::{info, warn};
+
+use super::Membership;
+use super::client::Client;
+use crate::os::clock::Clock;
+use crate::os::{host, limits, thread};
+
+/// How long a node that does not need ZooKeeper waits for it, since it may have newer addresses of other nodes.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a new node waits for a cluster that it may join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long running nodes may need to reconnect to a restarted ZooKeeper and register their cluster again.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(4);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Exits on SIGTERM and SIGINT until the sender is dropped. A container's first process has no default signal handlers,
+/// and this phase can take a long time.
+fn exit_on_signals() -> std::io::Result<Sender<()>> {
+    let (sender, dropped) = channel();
+    let listen = async move {
+        let signals = (
+            signal(SignalKind::terminate()),
+            signal(SignalKind::interrupt()),
+        );
+        let (Ok(mut term), Ok(mut int)) = signals else {
+            return;
+        };
+        tokio::select! {
+            _ = dropped => return,
+            _ = term.recv() => {}
+            _ = int.recv() => {}
+        }
+        info!("stopped before joining a cluster");
+        std::process::exit(0);
+    };
+    thread::spawn_runtime("signals", Vec::<Ready<()>>::new(), listen)?;
+    Ok(sender)
+}
+
+pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
+    let connect = &start.connect;
+    Address::parse(connect).map_err(|reason| format!("zookeeper.connect={connect}: {}", reason.0))
+}
+
+/// Makes a node with `zookeeper.connect` a member of a cluster, and returns its configuration and ZooKeeper session.
+///
+/// # Errors
+///
+/// Returns a message with the problem and its fix.
+pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), String> {
+    let address = address(&start)?;
+    let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
+    let signal_guard = exit_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
+    let (clock, mut prng) = (Clock::start(), Prng::new(seed));
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
+    let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
+    let client = Client::new(address, &start, clock, prng.next_u64());
+    let mut joiner = Joiner {
+        start,
+        storage,
+        client,
+        clock,
+        prng,
+    };
+    let (member, controllers) = match joiner.storage.member()? {
+        Some(_) => joiner.rejoin()?,
+        None => joiner.join()?,
+    };
+    let config = joiner.storage.config(&member, &controllers);
+    let (config, warnings) = config.map_err(|error| error.to_string())?;
+    for warning in warnings {
+        warn!("{warning}");
+    }
+    let membership = Membership {
+        client: joiner.client,
+        _signal_guard: signal_guard,
+        member,
+        controllers,
+    };
+    Ok((config, membership))
+}
+
+struct Joiner {
+    start: ZooKeeperStart,
+    storage: NodeStorage,
+    client: Client,
+    clock: Clock,
+    prng: Prng,
+}
+
+impl Joiner {
+    /// Rejoins a cluster whose identity is already on disk.
+    fn rejoin(&mut self) -> Result<(Member, Addresses), String> {
+        let connected = self.client.connect(REJOIN_TIMEOUT, 1);
+        self.storage.host = self.local_host();
+        let member = self.storage.member()?.expect("it was one before");
+        let registered = connected.and_then(|()| {
+            let created = self.client.create_chroot();
+            let created = created.map_err(MembershipError::from);
+            let registered =
+                created.and_then(|()| member.register(&mut self.client, self.clock.now().wall.0));
+            match registered {
+                Err(MembershipError::Rejected(reason)) => Ok(Err(self.describe_error(&reason))),
+                Err(other) => Err(self.describe_error(&other)),
+                Ok(controllers) => Ok(Ok(controllers)),
+            }
+        });
+        let controllers = registered.unwrap_or_else(|reason| {
+            warn!("cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk");
+            Ok(Addresses::new())
+        })?;
+        Ok((member, controllers))
+    }
+
+    fn describe_error(&self, reason: &dyn std::fmt::Display) -> String {
+        format!("ZooKeeper at {}: {reason}", self.client.address())
+    }
+
+    fn join(&mut self) -> Result<(Member, Addresses), String> {
+        let timeout = self.start.connection_timeout;
+        self.client.connect(timeout, usize::MAX).map_err(|reason| {
+            format!(
+                "cannot reach ZooKeeper: {reason}. A new node requires it; timed out after {} s \
+                 (zookeeper.connection.timeout.ms)",
+                timeout.as_secs()
+            )
+        })?;
+        self.storage.host = self.local_host();
+        let started_at = self.clock.now().mono;
+        let mut last_logged = String::new();
+        loop {
+            let reason = match self.try_join(started_at) {
+                Ok(joined) => {
+                    let (cluster, node) = (&joined.0.cluster_id, joined.0.node);
+                    info!(cluster, node, "this node joined the cluster");
+                    return Ok(joined);
+                }
+                Err(MembershipError::Rejected(reason)) => return Err(self.describe_error(&reason)),
+                Err(other) => self.describe_error(&other),
+            };
+            if self.clock.now().mono.since(started_at) > JOIN_TIMEOUT {
+                return Err(reason);
+            }
+            if last_logged != reason {
+                info!("waiting: {reason}");
+                last_logged = reason;
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    fn try_join(&mut self, started_at: Instant) -> Result<(Member, Addresses), MembershipError> {
+        // If an old cluster's data is present, a missing path is a configuration error.
+        if !self.storage.has_old_data().map_err(MembershipError::Rejected)? {
+            self.client.create_chroot()?;
+            self.wait_for_restore(started_at)?;
+        }
+        let now = self.clock.now();
+        // A node that was merely restarted returns before its session would have expired.
+        let replaces_departed = now.mono.since(started_at) > self.start.session_timeout;
+        let joined = self
+            .storage
+            .enter(&mut self.client, replaces_departed, &mut self.prng, now)?;
+        if let Some(takeover) = self.storage.migrated.take() {
+            let seconds = self.clock.now().mono.since(now.mono).as_secs_f64();
+            let left_out = if takeover.omitted.is_empty() {
+                String::new()
+            } else {
+                format!("; not migrated: {}", takeover.omitted)
+            };
+            info!(
+                "taken over in {seconds:.1} s: {}{left_out}. ZooKeeper is no longer required, but is kept up to date",
+                takeover.counts()
+            );
+        }
+        Ok(joined)
+    }
+
+    /// A ZooKeeper that has just started may be empty because it lost its data. If this node founded a cluster there
+    /// before the existing nodes reconnect, all of them would stop.
+    fn wait_for_restore(&mut self, connected_at: Instant) -> Result<(), MembershipError> {
+        let is_early = self.clock.now().mono.since(connected_at) < RESTORE_TIMEOUT;
+        if is_early && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
+            let reason = "it has just become reachable and has no cluster, but existing nodes may still register one";
+            return Err(MembershipError::Retriable(reason.into()));
+        }
+        Ok(())
+    }
+
+    /// The host from the node's listeners, or the address by which ZooKeeper sees it. A loopback address is the last
+    /// resort.
+    fn local_host(&self) -> String {
+        let local_address = self.client.local_address();
+        let local_address = local_address.filter(|address| !address.is_loopback()).or_else(host_address);
+        let certified = self.start.certified_host(host::full_name);
+        certified
+            .or_else(|| self.start.bind_host())
+            .unwrap_or_else(|| {
+                local_address.map_or("127.0.0.1".to_owned(), |address| {
+                    address.to_canonical().to_string()
+                })
+            })
+    }
+}
+
+/// The address that the machine's name resolves to.
+fn host_address() -> Option<IpAddr> {
+    let mut found = milena_web::resolve(&host::name()).ok()?.into_iter();
+    found.find_map(|found| Some(found.ip()).filter(|address| !address.is_loopback()))
+}
+
+/// The controller port: the configured one, the `stored` one, or the first free candidate. Other nodes find it in
+/// ZooKeeper.
+pub(super) fn controller_port(start: &ZooKeeperStart, stored: Option<u16>) -> u16 {
+    if let Some(port) = start.controller_port {
+        return port;
+    }
+    let host = start.bind_host().unwrap_or_else(|| "0.0.0.0".to_owned());
+    let preferred = start.controller_ports();
+    let candidates = stored.iter().chain(&preferred).chain(&[0]);
+    let free = { candidates }.find_map(|port| {
+        let listener = Sockets::bind(&host, *port).ok()?;
+        listener.local_addr().ok()
+    });
+    let first = stored.or(preferred.first().copied()).unwrap_or_default();
+    free.map_or(first, |address| address.port())
+}

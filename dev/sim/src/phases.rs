@@ -1,0 +1,237 @@
+//! The phases of a run: start, create topics, work under faults, heal, converge.
+
+use milena_base::Offset;
+use milena_testkit::history::{self, Op, Rules};
+
+use crate::clients::admin::topics;
+use crate::node::Corruption;
+use crate::partition_checks::{Check, violation};
+use crate::plan::{MILLI, SECOND, Time};
+use crate::transaction_checks;
+use crate::world::{Event, Phase, World};
+
+const CHECK_INTERVAL: Time = 100 * MILLI;
+/// Without faults, a cluster must serve and have its topics within this time.
+const STARTS_WITHIN: Time = 60 * SECOND;
+/// After healing, the cluster must converge within this time.
+const CONVERGES_WITHIN: Time = 90 * SECOND;
+/// With this latency, a transaction takes seconds, so the clients need about as long again to finish their work.
+const SLOW_NETWORK: Time = 20 * MILLI;
+
+impl World {
+    pub fn periodic_check(&mut self) {
+        self.update_recovered();
+        self.move_replicas();
+        let checked = self.nodes.iter().try_for_each(transaction_checks::check_matches_log);
+        self.check(checked);
+        let checked = self.elections_end().and_then(|()| self.objects_exist());
+        self.check(checked);
+        match self.phase {
+            Phase::Starting => self.check_started(),
+            Phase::Creating => self.check_topics_created(),
+            Phase::Working(since) => {
+                if self.now >= since + self.plan.heals_at() {
+                    self.heal();
+                    let is_slow = self.plan.shape.delay >= SLOW_NETWORK;
+                    let within = CONVERGES_WITHIN * if is_slow { 2 } else { 1 };
+                    self.phase = Phase::Converging(self.now + within);
+                }
+            }
+            Phase::Converging(until) => self.check_converged(until),
+            Phase::Done => {}
+        }
+        let min_offset = self.nodes.iter().filter_map(|n| n.live.as_ref());
+        let min_offset = min_offset
+            .map(|live| live.broker.view.image().provenance.offset)
+            .min();
+        if let Some(min_offset) = min_offset.filter(|_| self.nodes.iter().all(|n| n.live.is_some())) {
+            self.quorum_checks.drop_images_below(min_offset.0);
+        }
+        self.schedule_at(self.now + CHECK_INTERVAL, Event::Check);
+    }
+
+    fn check_started(&mut self) {
+        let is_serving = |n: &crate::node::Node| n.live.as_ref().is_some_and(|live| live.unfenced);
+        let mut first = self
+            .nodes
+            .iter()
+            .filter(|n| !self.plan.joins_later(n.index));
+        if first.all(is_serving) {
+            self.note("---", "all serve");
+            self.phase = Phase::Creating;
+            for index in 0..self.clients.len() {
+                if self.clients[index].name == "admin" {
+                    self.schedule_client(index);
+                }
+            }
+        } else if self.now > STARTS_WITHIN {
+            self.check(violation("it-begins", "not all nodes serve"));
+        }
+    }
+
+    fn check_topics_created(&mut self) {
+        let topics = topics(&self.plan.shape);
+        let expected: i32 = topics.iter().map(|topic| topic.partitions).sum();
+        let mut all = self.partitions();
+        all.retain(|(_, name, _)| topics.iter().any(|topic| topic.name == *name));
+        all.retain(|(.., partition)| partition.isr.len() == partition.replicas.len());
+        let in_sync = all.len();
+        if in_sync == expected as usize {
+            self.note("---", "the topics are there: faults and work begin");
+            self.phase = Phase::Working(self.now);
+            for (index, fault) in self.plan.faults.clone().iter().enumerate() {
+                self.schedule_at(self.now + fault.at, Event::Fault(index));
+            }
+            for index in 0..self.clients.len() {
+                self.schedule_client(index);
+            }
+        } else if self.now > 2 * STARTS_WITHIN {
+            self.check(violation(
+                "it-begins",
+                format!("{in_sync} of {expected} partitions are whole"),
+            ));
+        }
+    }
+
+    fn check_converged(&mut self, until: Time) {
+        match self.unconverged() {
+            None => {
+                self.note("---", "all has converged");
+                let checked = self.end_checks();
+                self.check(checked);
+                self.phase = Phase::Done;
+            }
+            Some(description) if self.now > until => self.check(violation("it-converges", description)),
+            Some(_) => {}
+        }
+    }
+
+    /// Describes a convergence condition that is not met yet.
+    fn unconverged(&self) -> Option<String> {
+        for node in &self.nodes {
+            let serves = node
+                .live
+                .as_ref()
+                .is_some_and(|live| live.unfenced && !live.has_left);
+            if !serves {
+                return Some(format!("n{} does not serve", node.id()));
+            }
+        }
+        for client in &self.clients {
+            if let Some(description) = client.actor.unfinished(&self.partition_checks) {
+                return Some(format!("{}: {description}", client.name));
+            }
+        }
+        for (_, name, partition) in self.partitions() {
+            if partition.isr.len() != partition.replicas.len() || partition.leader < 0 {
+                return Some(format!(
+                    "{name} has in sync {:?} of {:?}",
+                    partition.isr, partition.replicas
+                ));
+            }
+        }
+        self.pending_moves()
+            .or_else(|| self.misplaced())
+            .or_else(|| self.lagging())
+            .or_else(|| self.unsettled_in_bucket())
+    }
+
+    /// Replicas that are still moving, or are not in the directory that the metadata names.
+    fn misplaced(&self) -> Option<String> {
+        for (id, name, partition) in self.partitions() {
+            for (replica, assigned_dir) in partition.replicas.iter().zip(&partition.directories) {
+                let node = &self.nodes[*replica as usize - 1];
+                let live = node.live.as_ref()?;
+                let actual_dir = live.broker.partitions.hosted(id).map(|hosted| hosted.dir());
+                let actual_dir = actual_dir.map(|dir| live.broker.partitions.dirs.get(dir).id);
+                if actual_dir != Some(*assigned_dir) {
+                    let replica_name = format!("{name}-{} on n{replica}", id.partition);
+                    return Some(format!("{replica_name} lies in {actual_dir:?}, not in {assigned_dir}"));
+                }
+            }
+        }
+        let mut moving = self.nodes.iter().filter(|node| node.is_moving_replica());
+        moving
+            .next()
+            .map(|node| format!("n{} moves a replica", node.id()))
+    }
+
+    /// Logs and images that lag behind the others.
+    fn lagging(&self) -> Option<String> {
+        let offsets = |n: &crate::node::Node| Some(n.live.as_ref()?.broker.view.published());
+        let images: Vec<Option<Offset>> = self.nodes.iter().map(offsets).collect();
+        if images.iter().any(|at| *at != images[0]) {
+            return Some(format!("published metadata is at {images:?}"));
+        }
+        let voters = self.nodes.iter().filter_map(|n| {
+            let quorum = n.live.as_ref()?.quorum();
+            Some(quorum.raft().voters().keys_text())
+        });
+        let voters: Vec<String> = voters.collect();
+        if voters.iter().any(|others| *others != voters[0]) {
+            return Some(format!("the voters are {voters:?}"));
+        }
+        for (id, name, _) in self.partitions() {
+            let hosted = self
+                .nodes
+                .iter()
+                .filter_map(|n| n.live.as_ref()?.broker.partitions.hosted(id));
+            let at: Vec<_> = hosted.map(|h| h.partition.offsets()).collect();
+            let equal = at
+                .iter()
+                .all(|o| o.log_end == at[0].log_end && o.last_stable == at[0].log_end);
+            if !equal {
+                return Some(format!("{name}-{} is at {at:?}", id.partition));
+            }
+        }
+        None
+    }
+
+    fn end_checks(&mut self) -> Check {
+        self.scaling_is_complete()?;
+        self.partition_checks.check_replicas_equal(&self.nodes)?;
+        let ops = self.clients.iter().flat_map(|c| c.actor.history());
+        let ops: Vec<Op> = ops.cloned().collect();
+        let rules = Rules {
+            read_to_the_end: true,
+            moving_positions: false,
+        };
+        match history::check(&ops, rules).anomalies.first() {
+            None => Ok(()),
+            Some(found) => violation("histories-hold", format!("{}: {}", found.kind, found.description)),
+        }
+    }
+
+    /// A node has recovered once it is back in every ISR.
+    fn update_recovered(&mut self) {
+        if self.nodes.iter().all(|n| !n.unrecovered) {
+            return;
+        }
+        let Some(image) = self.newest_image() else {
+            return;
+        };
+        let partitions = self.partitions();
+        for node in &mut self.nodes {
+            let recovers = node.unrecovered && node.bad_dir_until == 0 && node.corruption != Corruption::Corrupt;
+            let live = node
+                .live
+                .as_ref()
+                .filter(|live| recovers && !live.has_lost_dir());
+            let Some(live) = live else {
+                continue;
+            };
+            let id = node.id();
+            let registered = image
+                .cluster
+                .broker(id)
+                .is_some_and(|b| !b.fenced && b.epoch == live.broker.view.broker_epoch());
+            let is_in_sync = partitions
+                .iter()
+                .all(|(_, _, p)| !p.replicas.contains(&id) || p.isr.contains(&id));
+            node.unrecovered = !((registered || !node.config.is_broker()) && is_in_sync);
+            if !node.unrecovered {
+                node.corruption = Corruption::Intact;
+            }
+        }
+    }
+}
