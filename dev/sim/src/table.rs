@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deleted_key_is_back_when_its_deletion_went_before_its_value() {
+    fn removing_a_tombstone_before_its_value_is_a_violation() {
         let key = Bytes::from_static(b"k");
         let stored = |value: Option<&Bytes>| Stored::new(Some(key.clone()), value);
         let table = Table {

@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_of_one_floor_do_not_use_each_other() {
+    fn folders_of_one_layer_do_not_use_each_other() {
         let text = "let x = crate::upkeep::housekeeping::Chore::Flush;";
         assert_eq!(
             dependencies("crates/server/broker/src/metadata/quorum.rs", text),

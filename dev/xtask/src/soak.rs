@@ -4,7 +4,7 @@
 use crate::long_test::LongTest;
 
 const TEST: LongTest = LongTest {
-    path: "soak::what_comes_and_goes_leaves_nothing_behind",
+    path: "soak::transient_clients_leak_no_resources",
     numbers: &[
         ("--nodes", "MILENA_SOAK_NODES"),
         ("--minutes", "MILENA_SOAK_MINUTES"),

@@ -54,7 +54,7 @@ fn an_amount_above_all_windows_is_accepted_when_they_are_empty() {
 }
 
 #[test]
-fn a_tiny_quota_waits_for_ever_and_breaks_nothing() {
+fn a_tiny_quota_saturates_the_throttle_time() {
     let mut rate = Rate::default();
     rate.record(1e9, KAFKA_WINDOWS, ms(0));
     assert_eq!(rate.throttle_time(f64::MIN_POSITIVE, KAFKA_WINDOWS, ms(0)), Duration::MAX);
@@ -100,7 +100,7 @@ fn a_bucket_may_be_overdrawn_once_and_fills_again() {
 }
 
 #[test]
-fn idle_clients_are_forgotten_and_their_number_is_bounded() {
+fn idle_clients_are_evicted_and_their_number_is_bounded() {
     let mut recent = ExpiringMap::<u32, u32>::new(Duration::from_secs(10), 100);
     let count = |recent: &mut ExpiringMap<u32, u32>, key: u32, at| {
         let value = recent.get(&key, ms(at));

@@ -110,7 +110,7 @@ fn redact(line: &str, hidden: bool) -> String {
 }
 
 #[test]
-fn admin_tools_speak_with_a_node() {
+fn admin_tools_match_their_transcript() {
     let mut shell = Shell::new();
     check("admin_tools.txt", |line| shell.run(line));
     println!("tools: {} command lines", shell.commands);

@@ -89,7 +89,7 @@ fn assert_healthy(node_dir: &NodeDir, node: &Node, bystander: &mut Wire) {
 }
 
 #[test]
-fn frames_that_are_none_close_their_connection() {
+fn malformed_frames_close_their_connection() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut bystander = Wire::connect(&node.address);

@@ -89,7 +89,7 @@ pub fn all_caught_up(address: &str, replicas: usize) -> Option<Described> {
 
 /// Runs two controllers, a combined node and a broker.
 #[test]
-fn a_quorum_goes_on_without_its_active_controller() {
+fn a_quorum_survives_the_loss_of_its_active_controller() {
     let ports = free_ports::<3>();
     let voters = static_voters(&ports);
     let roles = ["controller", "controller", "broker,controller", "broker"];

@@ -80,7 +80,7 @@ fn three_nodes() -> Vec<NodeDir> {
 }
 
 #[test]
-fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
+fn a_transaction_spans_brokers_and_survives_its_coordinator() {
     let node_dirs = three_nodes();
     let started: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
     let nodes = started.into_iter().map(|node| node.wait_ready());

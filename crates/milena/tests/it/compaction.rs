@@ -166,7 +166,7 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
 }
 
 #[test]
-fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
+fn topic_config_changes_apply_to_compaction() {
     let node_dir = node_dir();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -225,7 +225,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
 }
 
 #[test]
-fn the_keys_of_the_broker_rule_the_cleaner() {
+fn broker_configs_control_the_cleaner() {
     let node_dir = node_dir()
         .with("log.cleaner.enable", "false")
         .with("log.cleaner.min.cleanable.ratio", "0")
@@ -406,7 +406,7 @@ fn a_small_buffer_takes_more_steps() {
 }
 
 #[test]
-fn compact_and_delete_do_both() {
+fn the_compact_delete_policy_compacts_and_deletes() {
     let node_dir = node_dir().with("log.retention.check.interval.ms", "20");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -517,7 +517,7 @@ fn connect_to_coordinator(node: &Node) -> Wire {
 }
 
 #[test]
-fn the_offsets_of_groups_stay_small() {
+fn the_offsets_topic_stays_small() {
     const COMMITS: i64 = 900;
     let node_dir = node_dir()
         .with("offsets.topic.segment.bytes", &SEGMENT_BYTES.to_string())
@@ -550,7 +550,7 @@ fn the_offsets_of_groups_stay_small() {
 }
 
 #[test]
-fn the_states_of_transactions_stay_small() {
+fn the_transaction_state_topic_stays_small() {
     const COUNT: i16 = 300;
     let node_dir = node_dir()
         .with(

@@ -68,7 +68,7 @@ fn header_at(wire: &mut Wire, topic: &str, offset: i64) -> BatchHeader {
 }
 
 #[test]
-fn changed_configs_rule_the_next_produce() {
+fn changed_configs_apply_to_the_next_produce() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -248,7 +248,7 @@ fn a_key_of_remote_storage_cannot_be_changed_dynamically() {
 }
 
 #[test]
-fn a_key_is_set_once_and_to_a_value() {
+fn duplicate_keys_and_null_values_are_rejected() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);

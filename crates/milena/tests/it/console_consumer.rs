@@ -25,7 +25,7 @@ fn consumer(node: &Node, args: &[&str]) -> Command {
 }
 
 #[test]
-fn a_topic_partition_or_offset_that_is_not_there_is_named() {
+fn a_missing_topic_partition_or_offset_is_reported() {
     let node_dir = NodeDir::new().with("auto.create.topics.enable", "false");
     let node = node_dir.start();
     tool(&node, "kafka-topics", &["--create", "--topic", "t"]);

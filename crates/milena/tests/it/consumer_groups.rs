@@ -139,7 +139,7 @@ fn wait_for_coordinator(wire: &mut Wire) {
 }
 
 #[test]
-fn partitions_have_one_reader_and_move_when_it_dies() {
+fn partitions_have_one_owner_and_move_when_its_session_expires() {
     let node = node_dir().start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 3, &[]);
@@ -238,7 +238,7 @@ fn join(wire: &mut Wire, member: &str, assignor: Option<&str>) -> ConsumerGroupH
 }
 
 #[test]
-fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
+fn broker_configs_limit_groups_and_group_configs_override_them() {
     let node_dir = node_dir()
         .with("group.consumer.max.size", "1")
         .with("group.consumer.max.heartbeat.interval.ms", "400")
@@ -296,7 +296,7 @@ fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
 }
 
 #[test]
-fn the_consumer_protocol_may_be_left_out() {
+fn the_consumer_protocol_can_be_disabled() {
     let node_dir = NodeDir::new().with("group.coordinator.rebalance.protocols", "classic");
     let node = node_dir.start();
     let refused = join(&mut Wire::connect(&node.address), "a", None);

@@ -230,7 +230,7 @@ fn a_cluster_rejects_invalid_admin_requests() {
 }
 
 #[test]
-fn strangers_are_refused_by_name() {
+fn nodes_with_a_foreign_cluster_or_directory_id_are_rejected() {
     let ports = milena_testkit::free_ports::<3>();
     let servers = format!("127.0.0.1:{}", ports[0]);
     let member = |id: usize, roles: &str| {

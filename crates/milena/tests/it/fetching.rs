@@ -76,7 +76,7 @@ fn fill(wire: &mut Wire, topic: &str) -> usize {
 }
 
 #[test]
-fn a_fetch_waits_for_data_or_its_time() {
+fn a_fetch_waits_for_data_or_max_wait() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let (mut reader, mut writer) = (Wire::connect(&node.address), Wire::connect(&node.address));
@@ -134,7 +134,7 @@ fn a_waiting_fetch_gets_its_response_before_the_connection_closes() {
 }
 
 #[test]
-fn bytes_are_bounded_but_the_first_batch_always_comes() {
+fn max_bytes_applies_but_the_first_batch_is_always_returned() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -412,7 +412,7 @@ fn idempotent_batch(id: i64, epoch: i16, sequence: i32) -> Bytes {
 }
 
 #[test]
-fn sequences_are_kept_over_a_kill() {
+fn sequences_survive_a_kill() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);

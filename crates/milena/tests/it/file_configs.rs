@@ -76,7 +76,7 @@ fn checkpoints_are_written_at_the_configured_intervals() {
 
 /// By default, snapshots are taken every hour and retained for a week.
 #[test]
-fn snapshots_of_metadata_come_by_time_and_go_by_size_and_age() {
+fn metadata_snapshots_are_taken_by_time_and_deleted_by_size_and_age() {
     for (key, other) in [
         ("metadata.max.retention.bytes", "metadata.max.retention.ms"),
         ("metadata.max.retention.ms", "metadata.max.retention.bytes"),
@@ -138,7 +138,7 @@ fn commit(node_dir: &NodeDir, wire: &mut Wire, metadata: &str) -> ErrorCode {
 }
 
 #[test]
-fn notes_at_offsets_are_bounded_and_compressed() {
+fn offset_metadata_is_limited_and_compressed() {
     let node_dir = NodeDir::new()
         .with("offset.metadata.max.bytes", "10000")
         .with("offsets.topic.compression.codec", "1");
@@ -161,7 +161,7 @@ fn notes_at_offsets_are_bounded_and_compressed() {
 }
 
 #[test]
-fn a_group_assigns_as_often_as_the_broker_allows() {
+fn the_broker_limits_the_assignment_interval_of_a_group() {
     let node_dir = NodeDir::new()
         .with("group.consumer.min.assignment.interval.ms", "500")
         .with("group.consumer.max.assignment.interval.ms", "2000");
@@ -176,7 +176,7 @@ fn a_group_assigns_as_often_as_the_broker_allows() {
 }
 
 #[test]
-fn a_node_may_have_its_id_by_the_old_name() {
+fn broker_id_is_a_synonym_of_node_id() {
     let node_dir = without(NodeDir::unformatted(), "node.id").with("broker.id", "7");
     node_dir.format(&Uuid([7; 16]).to_string());
     let node = node_dir.start();

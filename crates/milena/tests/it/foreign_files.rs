@@ -70,7 +70,7 @@ fn only_the_operators_files_have_config_providers() {
 }
 
 #[test]
-fn the_first_key_of_a_marked_file_counts() {
+fn the_first_key_after_a_byte_order_mark_is_applied() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let file = node_dir.path().join("client.properties");

@@ -143,7 +143,7 @@ fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
 }
 
 #[test]
-fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
+fn a_restore_reports_losses_and_reuses_no_schema_id_or_group_offset() {
     let bucket = tempfile::tempdir().unwrap();
     let (_home, node) = filled_node(bucket.path());
     let mut wire = Wire::connect(&node.address);

@@ -135,7 +135,7 @@ fn requests_and_responses_have_size_limits() {
 }
 
 #[test]
-fn topics_come_and_go_only_where_that_is_allowed() {
+fn auto_creation_and_deletion_can_be_disabled() {
     let node_dir = NodeDir::new()
         .with("auto.create.topics.enable", "false")
         .with("delete.topic.enable", "false");
@@ -192,7 +192,7 @@ fn clients_receive_the_advertised_address_and_rack() {
 }
 
 #[test]
-fn an_address_has_as_many_connections_as_it_may() {
+fn connections_per_ip_are_limited() {
     let node_dir = NodeDir::new().with("max.connections.per.ip", "2");
     let node = node_dir.start();
     let mut first = Wire::connect(&node.address);
@@ -221,7 +221,7 @@ fn an_address_has_as_many_connections_as_it_may() {
 }
 
 #[test]
-fn connections_beyond_the_limit_wait_for_a_place() {
+fn connections_beyond_the_limit_wait_for_a_free_slot() {
     let listeners = "EXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
     let protocols = "EXT:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT";
     let node_dir = NodeDir::unformatted()
@@ -257,7 +257,7 @@ fn the_only_listener_has_the_limit_too() {
 
 /// A client that sends only the length of a large request blocks other large requests, but nothing else.
 #[test]
-fn requests_under_way_take_no_more_memory_than_they_may() {
+fn queued_requests_are_limited_to_queued_max_request_bytes() {
     let max_bytes = 1_048_576_i32;
     let node_dir = NodeDir::new()
         .with("socket.request.max.bytes", &max_bytes.to_string())
@@ -286,7 +286,7 @@ fn requests_under_way_take_no_more_memory_than_they_may() {
 }
 
 #[test]
-fn a_silent_connection_is_closed() {
+fn an_idle_connection_is_closed() {
     let node_dir = NodeDir::new().with("connections.max.idle.ms", "400");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -347,7 +347,7 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
 }
 
 #[test]
-fn times_of_records_are_checked_or_replaced() {
+fn record_timestamps_are_validated_or_replaced() {
     let node_dir = NodeDir::new()
         .with("log.message.timestamp.before.max.ms", "60000")
         .with("log.message.timestamp.after.max.ms", "60000");
@@ -378,7 +378,7 @@ fn times_of_records_are_checked_or_replaced() {
 }
 
 #[test]
-fn segments_roll_by_the_records_times() {
+fn segments_roll_by_record_timestamps() {
     let start = now_ms() - 10 * HOUR_MS;
     for (key, value, gap_ms) in [
         ("log.roll.hours", "1", 2 * HOUR_MS),
@@ -406,7 +406,7 @@ pub fn without(mut node_dir: NodeDir, key: &str) -> NodeDir {
 }
 
 #[test]
-fn retention_looks_at_size_and_age() {
+fn retention_applies_by_size_and_age() {
     let node_dir = NodeDir::new()
         .with("log.segment.bytes", SEGMENT_BYTES)
         .with("log.retention.bytes", "1000000")
@@ -537,7 +537,7 @@ fn higher_levels_compress_better() {
 }
 
 #[test]
-fn what_a_batch_becomes_is_bounded() {
+fn the_decompressed_size_of_a_batch_is_limited() {
     let node_dir = NodeDir::new().with("max.decompressed.message.bytes", "100000");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -572,7 +572,7 @@ fn data_and_metadata_use_the_configured_directories() {
 }
 
 #[test]
-fn the_metadata_log_rolls_and_is_summed_up_by_size() {
+fn the_metadata_log_rolls_and_snapshots_by_size() {
     let node_dir = NodeDir::new()
         .with("metadata.log.max.record.bytes.between.snapshots", "2000")
         .with("internal.metadata.log.segment.bytes", "4000");
@@ -621,7 +621,7 @@ fn a_broker_requests_controlled_shutdown_only_if_enabled() {
 }
 
 #[test]
-fn an_idle_controller_writes_only_where_it_is_to_and_where_others_follow() {
+fn an_idle_controller_writes_no_ops_only_if_enabled_and_followed() {
     let no_ops = |value: &str, is_followed: bool| {
         let ports = milena_testkit::free_ports::<1>();
         let node = |id, roles| {

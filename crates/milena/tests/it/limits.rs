@@ -7,7 +7,7 @@ use crate::node::NodeDir;
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire};
 
 #[test]
-fn those_idle_for_longest_go_where_fewer_connections_are_allowed() {
+fn lowering_max_connections_closes_the_longest_idle_connections() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wires = [(); 5].map(|()| Wire::connect(&node.address));

@@ -262,7 +262,7 @@ fn a_move_can_be_watched_and_cancelled() {
 
 /// If two replicas are moved concurrently, the second waits for the first.
 #[test]
-fn as_many_move_side_by_side_as_there_are_threads() {
+fn concurrent_moves_are_limited_by_the_thread_count() {
     let node_dir = two_dirs()
         .with("num.replica.alter.log.dirs.threads", "1")
         .with("alter.log.dirs.replication.quota.window.num", "2")

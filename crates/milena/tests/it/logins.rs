@@ -116,7 +116,7 @@ fn nothing_is_served_before_a_login() {
 }
 
 #[test]
-fn old_clients_log_in_without_requests_around_their_messages() {
+fn old_clients_log_in_with_raw_sasl_tokens() {
     let node_dir = node_dir();
     let node = node_dir.start();
     let frame = |text: &str| [&(text.len() as i32).to_be_bytes(), text.as_bytes()].concat();

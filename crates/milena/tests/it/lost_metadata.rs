@@ -61,7 +61,7 @@ fn leader(address: &str, name: &str) -> Option<i32> {
 }
 
 #[test]
-fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
+fn a_broker_continues_with_a_controller_that_has_an_older_log() {
     let ports = milena_testkit::free_ports::<1>();
     let node_dirs: Vec<NodeDir> = ["controller", "broker"]
         .iter()
@@ -114,7 +114,7 @@ fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
 }
 
 #[test]
-fn a_request_that_is_too_large_for_the_metadata_log_is_refused_to_its_client_alone() {
+fn a_request_too_large_for_the_metadata_log_fails_without_a_failover() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let epoch = describe(&node.address).leader_epoch;

@@ -46,7 +46,7 @@ pub fn produce(node: &Node, count: &str) {
 }
 
 #[test]
-fn a_node_shows_what_it_did() {
+fn a_node_exports_metrics_of_its_activity() {
     let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
     let node_dir = node_dir.with("metrics.exclude", "kafka_log_log_*,process_*");
     let node = node_dir.start();

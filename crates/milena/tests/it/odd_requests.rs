@@ -25,7 +25,7 @@ use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, batch, produce};
 const INVALID: i16 = 42;
 
 #[test]
-fn a_version_refuses_what_only_later_ones_know() {
+fn an_old_version_rejects_features_of_later_versions() {
     let [port, controller] = free_ports();
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
     let node_dir = NodeDir::new().with("listeners", &listeners);
@@ -130,7 +130,7 @@ fn duplicate_request_entries_get_one_response_entry() {
 }
 
 #[test]
-fn a_resource_that_is_altered_twice_is_altered_by_neither() {
+fn a_duplicate_resource_in_alter_configs_is_rejected() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
@@ -157,7 +157,7 @@ fn a_resource_that_is_altered_twice_is_altered_by_neither() {
 }
 
 #[test]
-fn a_cursor_that_stands_at_none_of_the_topics_is_refused_for_each() {
+fn an_invalid_cursor_fails_every_topic() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);

@@ -68,7 +68,7 @@ fn a_torn_segment_is_cut_back_to_what_was_acknowledged() {
 }
 
 #[test]
-fn lost_indexes_are_made_again() {
+fn lost_indexes_are_rebuilt() {
     let mut cases = 0;
     for clean in [true, false] {
         for suffix in [".index", ".timeindex"] {
@@ -137,7 +137,7 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
 
 /// The log of an earlier topic with the same name is set aside even if it is opened lazily.
 #[test]
-fn the_log_of_another_topic_is_no_topics_log() {
+fn a_log_with_another_topic_id_becomes_a_stray() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     fill(&mut Wire::connect(&node.address));
@@ -174,7 +174,7 @@ fn topics_and_configs_outlive_a_kill() {
 }
 
 #[test]
-fn early_clients_wait_until_the_broker_is_one() {
+fn early_clients_wait_until_the_broker_is_registered() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);

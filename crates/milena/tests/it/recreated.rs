@@ -84,7 +84,7 @@ fn a_kill_soon_after_a_topic_is_recreated_loses_no_records() {
 }
 
 #[test]
-fn a_replica_that_missed_it_all_begins_the_new_log_at_0() {
+fn a_replica_that_missed_the_recreation_starts_the_new_log_at_0() {
     let mut cluster = Cluster::start();
     let client = cluster.client();
     client.create_topic(TOPIC, &[&[2]], 1);

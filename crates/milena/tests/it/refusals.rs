@@ -99,7 +99,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
 }
 
 #[test]
-fn bad_values_and_keys_that_are_not_built_are_named() {
+fn invalid_values_and_unsupported_keys_are_named() {
     let cases = [
         ("num.partitions", "none"),
         ("num.partitions", "0"),

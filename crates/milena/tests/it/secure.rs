@@ -51,7 +51,7 @@ fn produce(node: &Node, file: &str) -> (bool, String) {
 }
 
 #[test]
-fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
+fn one_command_creates_a_cluster_that_accepts_only_its_users() {
     let node_dir = secured();
     let node = node_dir.start();
     let file = node_dir.path().join("secure/admin.properties");

@@ -55,7 +55,7 @@ fn heartbeat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatRe
 }
 
 #[test]
-fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
+fn broker_configs_limit_share_groups_and_group_configs_override_them() {
     let node_dir = node_dir()
         .with("group.share.max.size", "1")
         .with("group.share.min.session.timeout.ms", "500")
@@ -100,7 +100,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
 }
 
 #[test]
-fn a_queue_by_our_own_tools() {
+fn the_tools_drive_a_share_group_as_a_queue() {
     let node = node_dir().with("group.share.delivery.count.limit", "2").start();
     run(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
     let jobs = ["--topic", "jobs", "--max-messages", "20"];

@@ -139,7 +139,7 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
 }
 
 #[test]
-fn a_collector_that_is_away_or_sends_elsewhere_is_one_line_in_the_log() {
+fn a_failing_or_redirecting_collector_is_logged_once() {
     let other = TcpListener::bind("127.0.0.1:0").expect("a port");
     other.set_nonblocking(true).expect("it does not wait");
     let redirect = format!(

@@ -89,7 +89,7 @@ fn the_metadata_shell_completes_words_and_lists_in_columns() {
 const PANICKED: i32 = 101;
 
 #[test]
-fn output_need_not_be_read_to_the_end() {
+fn a_closed_output_pipe_causes_no_panic() {
     let node_dir = NodeDir::new();
     let node = node_dir.start_with_closed_stderr();
     let producer_args = ["--topic", "t", "--max-messages", "10"];

@@ -220,7 +220,7 @@ fn tls_on_a_plain_listener_is_named_in_the_log() {
 }
 
 #[test]
-fn a_certificate_changes_by_its_key_and_by_its_file() {
+fn a_certificate_is_reloaded_after_a_config_or_file_change() {
     let authority = Authority::new();
     let (node_dir, keystore) = node_dir(&authority);
     let node = node_dir.start();
@@ -494,7 +494,7 @@ fn the_console_follows_separate_key_certificate_and_ca_files() {
 }
 
 #[test]
-fn the_first_client_after_a_start_meets_the_stores_that_were_set_last() {
+fn dynamic_key_stores_apply_from_the_first_connection_after_a_restart() {
     let authority = Authority::new();
     let (node_dir, keystore) = node_dir(&authority);
     let node = node_dir.start();

@@ -108,7 +108,7 @@ fn committed(node: &Node, topic: &str, count: &str) -> (i32, String) {
 }
 
 #[test]
-fn producers_measure_in_transactions_of_either_protocol() {
+fn the_producer_perf_test_supports_both_transaction_protocols() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     create(&node, "ledger", "1");
@@ -165,7 +165,7 @@ fn deleting_a_non_empty_group_exits_with_1() {
 }
 
 #[test]
-fn metadata_is_a_tree_of_files() {
+fn the_metadata_shell_shows_metadata_as_files() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     create(&node, "orders", "2");

@@ -388,7 +388,7 @@ fn verifiable_clients_print_each_event() {
 }
 
 #[test]
-fn a_missing_topic_is_made_to_measure_and_no_offset_is_invented() {
+fn e2e_latency_creates_a_missing_topic_and_acks_0_reports_no_offset() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let args = [

@@ -245,7 +245,7 @@ fn an_open_transaction_ends_after_its_timeout() {
 }
 
 #[test]
-fn an_unused_transactional_id_is_forgotten() {
+fn an_unused_transactional_id_expires() {
     let node_dir = NodeDir::new()
         .with("transactional.id.expiration.ms", "300")
         .with(
@@ -355,7 +355,7 @@ fn active_producers(wire: &mut Wire, topic: &str) -> Vec<i64> {
 }
 
 #[test]
-fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
+fn an_idle_producer_expires_unless_it_has_an_open_transaction() {
     let node_dir = NodeDir::new()
         .with("producer.id.expiration.ms", "300")
         .with("producer.id.expiration.check.interval.ms", "50");
@@ -383,7 +383,7 @@ fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
 }
 
 #[test]
-fn a_transaction_of_two_phases_has_no_timeout() {
+fn a_two_phase_transaction_has_no_timeout() {
     let node_dir = NodeDir::new()
         .with("unstable.api.versions.enable", "true")
         .with("transaction.two.phase.commit.enable", "true");

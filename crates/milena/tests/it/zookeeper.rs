@@ -135,7 +135,7 @@ fn znode(tree: &Tree, path: &str) -> Option<String> {
 
 /// The first node creates a cluster and the others discover it. Afterwards, none of them needs ZooKeeper.
 #[test]
-fn a_zookeeper_is_a_phone_book() {
+fn zookeeper_is_needed_only_for_discovery() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
     let port = zookeeper.port;

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_principal_travels_with_its_type_and_its_token() {
+    fn a_principal_round_trips_with_its_type_and_token_flag() {
         let mut principal = Principal::parse("Service:a:b").expect("it has a type");
         assert_eq!((principal.kind(), principal.name()), ("Service", "a:b"));
         principal.by_token = true;

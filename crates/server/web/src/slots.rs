@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_connection_frees_its_place() {
+    fn a_closed_connection_frees_its_slot() {
         let (slots, peer) = (Slots::new(2), IpAddr::from([192, 0, 2, 1]));
         let first = slots.admit(peer);
         drop(slots.admit(peer));

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_tool_of_ours_is_one_of_kafkas() {
+    fn every_milena_tool_is_a_kafka_tool() {
         let unknown = milena_tools::NAMES
             .iter()
             .find(|name| !KAFKA.contains(name));

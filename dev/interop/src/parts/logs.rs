@@ -264,7 +264,7 @@ impl Run {
         let command = format!("append {origin} {} {}", self.epoch, hex(&bytes));
         let expected = kafka.execute(&command)?;
         let actual = self.milena.execute(&command, Some(vec![batch]))?;
-        let is_known = self.is_known_to_us_alone(end, &actual, &expected);
+        let is_known = self.is_known_retry(end, &actual, &expected);
         if !is_known {
             self.check_equal(&command[..command.len().min(60)], &actual, &expected)?;
         }
@@ -283,7 +283,7 @@ impl Run {
 
     /// After a restart, Kafka retains only each producer's last batch and rejects a retry of an earlier one, whereas
     /// Milena finds it in the log. Neither appends anything.
-    fn is_known_to_us_alone(&mut self, end: i64, actual: &str, expected: &str) -> bool {
+    fn is_known_retry(&mut self, end: i64, actual: &str, expected: &str) -> bool {
         let last = actual.split(' ').nth(1).and_then(|word| word.parse().ok());
         let is_known = expected == "refused OUT_OF_ORDER_SEQUENCE_NUMBER"
             && last.is_some_and(|last: i64| last < end);

@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_ended_by_who_has_it() {
+    fn only_the_member_that_holds_a_record_finishes_it() {
         let (id, checks) = (
             TopicIdPartition::new(Uuid::ONE, 0),
             PartitionChecks::default(),

@@ -17,7 +17,7 @@ fn run_seed(seed: u64) -> Outcome {
 }
 
 #[test]
-fn what_was_promised_holds_whatever_the_seed() {
+fn the_invariants_hold_for_every_seed() {
     let (mut faults, mut acked, mut events) = (0, 0, 0);
     for seed in SEEDS {
         let outcome = run_seed(seed);
@@ -36,7 +36,7 @@ fn what_was_promised_holds_whatever_the_seed() {
 }
 
 #[test]
-fn each_record_of_a_share_group_has_one_end_whatever_happens() {
+fn each_record_of_a_share_group_is_finished_once_despite_faults() {
     for seed in 1..4 {
         let mut plan = Plan::of_seed(seed);
         plan.shape.share_members = 3;
@@ -95,7 +95,7 @@ fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn a_seed_gives_a_deterministic_run() {
     let plan = Plan::of_seed(3);
     let first = run(&plan, Transcript::default());
     let second = run(&plan, Transcript::recorded());
@@ -106,7 +106,7 @@ fn one_seed_is_one_run() {
 }
 
 #[test]
-fn a_copy_is_whole_although_its_replicas_directory_failed_before_a_clean_stop() {
+fn a_future_replica_is_complete_although_its_source_directory_failed_before_a_clean_stop() {
     for shift in 0..5 {
         let mut plan = Plan::of_seed(2);
         plan.shape.second_dirs = plan.shape.nodes.len();

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_found() {
+    fn violations_are_found() {
         let file = |path: &str, text: &str| TextFile {
             path: path.into(),
             text: text.into(),

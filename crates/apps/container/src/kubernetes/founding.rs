@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_of_another_version_is_refused() {
+    fn a_claim_of_another_version_is_rejected() {
         let (cluster, temp) = (Fake::default(), empty());
         fs::write(temp.path().join("founder"), "2 a\n").unwrap();
         let error = start(&cluster, temp.path(), Some("b")).unwrap_err();

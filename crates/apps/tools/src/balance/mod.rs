@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_that_would_be_ignored_is_refused() {
+    fn a_flag_that_would_be_ignored_is_rejected() {
         for line in [
             "--topic t",
             "--replication-factor 2",

@@ -393,7 +393,7 @@ fn a_partition_that_cannot_move_is_skipped_and_the_others_move() {
 }
 
 #[test]
-fn a_partition_that_is_being_reassigned_is_left_alone() {
+fn a_partition_that_is_being_reassigned_is_not_moved() {
     let mut cluster = small_cluster(5, 3);
     cluster.topics[0].partitions[0].is_reassigning = true;
     let drained = plan(

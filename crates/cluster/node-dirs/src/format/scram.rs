@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_arguments_are_refused_without_repeating_secrets() {
+    fn invalid_arguments_are_rejected_without_repeating_secrets() {
         for (argument, word) in [
             ("SCRAM-SHA-256", "equals sign"),
             ("MD5=[name=a,password=hush]", "not supported"),

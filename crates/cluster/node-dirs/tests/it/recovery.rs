@@ -153,7 +153,7 @@ fn a_damaged_log_is_reported_and_not_truncated() {
 }
 
 #[test]
-fn other_static_voters_are_refused() {
+fn other_static_voters_are_rejected() {
     let config = config("controller.quorum.voters=1@restored:9093,2@other:9093");
     let recovery = Recovery::inspect(shared(&stopped_controller()), &config).unwrap();
     let error = recovery.apply(&config, Timestamp(5)).unwrap_err();

@@ -114,7 +114,7 @@ fn a_session_is_confined_to_its_chroot() {
 }
 
 #[test]
-fn a_connection_without_a_greeting_is_retried_with_a_growing_timeout() {
+fn a_connection_without_a_handshake_is_retried_with_a_growing_timeout() {
     let mut zookeeper = ZooKeeper::default();
     let mut pair = Pair::new("a:1");
     let timeouts = |pair: &mut Pair, count| -> Vec<u64> {

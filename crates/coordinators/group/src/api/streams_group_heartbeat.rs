@@ -56,7 +56,7 @@ fn validation_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static s
         _ if !is_joining && request.topology.is_some() => {
             Some("Topology can only be provided when (re-)joining.")
         }
-        _ => what_is_wrong_with_tasks(request).or_else(|| {
+        _ => tasks_error(request).or_else(|| {
             if is_joining {
                 missing_field_error(request)
             } else {
@@ -74,7 +74,7 @@ fn tasks(request: &StreamsGroupHeartbeatRequest) -> [&Option<Vec<TaskIds>>; 3] {
     ]
 }
 
-fn what_is_wrong_with_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
+fn tasks_error(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let present = tasks(request).into_iter().filter(|tasks| tasks.is_some());
     match present.count() {
         0 | 3 => None,

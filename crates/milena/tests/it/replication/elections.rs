@@ -30,7 +30,7 @@ fn elect(client: &Client, election_type: i8) -> i16 {
 }
 
 #[test]
-fn an_unclean_election_goes_on_without_what_is_lost() {
+fn an_unclean_election_discards_unreplicated_records() {
     let mut cluster = Cluster::start();
     let client = cluster.client();
     client.create_topic(TOPIC, &[&[1, 2]], 1);

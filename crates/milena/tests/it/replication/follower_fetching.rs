@@ -58,7 +58,7 @@ fn read(data: PartitionData) -> Vec<i64> {
 }
 
 #[test]
-fn a_reader_reads_in_its_own_rack() {
+fn a_consumer_fetches_from_the_replica_in_its_rack() {
     let with_rack = |node_dir: NodeDir| {
         let id = node_dir.properties.get("node.id").expect("it has one");
         let rack = format!("rack-{id}");

@@ -111,7 +111,7 @@ fn in_sync(client: &Client, topic: &str) -> usize {
 /// Records reach only the leader, which then dies. They are never readable, and are truncated when it returns.
 /// Meanwhile its follower rejects writes that need two replicas.
 #[test]
-fn what_one_leader_alone_had_is_truncated() {
+fn records_that_only_the_failed_leader_had_are_truncated() {
     let (diverged, replicated) = ("parted", "both");
     // The paused follower stays in sync even on a slow machine. The killed leader's session ends when its port refuses
     // connections.

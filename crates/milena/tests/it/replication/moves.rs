@@ -187,7 +187,7 @@ fn elect_preferred(client: &Client) {
 }
 
 #[test]
-fn a_group_goes_on_when_its_coordinator_moves() {
+fn a_group_continues_when_its_coordinator_moves() {
     // Use Kafka's default session timeout, since a dead broker is detected sooner.
     let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
         node_dir.with("broker.session.timeout.ms", "9000")

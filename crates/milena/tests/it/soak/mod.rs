@@ -63,7 +63,7 @@ const FAULT_EVERY: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "long: cargo xtask soak"]
-fn what_comes_and_goes_leaves_nothing_behind() {
+fn transient_clients_leak_no_resources() {
     let count = env_number("MILENA_SOAK_NODES", 1);
     let duration = Duration::from_secs(60 * env_number("MILENA_SOAK_MINUTES", 4));
     let mut nodes = Nodes::start(count, SHORT_EXPIRY_KEYS);

@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_rsa_signature_of_openssl_is_right() {
+    fn an_rsa_signature_from_openssl_is_verified() {
         // Created with `openssl dgst -sha256 -sign`.
         let modulus = "mAgExsuTvsbf_fJabrfbLWVuo-BSPdJl23tqCX5PSHWZ5Qnwlf-AL1KiqrkPL01BGSAwpCBx4v25_aA1mxA0zQDPSyEB0ocza4itSBdeV5kDZH0iZloA6eTggVN_NbbYfCtOoLaFwweTWbEwJ5VqVZzJcaj8GuPuQ2EZdDkMkTQFh_vPIVEZkzgysUdnwTbktFRhizaGnrKK2gtAt0xVPbbRezNHV_PkszaY3umrJY3EjEVpu4MCXy42noQAML9aunKYht18N9_nI5_cwniPJ_YPrt67T4-JC8AhGn17UPzWoK5LhveptZ8lA199kJR16cDNgmQ1WkSw8_bU7zNBBQ";
         let token = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJqb2UifQ.SGwBruyYWfzs77XSZdiQQ-TJKhFGofOBwf11QXDVJA7nOX7ZINYx1gcPZHbome0DAKBO7SAjwl0lkcLVerLxKwwA95AubhwWrtQtizvViF9GlpuyPriL0MUhWOF_PW1DvuBNSFE-SniGiZwerB7uWRkOQkQqHH6jQXvjJMnIzRCvcLYra39As69GL65GkZ2SvZSX6fpEKmfDUd1Fr7ZAHJeVaQphvOdDqwer7QnJPKLq9WMKk1HVXQ9awKB2c-A1GtNPGs8xvVOpGkRWvdWg22eM3VDndnwiFztQ21nffWHZFWnZl3xFJulkSYp4S2vQzgAV3lwtlV5fZ7n1-2Bj1g";

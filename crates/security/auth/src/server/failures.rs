@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_named_once_a_minute() {
+    fn a_peer_is_logged_once_a_minute() {
         let failures = Failures::default();
         let peer = IpAddr::from([10, 0, 0, 7]);
         let counts = [0, 1, 59_999, 60_000, 60_001]

@@ -128,7 +128,7 @@ impl ModelRequest<'_> {
 }
 
 #[test]
-fn every_decision_is_that_of_a_plain_reading() {
+fn every_decision_matches_the_model() {
     let mut prng = Prng::new(7);
     for round in 0..60 {
         let default = round % 2 == 0;

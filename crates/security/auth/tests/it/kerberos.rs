@@ -162,7 +162,7 @@ fn line(principal: &str) -> String {
 }
 
 #[test]
-fn a_ticket_lets_its_owner_in_under_a_short_name() {
+fn a_ticket_authenticates_its_owner_under_a_short_name() {
     let mut host = Host::new();
     let result = host.log_in("GSSAPI", &line("alice@EXAMPLE.COM"));
     assert_eq!(result.as_deref(), Ok("User:alice, 0 ms"));

@@ -326,7 +326,7 @@ offsets.retention.check.interval.ms=10000
 }
 
 #[test]
-fn coordinators_wait_for_other_replicas_as_long_as_is_set() {
+fn coordinator_writes_time_out_as_configured() {
     let keys = "
 offsets.commit.timeout.ms=1500
 request.timeout.ms=2500
@@ -350,7 +350,7 @@ request.timeout.ms=2500
 
 /// The previous transaction's markers do not reach the other broker.
 #[test]
-fn a_producer_waits_for_the_end_of_its_last_transaction_as_long_as_is_set() {
+fn concurrent_transactions_is_retried_for_the_configured_time() {
     let keys = "
 add.partitions.to.txn.retry.backoff.ms=300
 add.partitions.to.txn.retry.backoff.max.ms=700
@@ -406,7 +406,7 @@ fn log_end_offset(node: &mut TestNode, topic: &'static str) -> i64 {
 
 /// Each resolution of a regular expression writes a record.
 #[test]
-fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
+fn a_regex_subscription_is_refreshed_at_the_configured_interval() {
     let mut node = TestNode::start("group.consumer.regex.refresh.interval.ms=20000\n");
     create_at(&mut node, TOPIC, 1, &[1]);
     create_at(&mut node, OFFSETS, 1, &[1]);
@@ -438,7 +438,7 @@ fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
 
 /// The rate is averaged over the retained windows, so an oversized fetch counts until its window expires.
 #[test]
-fn throttled_copies_are_counted_in_windows_as_they_are_set() {
+fn the_replication_quota_uses_the_configured_windows() {
     let keys = "
 replication.quota.window.num=2
 replication.quota.window.size.seconds=2
@@ -491,7 +491,7 @@ replication.quota.window.size.seconds=2
 }
 
 #[test]
-fn logs_are_flushed_by_the_scheduler_where_it_is_set() {
+fn logs_are_flushed_if_the_scheduler_interval_is_set() {
     for (key, flushed) in [("", 0), ("log.flush.scheduler.interval.ms=2000\n", 1)] {
         let mut node = TestNode::start(key);
         create_at(&mut node, TOPIC, 1, &[1]);
@@ -538,7 +538,7 @@ metadata.log.segment.ms=60000
 }
 
 #[test]
-fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
+fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
     let disk = SimDisk::new(1);
     let key = "metadata.log.max.record.bytes.between.snapshots=20000\n";
     let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), key);
@@ -576,7 +576,7 @@ impl Workers for RecordingWorkers {
 }
 
 #[test]
-fn as_many_logs_are_closed_at_once_as_there_are_threads() {
+fn logs_are_closed_in_parallel_by_the_recovery_threads() {
     let mut node = TestNode::start("num.recovery.threads.per.data.dir=3\n");
     create_at(&mut node, TOPIC, 5, &[1]);
     let workers = Arc::new(RecordingWorkers::default());
@@ -587,7 +587,7 @@ fn as_many_logs_are_closed_at_once_as_there_are_threads() {
 }
 
 #[test]
-fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
+fn offsets_are_loaded_with_the_configured_buffer_size() {
     const COMMITS: u64 = 20;
     let disk = SimDisk::new(1);
     let mut node = TestNode::start_on(Arc::new(disk.clone()), Path::new(DATA), "");

@@ -55,7 +55,7 @@ fn has_committed_all(quorum: &Quorum) -> bool {
 }
 
 #[test]
-fn records_are_gathered_for_as_long_as_is_set() {
+fn appends_linger_for_the_configured_time() {
     let mut quorum = elected(&[("controller.quorum.append.linger.ms", "40")]);
     assert!(
         !has_committed_all(&quorum),

@@ -108,7 +108,7 @@ fn a_producer_is_served_and_then_throttled() {
 }
 
 #[test]
-fn quotas_count_over_windows_as_they_are_set() {
+fn quotas_use_the_configured_windows() {
     let keys = "
 quota.window.num=3
 quota.window.size.seconds=2
@@ -166,7 +166,7 @@ fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
 
 /// Such a batch never fits the windows. Kafka's brokers withhold it from the consumer forever.
 #[test]
-fn a_batch_beyond_all_windows_is_read_and_paid_for() {
+fn a_batch_larger_than_all_windows_is_returned_with_a_throttle_time() {
     let mut node = TestNode::start("");
     let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);

@@ -306,7 +306,7 @@ fn start_with(extra: &str) -> TestNode {
 }
 
 #[test]
-fn a_member_beyond_the_session_limit_waits_for_its_refusal() {
+fn share_session_limit_reached_is_returned_after_max_wait() {
     let mut node = start_with("group.share.max.share.sessions=1\ngroup.share.max.size=1");
     let topic = create(&mut node, "t", &[]);
     init_group(&mut node, topic, &[]);
@@ -407,7 +407,7 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
 }
 
 #[test]
-fn a_member_that_hangs_up_while_its_accept_is_stored_locks_nothing() {
+fn a_member_that_disconnects_while_its_accept_is_stored_acquires_nothing() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
     init_group(&mut node, topic, &[]);
@@ -517,7 +517,7 @@ fn a_rejected_record_goes_to_the_dead_letters() {
 }
 
 #[test]
-fn released_records_come_later_and_hold_up_no_others() {
+fn released_records_are_delayed_without_blocking_others() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
     let configs = [

@@ -35,7 +35,7 @@ fn host_info() -> HostInfo {
 }
 
 #[test]
-fn a_node_starts_without_a_free_byte_as_often_as_it_has_to() {
+fn a_node_restarts_repeatedly_on_a_full_disk() {
     let sim = SimDisk::new(1);
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     let properties = Properties::parse(NODE).unwrap();
@@ -62,7 +62,7 @@ fn a_node_starts_without_a_free_byte_as_often_as_it_has_to() {
 }
 
 #[test]
-fn a_stop_before_the_registration_leaves_the_epoch_of_the_last() {
+fn a_stop_before_registration_keeps_the_previous_broker_epoch() {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
     let properties = Properties::parse(NODE).unwrap();
     let (config, _) = NodeConfig::from_properties(&properties).unwrap();

@@ -102,7 +102,7 @@ fn position_of(node: &TestNode, survey: &Survey) -> (i64, Option<i64>, Option<i6
 }
 
 #[test]
-fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
+fn lag_is_measured_in_records_and_by_the_brokers_clock() {
     let mut node = two_records_behind("");
     node.advance(600_000);
     assert!(node.parts.broker.samples.newest().is_none(), "no scrape");

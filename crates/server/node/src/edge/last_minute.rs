@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_kept_for_a_minute() {
+    fn samples_are_kept_for_a_minute() {
         let last = LastMinute::default();
         let baseline_at = |seconds: u64| {
             let sample = Sample {

@@ -65,7 +65,7 @@ fn only_known_hosts_are_served() {
 }
 
 #[test]
-fn what_is_too_large_is_refused() {
+fn oversized_requests_are_rejected() {
     let server = start(Options::named("test"), echo);
     let post = |body: &str| {
         let length = body.len();

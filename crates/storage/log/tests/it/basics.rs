@@ -347,7 +347,7 @@ fn a_record_that_arrives_during_a_retention_check_is_not_reported() {
 }
 
 #[test]
-fn truncation_makes_slices_invalid_and_forgets_removed_batches() {
+fn truncation_invalidates_slices_and_drops_removed_batches() {
     let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     for sequence in 0..100 {
@@ -375,7 +375,7 @@ fn truncation_makes_slices_invalid_and_forgets_removed_batches() {
 
 /// Only snapshots above the log start offset stay, as in `ProducerStateManager.truncateAndReload`.
 #[test]
-fn truncation_forgets_producers_below_the_log_start_offset() {
+fn truncation_drops_producers_below_the_log_start_offset() {
     let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     append(&mut log, producer_batch(3, 0, 0, 1, true));

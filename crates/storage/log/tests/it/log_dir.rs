@@ -75,7 +75,7 @@ const NOTHING: [Offset; 4] = [Offset::ZERO; 4];
 const FIVE: [Offset; 4] = [Offset(5); 4];
 
 #[test]
-fn checkpoints_of_a_deleted_topic_do_not_count_for_a_new_one_with_its_name() {
+fn checkpoints_of_a_deleted_topic_do_not_apply_to_a_new_one_with_its_name() {
     let disk = disk_with_checkpoints(&["old", "kept"], &["old", "kept"]);
     let dir = load(&disk);
     assert_eq!(checkpointed_offsets(&dir, "old"), FIVE);

@@ -293,7 +293,7 @@ differs tool: it says more
     }
 
     #[test]
-    fn order_counts_unless_it_does_not() {
+    fn line_order_matters_unless_any_order_is_set() {
         let mut case = Case::default();
         let output = |out: &str| CaseOutput {
             status: 0,

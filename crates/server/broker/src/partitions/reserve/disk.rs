@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn each_use_leaves_the_share_of_the_more_important_ones() {
+    fn a_write_leaves_the_reserve_of_more_important_purposes() {
         let (_sim, disk) = disks();
         fill(
             &*disk

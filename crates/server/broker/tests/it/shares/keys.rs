@@ -52,7 +52,7 @@ fn stored(node: &mut TestNode) -> String {
 }
 
 #[test]
-fn the_brokers_keys_limit_locks_and_their_time() {
+fn broker_configs_limit_record_locks_and_their_duration() {
     let mut node = start_with(
         "group.share.partition.max.record.locks=100\n\
          group.share.record.lock.duration.ms=20000",
@@ -83,7 +83,7 @@ fn a_group_may_forbid_to_renew_locks() {
 }
 
 #[test]
-fn a_group_may_wait_for_the_end_of_transactions() {
+fn read_committed_hides_open_transactions() {
     for (level, expected) in [("read_uncommitted", 1), ("read_committed", 0)] {
         let mut node = start_with("transaction.partition.verification.enable=false");
         let mut member = member(&mut node, &[("share.isolation.level", level)]);
@@ -100,7 +100,7 @@ fn a_group_may_wait_for_the_end_of_transactions() {
 }
 
 #[test]
-fn dead_letters_go_only_to_topics_that_are_open_to_them() {
+fn dead_letters_go_only_to_topics_that_enable_them() {
     for (name, is_open, letters) in [
         ("dead.t", "true", 1),
         ("dead.t", "false", 0),
@@ -120,7 +120,7 @@ fn dead_letters_go_only_to_topics_that_are_open_to_them() {
 }
 
 #[test]
-fn a_topic_for_dead_letters_is_made_only_where_the_key_allows_it() {
+fn a_dead_letter_topic_is_auto_created_only_if_enabled() {
     for is_allowed in [true, false] {
         let key = format!("errors.deadletterqueue.auto.create.topics.enable={is_allowed}");
         let mut node = start_with(&key);
@@ -143,7 +143,7 @@ fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
 }
 
 #[test]
-fn snapshots_follow_so_many_updates_and_so_long_a_rest() {
+fn snapshots_are_written_by_update_count_and_for_cold_partitions() {
     let mut node = start_with(
         "share.coordinator.snapshot.update.records.per.snapshot=3\n\
          share.coordinator.cold.partition.snapshot.interval.ms=20000",
@@ -157,7 +157,7 @@ fn snapshots_follow_so_many_updates_and_so_long_a_rest() {
 }
 
 #[test]
-fn records_before_the_last_snapshot_are_deleted_as_often_as_is_set() {
+fn the_state_topic_is_pruned_at_the_configured_interval() {
     let mut node = start_with(
         "share.coordinator.snapshot.update.records.per.snapshot=3\n\
          share.coordinator.state.topic.prune.interval.ms=20000",
@@ -175,7 +175,7 @@ fn records_before_the_last_snapshot_are_deleted_as_often_as_is_set() {
 }
 
 #[test]
-fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
+fn the_state_topic_uses_the_configured_codec_and_segment_size() {
     let mut node = start_with(
         "share.coordinator.state.topic.compression.codec=3\n\
          share.coordinator.state.topic.segment.bytes=2000000",
@@ -190,7 +190,7 @@ fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
 }
 
 #[test]
-fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
+fn a_state_write_times_out_as_configured() {
     let mut node = start_with(&format!("{TIMEOUT}share.coordinator.write.timeout.ms=1500"));
     register_other(&mut node, true);
     create_at(&mut node, "t", 1, &[1]);
@@ -205,7 +205,7 @@ fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
 }
 
 #[test]
-fn states_are_loaded_in_pieces_of_the_size_that_is_set() {
+fn state_is_loaded_with_the_configured_buffer_size() {
     const UPDATES: i64 = 20;
     let start_on = |disk: &SimDisk, extra: &str| {
         let configs = format!("{CONFIGS}{extra}");

@@ -75,7 +75,7 @@ fn unsent_responses_share_one_range_and_cannot_take_the_whole_cache() {
 }
 
 #[test]
-fn the_leases_of_readers_that_have_left_give_way() {
+fn idle_leases_are_reclaimed_for_other_readers() {
     let fixture = Fixture::new(StorageSettings {
         cache_bytes: MIB,
         ..settings(1, 256 * KIB)
