@@ -130,7 +130,9 @@ fn inter_broker_properties(config: &NodeConfig) -> BTreeMap<String, String> {
     let prefix = listener_key(listener, mechanism, "");
     let originals = config.originals().iter();
     properties.extend(
-        originals.filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))),
+        originals.filter_map(|(key, value)| {
+            Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))
+        }),
     );
     let fixed = [
         (

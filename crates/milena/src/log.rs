@@ -35,7 +35,8 @@ impl Log {
                 .with_target(false)
                 .boxed()
         };
-        let (filter, handle) = reload::Layer::new(EnvFilter::new(translate_targets(&initial_filter)));
+        let (filter, handle) =
+            reload::Layer::new(EnvFilter::new(translate_targets(&initial_filter)));
         let log = tracing_subscriber::registry().with(filter).with(lines);
         log.init();
         if is_json {

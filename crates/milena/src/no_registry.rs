@@ -11,7 +11,11 @@ pub struct Registry {
     never: std::convert::Infallible,
 }
 
-pub fn start(config: &NodeConfig, _: &[NodeListener], _: &Ready) -> Result<Option<Registry>, String> {
+pub fn start(
+    config: &NodeConfig,
+    _: &[NodeListener],
+    _: &Ready,
+) -> Result<Option<Registry>, String> {
     match config.text("schema.registry.listener").map(str::trim) {
         None | Some("") => Ok(None),
         Some(_) => Err(OMITTED.into()),

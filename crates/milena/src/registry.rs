@@ -65,13 +65,19 @@ impl Users for NodeUsers {
 }
 
 /// Starts the registry if `schema.registry.listener` is set.
-pub fn start(config: &NodeConfig, own_listeners: &[NodeListener], ready: &Ready) -> Result<Option<Registry>, String> {
+pub fn start(
+    config: &NodeConfig,
+    own_listeners: &[NodeListener],
+    ready: &Ready,
+) -> Result<Option<Registry>, String> {
     let text = |key: &str| config.text(key).unwrap_or_default().trim();
     if text("schema.registry.listener").is_empty() {
         return Ok(None);
     }
     let name = config.inter_broker_listener();
-    let listener = own_listeners.iter().find(|it| config.is_broker() && it.name == name);
+    let listener = own_listeners
+        .iter()
+        .find(|it| config.is_broker() && it.name == name);
     let listener = listener.ok_or("it needs a broker, and this node is a controller")?;
     let mut properties = match text("schema.registry.client.config") {
         "" => inter_broker_properties(config, name),

@@ -102,7 +102,9 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
             flag if arguments.local.accept(flag, &mut args)? => {}
             "--override" => {
                 let value = args.next().ok_or("--override requires key=value")?;
-                arguments.overrides.push(value.to_string_lossy().into_owned());
+                arguments
+                    .overrides
+                    .push(value.to_string_lossy().into_owned());
             }
             flag if flag.starts_with("--override=") => {
                 arguments
@@ -221,7 +223,8 @@ fn start_apps(
     ready: &Ready,
 ) -> (Option<Console>, Result<Option<registry::Registry>, String>) {
     let listeners = ready.addresses.iter().zip(&ready.bound);
-    let own_listeners = listeners.map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
+    let own_listeners = listeners
+        .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
     let own_listeners: Vec<NodeListener> = own_listeners.collect();
     let registry = registry::start(config, &own_listeners, ready)
         .map_err(|reason| format!("cannot start the schema registry: {reason}"))
@@ -236,7 +239,12 @@ fn start_apps(
 fn read_jaas_file(path: &Path) -> Result<JaasFile, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
     let file = text.and_then(|text| JaasFile::parse(&text).map_err(|error| error.to_string()));
-    file.map_err(|reason| format!("java.security.auth.login.config={}: {reason}", path.display()))
+    file.map_err(|reason| {
+        format!(
+            "java.security.auth.login.config={}: {reason}",
+            path.display()
+        )
+    })
 }
 
 /// Formats the default data directory on first use, as a single-node cluster.

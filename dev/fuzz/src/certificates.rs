@@ -27,7 +27,9 @@ fn fixture() -> &'static Fixture {
         let (root, intermediate) = (params(true), params(true));
         let root_pem = root.self_signed(&root_key).expect("signed").pem();
         let root = Issuer::from_params(&root, &root_key);
-        let intermediate_cert = intermediate.signed_by(intermediate_key, &root).expect("signed");
+        let intermediate_cert = intermediate
+            .signed_by(intermediate_key, &root)
+            .expect("signed");
         let intermediate = Issuer::from_params(&intermediate, intermediate_key);
         let mut examples = Vec::new();
         for is_authority in [false, true] {

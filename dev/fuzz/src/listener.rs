@@ -103,7 +103,10 @@ impl Kerberos for StubKerberos {
 
     fn accept(&self, _: &Identity) -> Result<Box<dyn Context>, KerberosError> {
         let (peer, steps_remaining) = (String::new(), 1);
-        Ok(Box::new(StubContext { peer, steps_remaining }))
+        Ok(Box::new(StubContext {
+            peer,
+            steps_remaining,
+        }))
     }
 
     fn connect(
@@ -113,7 +116,10 @@ impl Kerberos for StubKerberos {
         host: &str,
     ) -> Result<Box<dyn Context>, KerberosError> {
         let (peer, steps_remaining) = (host.to_owned(), 2);
-        Ok(Box::new(StubContext { peer, steps_remaining }))
+        Ok(Box::new(StubContext {
+            peer,
+            steps_remaining,
+        }))
     }
 }
 

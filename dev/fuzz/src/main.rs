@@ -4,12 +4,12 @@
 //! `cargo xtask fuzz` runs it with the project's pinned compiler. The targets are listed in `targets.rs`.
 #![forbid(unsafe_code)]
 
-mod responses;
 mod certificates;
 mod connection;
 mod listener;
 mod login;
 mod mutate;
+mod responses;
 mod targets;
 mod tokens;
 

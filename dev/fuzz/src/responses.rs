@@ -85,7 +85,12 @@ pub fn examples() -> Vec<Vec<u8>> {
     let handshake = body(&handshake, 1);
     // This iteration count is rejected as too low, so it is cheap.
     let scram = authenticate_response(b"r=\xfd%hvY,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=1");
-    let kerberos = [authenticate_response(b"it is me"), authenticate_response(b"\x01\0\0\0"), authenticate_response(b"")].join(NEXT);
+    let kerberos = [
+        authenticate_response(b"it is me"),
+        authenticate_response(b"\x01\0\0\0"),
+        authenticate_response(b""),
+    ]
+    .join(NEXT);
     [
         (0, vec![&versions, &handshake, &scram]),
         (0, vec![&old, &versions, &handshake, &scram]),

@@ -1,6 +1,6 @@
 //! All parsers of untrusted input.
 
-use crate::{responses, certificates, connection, login, tokens};
+use crate::{certificates, connection, login, responses, tokens};
 
 /// A parser, and inputs that it accepts.
 pub struct Target {
@@ -20,7 +20,11 @@ const fn target(name: &'static str, examples: fn() -> Vec<Vec<u8>>, parse: fn(&[
 pub const TARGETS: &[Target] = &[
     target("connection", connection::examples, connection::serve),
     target("login", login::examples, login::log_in),
-    target("certificate", certificates::examples, certificates::verify_chain),
+    target(
+        "certificate",
+        certificates::examples,
+        certificates::verify_chain,
+    ),
     target("signed-token", tokens::tokens, tokens::parse_token),
     target("issuer-keys", tokens::keys, tokens::parse_keys),
     target("answers", responses::examples, responses::receive_responses),

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{Instant, Now, Prng, Timestamp};
-use milena_broker::{Outbox, Action, RemoteTask};
+use milena_broker::{Action, Outbox, RemoteTask};
 use milena_tiered::storage::CompressionMode;
 use milena_tiered::store::{SimFaults, SimRuntime, SimStore};
 use milena_tiered::{
     RecordRange, RemoteError, RemoteStorage, Runtime, SegmentMetadata, StorageSettings,
 };
 
-use crate::plan::{DELETION_REQUESTS, MICRO, Trigger, StoreFault, Tiered, Time, UPLOAD_REQUESTS};
+use crate::plan::{DELETION_REQUESTS, MICRO, StoreFault, Tiered, Time, Trigger, UPLOAD_REQUESTS};
 use crate::world::{Event, World};
 
 /// The bucket of a cluster with tiered storage.

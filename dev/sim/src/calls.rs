@@ -14,7 +14,11 @@ use crate::world::{Event, World};
 
 impl World {
     /// Runs a client and sends its requests.
-    pub fn run_client(&mut self, index: usize, body: impl FnOnce(&mut dyn Actor, &mut Cx<'_>) -> Check) {
+    pub fn run_client(
+        &mut self,
+        index: usize,
+        body: impl FnOnce(&mut dyn Actor, &mut Cx<'_>) -> Check,
+    ) {
         let nodes = self.nodes.len();
         let client = &mut self.clients[index];
         let mut cx = Cx {

@@ -41,7 +41,11 @@ impl World {
             let offset = hosted.partition.high_watermark().0 * quarters as i64 / 4;
             self.partition_checks.trim(id.topic_id, offset);
             let name = TopicPartition::new(name.as_str(), id.partition);
-            self.request_admin_op(AdminOp::DeleteRecords(partition.leader as usize - 1, name, offset));
+            self.request_admin_op(AdminOp::DeleteRecords(
+                partition.leader as usize - 1,
+                name,
+                offset,
+            ));
         }
     }
 

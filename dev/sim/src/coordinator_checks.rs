@@ -33,7 +33,8 @@ pub fn commits_own_records(node: &Node, checks: &PartitionChecks) -> Check {
         let last = coordinated.committed.0 - 1;
         let written_in = id.and_then(|id| checks.partitions.get(&id)?.epoch_at(last));
         if let Some(epoch) = written_in.filter(|epoch| *epoch > coordinated.epoch) {
-            let (topic, index, coordinator_epoch) = (coordinated.topic, coordinated.index, coordinated.epoch);
+            let (topic, index, coordinator_epoch) =
+                (coordinated.topic, coordinated.index, coordinated.epoch);
             let details = format!(
                 "{topic}-{index} on {}: the coordinator of epoch {coordinator_epoch} committed offset {last}, which is from epoch {epoch}",
                 node.name()

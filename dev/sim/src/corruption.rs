@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_base::{Prng, TopicIdPartition};
 use milena_records::batches;
 
-use crate::node::{ExitKind, Node, Corruption};
+use crate::node::{Corruption, ExitKind, Node};
 use crate::plan::{MILLI, SECOND, Time};
 use crate::world::{Event, World};
 
@@ -21,7 +21,9 @@ impl World {
             return self.note_node(node, "has no closed segment");
         };
         let target = &mut self.nodes[node];
-        let flipped = target.disk.flip_bit(&segment, position, prng.below(8) as u8);
+        let flipped = target
+            .disk
+            .flip_bit(&segment, position, prng.below(8) as u8);
         flipped.expect("the segment was just read");
         target.corruption = Corruption::Corrupt;
         // This counts as an unclean loss, like a power failure.
@@ -40,11 +42,14 @@ impl World {
             .iter()
             .flat_map(|live| live.broker.partitions.all_open());
         for (_, hosted) in all.filter(|(_, hosted)| hosted.partition.reader().is_tiered()) {
-            let dir = target.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string());
+            let dir =
+                target.config.log_dirs()[hosted.dir()].join(hosted.partition.name.to_string());
             let first = format!("{:020}.snapshot", hosted.partition.reader().local_start().0);
             for (name, bytes) in target.disk.files(&dir) {
                 if name.ends_with(".snapshot") && name > first && !bytes.is_empty() {
-                    let flipped = target.disk.flip_bit(&dir.join(name), bytes.len() as u64 - 1, 0);
+                    let flipped = target
+                        .disk
+                        .flip_bit(&dir.join(name), bytes.len() as u64 - 1, 0);
                     flipped.expect("the snapshot was just read");
                 }
             }
@@ -107,7 +112,8 @@ impl World {
 
     /// Replaces a node's broken disk and restarts it, once other replicas have the data that it will lose.
     pub fn repair(&mut self, node: usize) {
-        if self.nodes[node].corruption == Corruption::Corrupt && !self.is_replicated_elsewhere(node) {
+        if self.nodes[node].corruption == Corruption::Corrupt && !self.is_replicated_elsewhere(node)
+        {
             return self.schedule_at(self.now + SECOND, Event::Repair(node));
         }
         let target = &mut self.nodes[node];

@@ -12,8 +12,8 @@ use milena_metadata::{Image, Partition};
 
 use crate::clients::admin::AdminOp;
 use crate::net::Host;
-use crate::node::{CATCH_UP, ExitKind, FOLLOWERS, Live, Node, Corruption, mailbox_of};
-use crate::plan::{Cut, Kind, MILLI, Target, SECOND, Time, Peers};
+use crate::node::{CATCH_UP, Corruption, ExitKind, FOLLOWERS, Live, Node, mailbox_of};
+use crate::plan::{Cut, Kind, MILLI, Peers, SECOND, Target, Time};
 use crate::world::{Event, World};
 
 /// The free bytes left on a filled disk.
@@ -122,7 +122,8 @@ impl World {
             let armed = matches!(n.armed, Some((ExitKind::PowerLoss, _)));
             armed || n.loses_logs || n.unrecovered && n.last_exit == ExitKind::PowerLoss
         };
-        if matches!(kind, Kind::BadDir { .. } | Kind::Move { .. }) && target.config.log_dirs().len() < 2
+        if matches!(kind, Kind::BadDir { .. } | Kind::Move { .. })
+            && target.config.log_dirs().len() < 2
         {
             return Some("it has one log directory");
         }
@@ -152,11 +153,17 @@ impl World {
             return (!self.is_replicated_elsewhere(node))
                 .then_some("it holds the only copy of some data");
         }
-        let is_uncorrupted = self.nodes.iter().all(|n| n.corruption == Corruption::Intact);
+        let is_uncorrupted = self
+            .nodes
+            .iter()
+            .all(|n| n.corruption == Corruption::Intact);
         let durable = self.plan.shape.flushed && is_uncorrupted;
         let risks_all = matches!(
             kind,
-            Kind::Replace { .. } | Kind::NoSpace { .. } | Kind::Corrupt { .. } | Kind::LyingDisk { .. }
+            Kind::Replace { .. }
+                | Kind::NoSpace { .. }
+                | Kind::Corrupt { .. }
+                | Kind::LyingDisk { .. }
         );
         if durable && !risks_all {
             return None;
@@ -172,7 +179,9 @@ impl World {
                 // Corruption targets only data that another replica has.
                 let corrupts = matches!(kind, Kind::Corrupt { .. });
                 let is_short_of_space = |n: &Node| n.is_out_of_space || n.is_full();
-                let dies = |n: &Node| n.armed.is_some() || is_short_of_space(n) || n.loses_logs && !corrupts;
+                let dies = |n: &Node| {
+                    n.armed.is_some() || is_short_of_space(n) || n.loses_logs && !corrupts
+                };
                 let risky = others().any(|n| n.unrecovered || dies(n));
                 (risky || target.unrecovered).then_some("another has not recovered")
             }
@@ -224,7 +233,9 @@ impl World {
                     Peers::Clients => nodes..nodes + self.clients.len(),
                 };
                 let others = others.filter(|host| *host != node);
-                let blocked = others.flat_map(|other| directions(node, other, cut)).collect();
+                let blocked = others
+                    .flat_map(|other| directions(node, other, cut))
+                    .collect();
                 self.block(blocked, time);
             }
             Kind::CutLink { other, cut, time } => {
@@ -250,7 +261,10 @@ impl World {
             Kind::Voter => self.change_voters(node),
             Kind::Elect => self.request_admin_op(AdminOp::Elect),
             Kind::Permit { may_see } => self.request_admin_op(AdminOp::Permit { may_see }),
-            Kind::Reorder { partition, rotation } => self.reorder(partition, rotation),
+            Kind::Reorder {
+                partition,
+                rotation,
+            } => self.reorder(partition, rotation),
             kind => self.apply_other_fault(node, kind),
         }
     }
@@ -338,7 +352,13 @@ impl World {
             self.net.remove(id);
             if open {
                 let at = self.now + self.net.delay(node, node);
-                self.schedule_at(at, Event::Lost { initiator, conn: id });
+                self.schedule_at(
+                    at,
+                    Event::Lost {
+                        initiator,
+                        conn: id,
+                    },
+                );
             }
         }
     }
@@ -349,7 +369,9 @@ impl World {
             .disk
             .space(Path::new("/"))
             .expect("a disk tells its space");
-        target.disk.set_quota(Some(space.total - space.free + FREE_BYTES));
+        target
+            .disk
+            .set_quota(Some(space.total - space.free + FREE_BYTES));
         target.disk_failed = true;
         self.schedule_at(self.now + time, Event::FreeDisk(node));
     }

@@ -19,7 +19,7 @@ mod calls;
 mod changes;
 mod clients;
 mod coordinator_checks;
-mod phases;
+mod corruption;
 mod election_checks;
 mod faults;
 mod histories;
@@ -32,20 +32,20 @@ mod losses;
 mod net;
 mod node;
 pub mod partition_checks;
+mod phases;
 pub mod plan;
 mod producers;
 pub mod quorum_checks;
-mod corruption;
 mod scaling;
 mod serve;
 pub mod shrink;
-pub mod triggers;
 mod steps;
 mod table;
 mod tier_checks;
 mod tiered_log;
 mod transaction_checks;
 mod transcript;
+pub mod triggers;
 pub mod world;
 
 use std::cell::RefCell;
@@ -56,6 +56,7 @@ use milena_base::{Prng, plant, take_reached};
 
 use clients::admin::{Admin, topic_name};
 use clients::consumer::Consumer;
+use clients::delivery_history::DeliveryHistory;
 use clients::guest::Guest;
 use clients::ledger::Ledger;
 use clients::member::Member;
@@ -63,13 +64,12 @@ use clients::producer::{Producer, Writes};
 use clients::rereader::Rereader;
 use clients::scanner::Scanner;
 use clients::share_member::ShareMember;
-use clients::delivery_history::DeliveryHistory;
 use clients::transactor::Transactor;
 use clients::unclean_writer::UncleanWriter;
 use clients::{Actor, Client};
 use logins::GUEST;
 use partition_checks::violation;
-use plan::{KEYED_TOPIC, MILLI, TRANSIENT_TOPIC, Plan, Time};
+use plan::{KEYED_TOPIC, MILLI, Plan, TRANSIENT_TOPIC, Time};
 pub use transcript::Transcript;
 use world::{Event, Failure, Stats, World};
 
@@ -157,7 +157,15 @@ fn clients(plan: &Plan) -> Vec<Client> {
         let burst = if plan.shape.bursts { in_flight_max } else { 1 };
         let (brokers, topics) = (brokers.clone(), topics.clone());
         let (writes, first) = (Writes::of_producers(&plan.shape), first_value(at));
-        let producer = Producer::new(writes, brokers, topics, batches, in_flight_max, burst, first);
+        let producer = Producer::new(
+            writes,
+            brokers,
+            topics,
+            batches,
+            in_flight_max,
+            burst,
+            first,
+        );
         clients.push(client(format!("producer{at}"), Box::new(producer)));
     }
     for at in 0..plan.shape.transactors {

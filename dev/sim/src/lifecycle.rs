@@ -7,7 +7,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::Prng;
 use milena_broker::start::{HostInfo, start};
-use milena_broker::{LifecycleEvent, Outbox, Action};
+use milena_broker::{Action, LifecycleEvent, Outbox};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, Op, SimDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
@@ -15,7 +15,7 @@ use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use crate::bucket::BucketClient;
 use crate::logins;
 use crate::net::{ConnId, Initiator, Packet};
-use crate::node::{ExitKind, Live, Node, RATE_ONE, Corruption};
+use crate::node::{Corruption, ExitKind, Live, Node, RATE_ONE};
 use crate::partition_checks::violation;
 use crate::plan::{MICRO, MILLI, Plan, Roles, SECOND, Shape, Tiered, Time};
 use crate::quorum_checks::FETCH_TIMEOUT;
@@ -323,7 +323,10 @@ impl Node {
             let retained = ["__cluster_metadata-0", "meta.properties"];
             // A disk that has lied may have damaged the metadata log, too.
             let retained = &retained[usize::from(self.has_ignored_fsync)..];
-            for entry in found.iter().filter(|entry| !retained.contains(&&*entry.name)) {
+            for entry in found
+                .iter()
+                .filter(|entry| !retained.contains(&&*entry.name))
+            {
                 let path = dir.join(&entry.name);
                 let removed = if entry.is_dir {
                     self.disk.remove_dir_all(&path)
@@ -364,7 +367,8 @@ impl World {
         target.starts += 1;
         target.booted_at = self.now;
         target.disk.heal();
-        if target.last_exit == ExitKind::PowerLoss || target.disk_failed || target.bad_dir_until > 0 {
+        if target.last_exit == ExitKind::PowerLoss || target.disk_failed || target.bad_dir_until > 0
+        {
             target.intact_since = target.incarnation;
         }
         target.disk_failed = false;
@@ -446,8 +450,10 @@ impl World {
                 continue;
             };
             let old_opener = matches!(conn.initiator, Initiator::Link { node: n, incarnation: l, .. } if n == node && l < incarnation);
-            let to_opener =
-                conn.server == node && conn.end.is_none() && conn.open && conn.server_incarnation > 0;
+            let to_opener = conn.server == node
+                && conn.end.is_none()
+                && conn.open
+                && conn.server_incarnation > 0;
             if old_opener && conn.end.is_some() {
                 let departure = self.net.send(id, true, Packet::Closed, self.now);
                 self.depart(departure);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Instant};
-use milena_broker::{ReturnAddress, PeerChannel, PeerCall, CallError};
+use milena_broker::{CallError, PeerCall, PeerChannel, ReturnAddress};
 use milena_connection::{Action, Closed, Link, LinkOptions, Login, call};
 use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -97,7 +97,10 @@ impl World {
     /// Sends a request from one node to another.
     pub fn call(&mut self, node: usize, call: PeerCall) {
         let now = self.nodes[node].clock(self.now);
-        let (id, incarnation) = (BrokerId(self.nodes[node].id()), self.nodes[node].incarnation);
+        let (id, incarnation) = (
+            BrokerId(self.nodes[node].id()),
+            self.nodes[node].incarnation,
+        );
         let live = self.nodes[node].live.as_mut().expect("it called");
         let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
             let action = call.complete(Err(CallError::Unknown)).into_action();
@@ -106,7 +109,11 @@ impl World {
         let (view, target) = (&live.broker.view, (host.clone(), port, call.channel));
         let login = || view.login_to(&host, call.channel, now);
         let link = live.links.get_or_create(target, id, login);
-        let initiator = Initiator::Link { node, incarnation, link };
+        let initiator = Initiator::Link {
+            node,
+            incarnation,
+            link,
+        };
         let client_link = self.client_link(initiator).expect("it was just made");
         let call = call.into_call();
         client_link.link.call(
@@ -114,7 +121,9 @@ impl World {
                 request: call.request,
                 version_max: call.version_max,
                 deadline: call.deadline,
-                waiter: call.waiter.map(|requester| Waiter::Mailbox(node, requester)),
+                waiter: call
+                    .waiter
+                    .map(|requester| Waiter::Mailbox(node, requester)),
             },
             now.mono,
         );
@@ -124,9 +133,16 @@ impl World {
     /// Returns `None` if the link belongs to an earlier incarnation of its node.
     fn client_link(&mut self, initiator: Initiator) -> Option<&mut ClientLink> {
         match initiator {
-            Initiator::Link { node, incarnation, link } => {
+            Initiator::Link {
+                node,
+                incarnation,
+                link,
+            } => {
                 let node = &mut self.nodes[node];
-                let live = node.live.as_mut().filter(|_| node.incarnation == incarnation)?;
+                let live = node
+                    .live
+                    .as_mut()
+                    .filter(|_| node.incarnation == incarnation)?;
                 live.links.all.get_mut(&link)
             }
             Initiator::Client { index, node } => self.clients[index].links.get_mut(&node),
@@ -143,7 +159,10 @@ impl World {
     /// Delivers a message to the client end of a connection.
     pub fn deliver_to_initiator(&mut self, initiator: Initiator, id: ConnId, packet: Packet) {
         let now = self.clock_of(initiator);
-        let Some(client_link) = self.client_link(initiator).filter(|client_link| client_link.conn == Some(id)) else {
+        let Some(client_link) = self
+            .client_link(initiator)
+            .filter(|client_link| client_link.conn == Some(id))
+        else {
             return;
         };
         let has_ended = matches!(packet, Packet::Refused | Packet::Closed);
@@ -164,7 +183,10 @@ impl World {
     /// Executes a link's effects and sends its pending data.
     pub fn drive(&mut self, initiator: Initiator) {
         let now = self.clock_of(initiator);
-        while let Some(next) = self.client_link(initiator).and_then(|client_link| client_link.link.poll(now)) {
+        while let Some(next) = self
+            .client_link(initiator)
+            .and_then(|client_link| client_link.link.poll(now))
+        {
             match next {
                 Action::Connect => self.open(initiator),
                 Action::Opened(_) => {}
@@ -196,7 +218,10 @@ impl World {
 
     fn schedule_link(&mut self, initiator: Initiator) {
         let now = self.now;
-        let Some(deadline) = self.client_link(initiator).map(|client_link| client_link.link.deadline()) else {
+        let Some(deadline) = self
+            .client_link(initiator)
+            .map(|client_link| client_link.link.deadline())
+        else {
             return;
         };
         let at = match initiator {
@@ -221,7 +246,9 @@ impl World {
     }
 
     fn disconnect(&mut self, initiator: Initiator) {
-        let used = self.client_link(initiator).and_then(|client_link| client_link.conn.take());
+        let used = self
+            .client_link(initiator)
+            .and_then(|client_link| client_link.conn.take());
         let Some((id, conn)) = used.and_then(|id| Some((id, self.net.get(id)?))) else {
             return;
         };

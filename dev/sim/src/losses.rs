@@ -10,7 +10,7 @@ use std::path::Path;
 use milena_base::Prng;
 use milena_disk::{Disk, OpenMode};
 
-use crate::node::{ExitKind, Node, Corruption};
+use crate::node::{Corruption, ExitKind, Node};
 use crate::plan::{Loss, SECOND, Time};
 use crate::world::{Event, World};
 
@@ -45,7 +45,10 @@ impl World {
         let recreated_topics = self.recreated_topics;
         let target = &mut self.nodes[node];
         let files = target.disk.files(Path::new(DATA));
-        target.disk_copy = Some(DiskCopy { files, recreated_topics });
+        target.disk_copy = Some(DiskCopy {
+            files,
+            recreated_topics,
+        });
     }
 
     /// The disk ignores fsync from now on, and the power fails after `time`. Any file may be damaged then, even below
@@ -87,12 +90,23 @@ impl World {
     }
 
     /// Kills a node and removes a checkpoint or replaces it with an older one.
-    pub fn lose_checkpoint(&mut self, node: usize, checkpoint: &'static str, is_older: bool, down: Time) {
+    pub fn lose_checkpoint(
+        &mut self,
+        node: usize,
+        checkpoint: &'static str,
+        is_older: bool,
+        down: Time,
+    ) {
         self.kill(node, down);
         let target = &mut self.nodes[node];
         // A checkpoint names topics, so an old one would wrongly apply to recreated topics.
-        let disk_copy = target.disk_copy.as_ref().filter(|copy| copy.recreated_topics == self.recreated_topics);
-        let older = disk_copy.and_then(|copy| copy.files.get(checkpoint)).cloned();
+        let disk_copy = target
+            .disk_copy
+            .as_ref()
+            .filter(|copy| copy.recreated_topics == self.recreated_topics);
+        let older = disk_copy
+            .and_then(|copy| copy.files.get(checkpoint))
+            .cloned();
         target.lost_checkpoint = Some(LostCheckpoint {
             checkpoint,
             older: older.filter(|_| is_older),
@@ -110,7 +124,11 @@ impl Node {
             let excluded = ["__cluster_metadata-0/", "meta.properties", ".lock"];
             excluded.iter().any(|name| path.starts_with(name))
         };
-        for (path, bytes) in disk_copy.files.iter().filter(|(path, _)| !is_excluded(path)) {
+        for (path, bytes) in disk_copy
+            .files
+            .iter()
+            .filter(|(path, _)| !is_excluded(path))
+        {
             self.write(path, bytes);
         }
         self.sync();

@@ -249,11 +249,19 @@ fn hunt_all(options: &Options) -> bool {
             let started_at = Instant::now();
             let result = hunt(*plant, is_over);
             let summary = match &result {
-                HuntResult::Found(seed, failure) => format!("seed {seed}: {}", failure.violation.invariant),
+                HuntResult::Found(seed, failure) => {
+                    format!("seed {seed}: {}", failure.violation.invariant)
+                }
                 HuntResult::Escaped => format!("not found in {SEEDS_MAX} seeds"),
-                HuntResult::GivenUp(seeds) => format!("given up after {seeds} seeds: no time is left"),
+                HuntResult::GivenUp(seeds) => {
+                    format!("given up after {seeds} seeds: no time is left")
+                }
             };
-            println!("{}: {summary} ({} s)", plant.name(), started_at.elapsed().as_secs());
+            println!(
+                "{}: {summary} ({} s)",
+                plant.name(),
+                started_at.elapsed().as_secs()
+            );
             none_escaped &= !matches!(result, HuntResult::Escaped);
         }
         none_escaped
@@ -313,7 +321,9 @@ impl Totals {
         match unreached(&self.reached) {
             Ok(branches) if branches.is_empty() => {}
             Ok(branches) => println!("no seed reached:\n  {}", branches.join("\n  ")),
-            Err(reason) => println!("the source can't be read, which names the rare branches: {reason}"),
+            Err(reason) => {
+                println!("the source can't be read, which names the rare branches: {reason}")
+            }
         }
     }
 }

@@ -18,7 +18,11 @@ pub type ConnId = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Initiator {
     /// A link from one incarnation of a node to another node.
-    Link { node: usize, incarnation: u32, link: u64 },
+    Link {
+        node: usize,
+        incarnation: u32,
+        link: u64,
+    },
     /// A client's link to one node.
     Client { index: usize, node: usize },
 }
@@ -102,7 +106,13 @@ impl Net {
         self.conns.get_mut(&id)
     }
 
-    pub fn add(&mut self, initiator: Initiator, from: Host, server: usize, listener: usize) -> ConnId {
+    pub fn add(
+        &mut self,
+        initiator: Initiator,
+        from: Host,
+        server: usize,
+        listener: usize,
+    ) -> ConnId {
         let id = self.next;
         self.next += 1;
         self.conns.insert(

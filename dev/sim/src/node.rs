@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::start::Parts;
 use milena_broker::{
-    Broker, CleanerEvent, HasShards, ListenerKind, Mailbox, MovesEvent, Outbox, Action, Quorum,
+    Action, Broker, CleanerEvent, HasShards, ListenerKind, Mailbox, MovesEvent, Outbox, Quorum,
     Router, Sharded, TieringEvent, Transactions,
 };
 use milena_config::NodeConfig;

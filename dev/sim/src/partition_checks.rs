@@ -13,7 +13,7 @@ use milena_replica::Offsets;
 
 use crate::bucket::Bucket;
 use crate::clients::jobs::DeadLetter;
-use crate::node::{Node, Corruption};
+use crate::node::{Corruption, Node};
 use crate::plan::{KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
 use crate::table::{RetainedRecords, Table, retained_records};
@@ -177,13 +177,18 @@ impl PartitionChecks {
 
     /// The highest start offset of a partition's logs, which a consumer gets from its leader.
     pub fn log_start(&self, id: TopicIdPartition) -> i64 {
-        let replicas = self.replicas.iter().filter(|((_, replica_id), _)| *replica_id == id);
+        let replicas = self
+            .replicas
+            .iter()
+            .filter(|((_, replica_id), _)| *replica_id == id);
         let starts = replicas.map(|(_, replica)| replica.log_start.0);
         starts.max().unwrap_or(0)
     }
 
     /// The partitions that must converge, with their committed state.
-    pub fn live_partitions(&self) -> impl Iterator<Item = (&TopicIdPartition, &CommittedPartition)> {
+    pub fn live_partitions(
+        &self,
+    ) -> impl Iterator<Item = (&TopicIdPartition, &CommittedPartition)> {
         let all = self.partitions.iter();
         all.filter(|(id, _)| !self.is_deleted(id.topic_id))
     }
@@ -202,7 +207,8 @@ impl PartitionChecks {
             let is_leader = if role.offline {
                 // The same event may have committed something before the disk failed.
                 let before = self.replicas.get(&(node.index, id));
-                let Some(before) = before.filter(|replica| replica.incarnation == node.incarnation) else {
+                let Some(before) = before.filter(|replica| replica.incarnation == node.incarnation)
+                else {
                     continue;
                 };
                 before.is_leader
@@ -267,16 +273,22 @@ impl PartitionChecks {
             is_leader,
             high_watermark: offsets.high_watermark,
             log_start: offsets.log_start,
-            verified: before.map_or(offsets.log_start, |before| before.verified.max(offsets.log_start)),
+            verified: before.map_or(offsets.log_start, |before| {
+                before.verified.max(offsets.log_start)
+            }),
             is_outrun,
         };
-        let is_new_leader = is_leader && before.is_none_or(|b| !b.is_leader || b.epoch != role.leader_epoch);
+        let is_new_leader =
+            is_leader && before.is_none_or(|b| !b.is_leader || b.epoch != role.leader_epoch);
         let cleaned = self.compacts && may_have_gaps(hosted);
-        let known = self.partitions.entry(id).or_insert_with(|| CommittedPartition {
-            name: partition.name.to_string(),
-            table: cleaned.then(Table::default),
-            ..CommittedPartition::default()
-        });
+        let known = self
+            .partitions
+            .entry(id)
+            .or_insert_with(|| CommittedPartition {
+                name: partition.name.to_string(),
+                table: cleaned.then(Table::default),
+                ..CommittedPartition::default()
+            });
         if is_new_leader {
             self.leader_epochs += 1;
             check_new_leader(known, node, broker, id, hosted)?;
@@ -288,7 +300,15 @@ impl PartitionChecks {
             (replica.verified, offsets.high_watermark)
         };
         let log = (hosted, node.corruption == Corruption::Corrupt);
-        compare(known, &mut self.locations, id, log, from, upto, &replica_name())?;
+        compare(
+            known,
+            &mut self.locations,
+            id,
+            log,
+            from,
+            upto,
+            &replica_name(),
+        )?;
         replica.verified = offsets.high_watermark;
         if is_leader && !role.offline && offsets.high_watermark.0 > known.exposed {
             check_isr_has_records(hosted, node, nodes, id, offsets.high_watermark)?;
@@ -320,7 +340,8 @@ impl PartitionChecks {
                 let replica_name = format!("{} on n{}", hosted.partition.name, node.id());
                 table.check_cleaned(before, &after, &replica_name)?;
             }
-            self.cleaned.insert((node.index, id), (node.incarnation, after));
+            self.cleaned
+                .insert((node.index, id), (node.incarnation, after));
         }
         Ok(())
     }
@@ -424,7 +445,11 @@ impl PartitionChecks {
 }
 
 /// [4] and [14]: no topic that is checked here allows unclean elections.
-fn check_monotonic(before: &Replica, offsets: &Offsets, replica_name: impl Fn() -> String) -> Check {
+fn check_monotonic(
+    before: &Replica,
+    offsets: &Offsets,
+    replica_name: impl Fn() -> String,
+) -> Check {
     if offsets.high_watermark < before.high_watermark || offsets.log_start < before.log_start {
         violation(
             "high-watermark-goes-on",
@@ -440,7 +465,11 @@ fn check_monotonic(before: &Replica, offsets: &Offsets, replica_name: impl Fn() 
 /// An outrun follower deletes its log in order to continue at the leader's local start offset, so a crash may leave any
 /// prefix. Its records are all in remote storage or below the log start offset. It already lacked committed records, so
 /// it is neither in sync nor eligible, and `leads` fails if it is elected.
-fn check_survives_restart(last: &Replica, offsets: &Offsets, replica_name: impl Fn() -> String) -> Check {
+fn check_survives_restart(
+    last: &Replica,
+    offsets: &Offsets,
+    replica_name: impl Fn() -> String,
+) -> Check {
     if offsets.log_end < last.high_watermark && !last.is_outrun {
         violation(
             "a-log-outlives-its-process",
@@ -456,7 +485,10 @@ fn check_log_start(offsets: &Offsets, trimmed: i64, replica_name: impl Fn() -> S
     if offsets.log_start.0 > trimmed {
         violation(
             "nothing-goes-unasked",
-            format!("{}: {offsets:?}, and it was trimmed to {trimmed}", replica_name()),
+            format!(
+                "{}: {offsets:?}, and it was trimmed to {trimmed}",
+                replica_name()
+            ),
         )
     } else {
         Ok(())
@@ -465,11 +497,19 @@ fn check_log_start(offsets: &Offsets, trimmed: i64, replica_name: impl Fn() -> S
 
 /// [3]: the offsets of a log are in order.
 fn check_offset_order(offsets: &Offsets, replica_name: impl Fn() -> String) -> Check {
-    let ordered = [offsets.log_start, offsets.last_stable, offsets.high_watermark, offsets.log_end];
+    let ordered = [
+        offsets.log_start,
+        offsets.last_stable,
+        offsets.high_watermark,
+        offsets.log_end,
+    ];
     if ordered.is_sorted() {
         Ok(())
     } else {
-        violation("offsets-ordered", format!("{}: {offsets:?}", replica_name()))
+        violation(
+            "offsets-ordered",
+            format!("{}: {offsets:?}", replica_name()),
+        )
     }
 }
 
@@ -519,7 +559,8 @@ fn check_new_leader(
     }
     let image = broker.view.image();
     if let Some(partition) = image.topics.partition(id.topic_id, id.partition)
-        && (partition.leader_epoch < epoch || partition.leader_epoch == epoch && partition.leader != node.id())
+        && (partition.leader_epoch < epoch
+            || partition.leader_epoch == epoch && partition.leader != node.id())
     {
         return violation(
             "leads-by-metadata",
@@ -561,7 +602,10 @@ fn compare(
             return Ok(());
         }
         if batch.check_crc().is_err() || header.leader_epoch().0 < epoch {
-            return violation("batches-are-valid", format!("{replica_name}: the batch at {base}"));
+            return violation(
+                "batches-are-valid",
+                format!("{replica_name}: the batch at {base}"),
+            );
         }
         epoch = header.leader_epoch().0;
         if let Some(table) = &mut known.table {
@@ -579,7 +623,9 @@ fn compare(
             Some(committed) => {
                 return violation(
                     "committed-is-for-good",
-                    format!("{replica_name}: {found:?} at {base}, where {committed:?} was committed"),
+                    format!(
+                        "{replica_name}: {found:?} at {base}, where {committed:?} was committed"
+                    ),
                 );
             }
             None => {}

@@ -22,7 +22,10 @@ impl World {
     pub fn periodic_check(&mut self) {
         self.update_recovered();
         self.move_replicas();
-        let checked = self.nodes.iter().try_for_each(transaction_checks::check_matches_log);
+        let checked = self
+            .nodes
+            .iter()
+            .try_for_each(transaction_checks::check_matches_log);
         self.check(checked);
         let checked = self.elections_end().and_then(|()| self.objects_exist());
         self.check(checked);
@@ -44,7 +47,8 @@ impl World {
         let min_offset = min_offset
             .map(|live| live.broker.view.image().provenance.offset)
             .min();
-        if let Some(min_offset) = min_offset.filter(|_| self.nodes.iter().all(|n| n.live.is_some())) {
+        if let Some(min_offset) = min_offset.filter(|_| self.nodes.iter().all(|n| n.live.is_some()))
+        {
             self.quorum_checks.drop_images_below(min_offset.0);
         }
         self.schedule_at(self.now + CHECK_INTERVAL, Event::Check);
@@ -101,7 +105,9 @@ impl World {
                 self.check(checked);
                 self.phase = Phase::Done;
             }
-            Some(description) if self.now > until => self.check(violation("it-converges", description)),
+            Some(description) if self.now > until => {
+                self.check(violation("it-converges", description))
+            }
             Some(_) => {}
         }
     }
@@ -146,7 +152,9 @@ impl World {
                 let actual_dir = actual_dir.map(|dir| live.broker.partitions.dirs.get(dir).id);
                 if actual_dir != Some(*assigned_dir) {
                     let replica_name = format!("{name}-{} on n{replica}", id.partition);
-                    return Some(format!("{replica_name} lies in {actual_dir:?}, not in {assigned_dir}"));
+                    return Some(format!(
+                        "{replica_name} lies in {actual_dir:?}, not in {assigned_dir}"
+                    ));
                 }
             }
         }
@@ -198,7 +206,10 @@ impl World {
         };
         match history::check(&ops, rules).anomalies.first() {
             None => Ok(()),
-            Some(found) => violation("histories-hold", format!("{}: {}", found.kind, found.description)),
+            Some(found) => violation(
+                "histories-hold",
+                format!("{}: {}", found.kind, found.description),
+            ),
         }
     }
 
@@ -212,7 +223,9 @@ impl World {
         };
         let partitions = self.partitions();
         for node in &mut self.nodes {
-            let recovers = node.unrecovered && node.bad_dir_until == 0 && node.corruption != Corruption::Corrupt;
+            let recovers = node.unrecovered
+                && node.bad_dir_until == 0
+                && node.corruption != Corruption::Corrupt;
             let live = node
                 .live
                 .as_ref()

@@ -356,7 +356,13 @@ impl Plan {
 
     /// When the last fault is over: everything is healed then.
     pub fn heals_at(&self) -> Time {
-        let waits = |f: &Fault| if f.trigger.is_some() { TRIGGER_WITHIN } else { 0 };
+        let waits = |f: &Fault| {
+            if f.trigger.is_some() {
+                TRIGGER_WITHIN
+            } else {
+                0
+            }
+        };
         let end = |f: &Fault| match f.kind {
             // A failed directory may have to outlast the controller's wait for its replicas.
             Kind::BadDir { time } => f.at + waits(f) + time,
@@ -421,7 +427,9 @@ fn shape(prng: &mut Prng) -> Shape {
     let nodes = match prng.below(10) {
         0..7 => vec![combined; 3],
         7 => vec![combined, combined, combined, single_role(false)],
-        _ => [true, true, true, false, false, false].map(single_role).to_vec(),
+        _ => [true, true, true, false, false, false]
+            .map(single_role)
+            .to_vec(),
     };
     let delays = [100 * MICRO, 300 * MICRO, 2 * MILLI, 20 * MILLI];
     Shape {

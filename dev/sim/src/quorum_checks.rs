@@ -89,7 +89,9 @@ impl QuorumChecks {
                 format!("n{}: {high_watermark} after {known}", node.id()),
             );
         }
-        if let Some(epoch) = leader_epoch.filter(|_| before.is_none_or(|b| b.leader_epoch != leader_epoch)) {
+        if let Some(epoch) =
+            leader_epoch.filter(|_| before.is_none_or(|b| b.leader_epoch != leader_epoch))
+        {
             self.leader_since.remove(&node.index);
             self.check_new_leader(node, raft, epoch)?;
         }
@@ -201,10 +203,20 @@ impl QuorumChecks {
     }
 
     /// [22]: each committed record is on a majority of the voters.
-    fn check_majority_has_records(&self, node: &Node, nodes: &[Node], raft: &Raft, upto: Offset) -> Check {
+    fn check_majority_has_records(
+        &self,
+        node: &Node,
+        nodes: &[Node],
+        raft: &Raft,
+        upto: Offset,
+    ) -> Check {
         let voters = raft.voters();
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
-        let holds = |n: &&Node| self.end_offsets.get(&n.index).is_some_and(|end| *end >= upto);
+        let holds = |n: &&Node| {
+            self.end_offsets
+                .get(&n.index)
+                .is_some_and(|end| *end >= upto)
+        };
         let holders = nodes.iter().filter(is_voter).filter(holds).count();
         if holders * 2 > voters.len() {
             Ok(())

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_balancer::{Broker, BrokerState, Cluster, PlanError, Partition, Plan, Request, Topic};
+use milena_balancer::{Broker, BrokerState, Cluster, Partition, Plan, PlanError, Request, Topic};
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::Image;
 
@@ -75,7 +75,11 @@ impl World {
                 self.partition_checks.move_away(removed.0 as usize - 1, id);
             }
             let replicas = step.to.iter().map(|id| id.0).collect();
-            self.request_admin_op(AdminOp::Reassign(step.topic.clone(), step.partition, replicas));
+            self.request_admin_op(AdminOp::Reassign(
+                step.topic.clone(),
+                step.partition,
+                replicas,
+            ));
         }
         if !plan.moves.is_empty() {
             self.request_admin_op(AdminOp::Elect);

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use milena_base::Now;
-use milena_broker::{Outbox, Action, QuorumEvent, Reply};
+use milena_broker::{Action, Outbox, QuorumEvent, Reply};
 use milena_disk::Op;
 
 use crate::coordinator_checks::commits_own_records;
@@ -101,10 +101,13 @@ impl World {
         }
         let checked = self.partition_checks.check_node(target, nodes);
         let checked = match &self.bucket {
-            Some(bucket) => checked.and_then(|()| self.partition_checks.check_tiers(target, bucket)),
+            Some(bucket) => {
+                checked.and_then(|()| self.partition_checks.check_tiers(target, bucket))
+            }
             None => checked,
         };
-        let checked = checked.and_then(|()| self.quorum_checks.check_node(target, nodes, idle, self.now));
+        let checked =
+            checked.and_then(|()| self.quorum_checks.check_node(target, nodes, idle, self.now));
         if bad_dir {
             target.fail_second_dir();
         }
@@ -142,7 +145,10 @@ impl World {
         let duration = (syncs(&self.nodes[node].disk) - before) * self.prng.below(SYNC_MAX);
         if idle_ticks > IDLE_TICKS_MAX {
             let name = crate::node::NAMES[mailbox_of(slot)];
-            self.check(violation("nothing-spins", format!("{name} of n{}", node + 1)));
+            self.check(violation(
+                "nothing-spins",
+                format!("{name} of n{}", node + 1),
+            ));
         }
         let wrote = self.nodes[node].disk.mutations() > changes;
         if let Some(live) = &mut self.nodes[node].live {
@@ -190,7 +196,14 @@ impl World {
         if at < state.next {
             let live = self.nodes[node].live.as_mut().expect("it was there");
             live.slots[slot].next = at;
-            self.schedule_at(at, Event::RunMailbox { node, incarnation, slot });
+            self.schedule_at(
+                at,
+                Event::RunMailbox {
+                    node,
+                    incarnation,
+                    slot,
+                },
+            );
         }
     }
 

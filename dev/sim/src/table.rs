@@ -8,7 +8,7 @@ use milena_base::Digest;
 use milena_broker::Hosted;
 use milena_records::{Batch, ControlType, Limits};
 
-use crate::partition_checks::{Violation, Check, violation, walk};
+use crate::partition_checks::{Check, Violation, violation, walk};
 
 /// Keys that the workload writes at a time.
 const KEYS: u64 = 4;
@@ -135,7 +135,9 @@ impl Table {
             };
             match record.control {
                 None => open.entry(id).or_default().push(*offset),
-                Some(ControlType::Abort) => uncommitted.extend(open.remove(&id).unwrap_or_default()),
+                Some(ControlType::Abort) => {
+                    uncommitted.extend(open.remove(&id).unwrap_or_default())
+                }
                 Some(_) => drop(open.remove(&id)),
             }
         }
@@ -153,13 +155,24 @@ impl Table {
         let last = decided.filter_map(|(offset, record)| {
             let is_tombstone = record.value.is_none();
             let offset = *offset;
-            Some((record.key.as_ref()?, LastRecord { offset, is_tombstone }))
+            Some((
+                record.key.as_ref()?,
+                LastRecord {
+                    offset,
+                    is_tombstone,
+                },
+            ))
         });
         last.collect()
     }
 
     /// [5]: a tombstone is removed only after all earlier records of its key. Otherwise the key would reappear.
-    pub fn check_cleaned(&self, before: &RetainedRecords, after: &RetainedRecords, replica_name: &str) -> Check {
+    pub fn check_cleaned(
+        &self,
+        before: &RetainedRecords,
+        after: &RetainedRecords,
+        replica_name: &str,
+    ) -> Check {
         for (key, last) in self.last() {
             let is_removed = before.contains_key(&last.offset) && !after.contains_key(&last.offset);
             if !last.is_tombstone || !is_removed {
@@ -186,7 +199,8 @@ impl Table {
             self.add_batch(batch, replica_name)
         })?;
         let last = self.last().into_iter();
-        let mut missing = last.filter(|(_, last)| !last.is_tombstone && !offsets.contains(&last.offset));
+        let mut missing =
+            last.filter(|(_, last)| !last.is_tombstone && !offsets.contains(&last.offset));
         match missing.next() {
             None => Ok(()),
             Some((key, last)) => violation(
@@ -217,6 +231,10 @@ mod tests {
         };
         assert!(table.check_cleaned(&all, &only(3), "").is_err());
         assert!(table.check_cleaned(&all, &only(7), "").is_ok());
-        assert!(table.check_cleaned(&all, &RetainedRecords::new(), "").is_ok());
+        assert!(
+            table
+                .check_cleaned(&all, &RetainedRecords::new(), "")
+                .is_ok()
+        );
     }
 }

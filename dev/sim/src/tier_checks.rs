@@ -14,7 +14,7 @@ use milena_tiered::catalog::{MetadataRecord, SegmentUpdate, TOPIC};
 use milena_tiered::storage::MARKER_DIRECTORY;
 
 use crate::bucket::Bucket;
-use crate::node::{Node, Corruption};
+use crate::node::{Corruption, Node};
 use crate::partition_checks::{Check, violation, walk};
 use crate::plan::{Trigger, UNCLEAN_TOPIC};
 use crate::tiered_log::{Run, Segment, TieredLog};
@@ -137,7 +137,8 @@ impl TierChecks {
             let epoch = epochs.epoch_for(next);
             let Some(last) = epoch.and_then(|epoch| log.uploaded_to(epoch, next)) else {
                 let replica_name = format!("{} on n{}", log.name, node.id());
-                let details = format!("{replica_name}: no upload has {next} of {epoch:?}, and {now:?}");
+                let details =
+                    format!("{replica_name}: no upload has {next} of {epoch:?}, and {now:?}");
                 return violation("offloaded-is-uploaded", details);
             };
             next = last + 1;
@@ -194,7 +195,8 @@ fn change_state(log: &mut TieredLog, update: &SegmentUpdate, bucket: &Bucket) ->
 /// [57]: the objects of a finished upload hold exactly the committed batches of its range.
 fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -> Check {
     let metadata = &segment.metadata;
-    let incomplete = |reason: String| violation("uploads-are-complete", format!("{metadata:?}: {reason}"));
+    let incomplete =
+        |reason: String| violation("uploads-are-complete", format!("{metadata:?}: {reason}"));
     let bytes = match bucket.read(metadata) {
         Ok(bytes) => bytes,
         Err(error) => return incomplete(error.to_string()),
@@ -258,7 +260,9 @@ impl World {
         for (id, log) in logs {
             let outstanding = if self.partition_checks.is_deleted(id.topic_id) {
                 let remaining = log.segments.values().next();
-                remaining.map(|remaining| format!("its topic is deleted, but {:?} remains", remaining.metadata))
+                remaining.map(|remaining| {
+                    format!("its topic is deleted, but {:?} remains", remaining.metadata)
+                })
             } else {
                 self.outstanding(*id, log)
             };

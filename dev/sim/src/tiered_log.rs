@@ -89,7 +89,10 @@ impl TieredLog {
         self.start = self.start.max(offsets.log_start);
         self.stable = self.stable.max(offsets.last_stable);
         if self.is_unclean && self.start > self.discarded_to {
-            return violation("nothing-goes-unasked", format!("{}: {offsets:?}", self.name));
+            return violation(
+                "nothing-goes-unasked",
+                format!("{}: {offsets:?}", self.name),
+            );
         }
         let reader = hosted.partition.reader();
         let from = if !self.is_unclean {
@@ -104,7 +107,9 @@ impl TieredLog {
             return Ok(());
         };
         let from = from.max(reader.local_start());
-        walk(hosted, from, offsets.high_watermark, |batch| self.add(batch))
+        walk(hosted, from, offsets.high_watermark, |batch| {
+            self.add(batch)
+        })
     }
 
     fn add(&mut self, batch: &Batch) -> Check {
@@ -179,7 +184,8 @@ impl TieredLog {
             return Some(false);
         }
         let mut later = self.batches.range((header.next_offset(), Epoch(0))..);
-        let is_marker = |other: &BatchHeader| other.is_control() && other.producer_id() == header.producer_id();
+        let is_marker =
+            |other: &BatchHeader| other.is_control() && other.producer_id() == header.producer_id();
         let marker = later.find(|(_, batch)| is_marker(&batch.header));
         marker.map(|(_, marker)| marker.is_abort_marker)
     }

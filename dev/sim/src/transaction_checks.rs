@@ -8,8 +8,8 @@ use milena_coordinator::{KeyValue, Shard};
 use milena_records::Limits;
 use milena_txn::{State, Transaction, Transactions, TxnShard};
 
-use crate::node::{Node, Corruption};
-use crate::partition_checks::{Violation, Check, violation, walk};
+use crate::node::{Corruption, Node};
+use crate::partition_checks::{Check, Violation, violation, walk};
 
 const TOPIC: &str = "__transaction_state";
 
@@ -39,7 +39,9 @@ pub fn check_matches_log(node: &Node) -> Check {
         }
         let (shard, _) = coordinator.runtime().peek(index).expect("it is active");
         let in_memory = shard.transactions().iter();
-        let in_memory: Transactions = in_memory.map(|(id, t)| (id.clone(), as_logged(t))).collect();
+        let in_memory: Transactions = in_memory
+            .map(|(id, t)| (id.clone(), as_logged(t)))
+            .collect();
         let logged = logged(&hosted)?;
         if in_memory != logged {
             let replica_name = format!("{} on n{}", hosted.partition.name, node.id());

@@ -7,7 +7,7 @@ use milena_base::{Offset, TopicIdPartition};
 use milena_broker::Hosted;
 use milena_metadata::Partition;
 
-use crate::node::{Live, Corruption};
+use crate::node::{Corruption, Live};
 use crate::plan::Trigger;
 use crate::world::{Event, World};
 
@@ -151,7 +151,8 @@ impl World {
 
     /// Injects one fault that waits for the cleaner to change the disk.
     pub fn on_cleaned(&mut self, node: usize) {
-        let is_readable = self.nodes[node].bad_dir_until == 0 && self.nodes[node].corruption == Corruption::Intact;
+        let is_readable = self.nodes[node].bad_dir_until == 0
+            && self.nodes[node].corruption == Corruption::Intact;
         if is_readable {
             let checked = self.partition_checks.check_cleaned(&self.nodes[node]);
             self.check(checked);
@@ -205,7 +206,11 @@ impl World {
             .iter()
             .flat_map(|image| image.cluster.brokers.values());
         let unfenced: BTreeSet<i32> = brokers.filter(|b| !b.fenced).map(|b| b.id).collect();
-        if unfenced.difference(&self.triggers.unfenced).next().is_some() {
+        if unfenced
+            .difference(&self.triggers.unfenced)
+            .next()
+            .is_some()
+        {
             occurred.push((Trigger::Unfenced, None));
         }
         self.triggers.unfenced = unfenced;

@@ -11,14 +11,14 @@ use crate::bucket::Bucket;
 use crate::clients::Client;
 use crate::clients::guest::PublishedAcls;
 use crate::election_checks::PendingElections;
-use crate::net::{ConnId, Departure, Host, Net, Initiator, Packet};
+use crate::net::{ConnId, Departure, Host, Initiator, Net, Packet};
 use crate::node::Node;
-use crate::partition_checks::{Violation, Check, PartitionChecks};
+use crate::partition_checks::{Check, PartitionChecks, Violation};
 use crate::plan::{Plan, SECOND, Time};
 use crate::quorum_checks::QuorumChecks;
 use crate::scaling::Scaling;
-use crate::triggers::Triggers;
 use crate::transcript::Transcript;
+use crate::triggers::Triggers;
 
 /// A scheduled event.
 pub enum Event {
@@ -260,7 +260,10 @@ impl World {
         if let Err(violation) = check
             && self.failure.is_none()
         {
-            self.note("!!!", format!("{}: {}", violation.invariant, violation.details));
+            self.note(
+                "!!!",
+                format!("{}: {}", violation.invariant, violation.details),
+            );
             let at = self.now;
             self.failure = Some(Failure { violation, at });
         }
@@ -371,9 +374,17 @@ impl World {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::RunMailbox { node, incarnation, slot } if self.is_running(node, incarnation) => self.run_mailbox(node, slot),
-            Event::Waiters { node, incarnation } if self.is_running(node, incarnation) => self.expire_waiters(node),
-            Event::Remote { node, incarnation } if self.is_running(node, incarnation) => self.run_remote(node),
+            Event::RunMailbox {
+                node,
+                incarnation,
+                slot,
+            } if self.is_running(node, incarnation) => self.run_mailbox(node, slot),
+            Event::Waiters { node, incarnation } if self.is_running(node, incarnation) => {
+                self.expire_waiters(node)
+            }
+            Event::Remote { node, incarnation } if self.is_running(node, incarnation) => {
+                self.run_remote(node)
+            }
             Event::Remote { .. } => {}
             Event::LinkTimer(initiator) => self.on_link_timer(initiator),
             Event::Response {
@@ -395,9 +406,13 @@ impl World {
                 to_server: false,
                 packet,
             } => self.arrive_at_initiator(conn, packet),
-            Event::Lost { initiator, conn } => self.deliver_to_initiator(initiator, conn, Packet::Closed),
+            Event::Lost { initiator, conn } => {
+                self.deliver_to_initiator(initiator, conn, Packet::Closed)
+            }
             Event::Client { index } => self.on_client_timer(index),
-            Event::ShutdownTimeout { node, incarnation } => self.on_shutdown_timeout(node, incarnation),
+            Event::ShutdownTimeout { node, incarnation } => {
+                self.on_shutdown_timeout(node, incarnation)
+            }
             Event::Boot { node } => self.boot(node),
             Event::Fault(at) => self.fault(at),
             Event::Inject(at, partition) => self.inject(at, partition),
@@ -411,7 +426,9 @@ impl World {
             Event::StoreRecovers(node) => self.set_store_fault(node, None),
             Event::RepairObjects => self.repair_objects(),
             Event::Repair(node) => self.repair(node),
-            Event::Fail { node, incarnation } if self.is_running(node, incarnation) => self.lose_power(node, SECOND),
+            Event::Fail { node, incarnation } if self.is_running(node, incarnation) => {
+                self.lose_power(node, SECOND)
+            }
             Event::Fail { .. } => {}
             Event::Check => self.periodic_check(),
         }

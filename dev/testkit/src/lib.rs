@@ -16,7 +16,7 @@ mod transcript;
 pub mod x509;
 
 pub use command::Command;
-pub use memory::{Peak, retained_memory, peak_memory};
+pub use memory::{Peak, peak_memory, retained_memory};
 pub use ports::free_ports;
 pub use process::Process;
 pub use seeds::{Arbitrary, for_each_seed};

@@ -148,7 +148,8 @@ fn check_manifest((path, manifest): (CratePath<'_>, &str)) -> Vec<String> {
     let forbidden = dependencies(manifest)
         .into_iter()
         .filter(|dependency| !is_allowed(krate, dependency));
-    violations.extend(forbidden.map(|dependency| format!("{krate} may not depend on {}", dependency.to)));
+    violations
+        .extend(forbidden.map(|dependency| format!("{krate} may not depend on {}", dependency.to)));
     violations
 }
 
@@ -157,7 +158,9 @@ fn is_allowed(from: &str, dependency: &Dependency) -> bool {
         return true;
     };
     let Some(to) = dependency.to.strip_prefix("milena-") else {
-        return dependency.dev || !is_deterministic(from) || !EDGE_DEPENDENCIES.contains(&&*dependency.to);
+        return dependency.dev
+            || !is_deterministic(from)
+            || !EDGE_DEPENDENCIES.contains(&&*dependency.to);
     };
     if dependency.dev && (to == "testkit" || to == from) {
         return true;
@@ -207,7 +210,9 @@ mod tests {
     fn every_crate_that_logs_is_a_logger() {
         let loggers = files::read("crates/server/broker/src/view/loggers.rs").unwrap();
         for (path, manifest) in manifests(&files::all().unwrap()) {
-            let logs = dependencies(manifest).iter().any(|a| a.to == "tracing" && !a.dev);
+            let logs = dependencies(manifest)
+                .iter()
+                .any(|a| a.to == "tracing" && !a.dev);
             let logger = format!("\"milena_{}\",", path.krate.replace('-', "_"));
             let is_exempt = ["milena", "dev"].contains(&path.group);
             assert!(!logs || is_exempt || loggers.contains(&logger), "{logger}");

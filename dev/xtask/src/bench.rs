@@ -46,7 +46,11 @@ fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
 fn compare(arguments: &[String]) -> Result<(), String> {
     // A comparison with another build of Milena needs no JVM.
     let is_milena_only = arguments.iter().any(|argument| argument == "--against");
-    let needed = &NEEDED[..if is_milena_only { NEEDED_WITHOUT_KAFKA } else { NEEDED.len() }];
+    let needed = &NEEDED[..if is_milena_only {
+        NEEDED_WITHOUT_KAFKA
+    } else {
+        NEEDED.len()
+    }];
     if let Some((program, _)) = needed
         .iter()
         .find(|(program, flag)| !is_installed(program, flag))
@@ -78,7 +82,10 @@ fn is_installed(program: &str, flag: &str) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-fn succeeded(command: &str, status: std::io::Result<std::process::ExitStatus>) -> Result<(), String> {
+fn succeeded(
+    command: &str,
+    status: std::io::Result<std::process::ExitStatus>,
+) -> Result<(), String> {
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{command}: {status}")),

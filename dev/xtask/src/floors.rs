@@ -174,7 +174,9 @@ fn sources(files: &[TextFile]) -> Vec<Source<'_>> {
 /// Returns every dependency that does not point downwards, as `path folder` or `path impl Type`.
 fn upward_dependencies(files: &[TextFile]) -> BTreeSet<String> {
     let all = sources(files);
-    all.iter().flat_map(|source| upward_dependencies_of(source, &all)).collect()
+    all.iter()
+        .flat_map(|source| upward_dependencies_of(source, &all))
+        .collect()
 }
 
 fn upward_dependencies_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String> {
@@ -186,7 +188,9 @@ fn upward_dependencies_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String
     let is_foreign = |name: &&str| {
         let of_crate = all.iter().filter(|other| other.krate == source.krate);
         let defining_files: Vec<_> = of_crate.filter(|other| other.defines(name)).collect();
-        defining_files.iter().all(|file| file.folder != source.folder)
+        defining_files
+            .iter()
+            .all(|file| file.folder != source.folder)
             && defining_files
                 .iter()
                 .any(|file| file.layer_of(file.folder).is_some())
@@ -195,7 +199,9 @@ fn upward_dependencies_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String
     let extended = source.extended().filter(is_foreign);
     let violations = used.chain(extended.map(|name| format!("impl {name}")));
     let path = &source.file.path;
-    violations.map(|violation| format!("{path} {violation}")).collect()
+    violations
+        .map(|violation| format!("{path} {violation}"))
+        .collect()
 }
 
 /// The folders without a floor, in crates that have several.
@@ -206,7 +212,9 @@ fn without_layer(files: &[TextFile]) -> BTreeSet<String> {
         let mut others = all.iter().filter(|other| other.folder != source.folder);
         others.any(|other| other.krate == source.krate)
     };
-    let unassigned = all.iter().filter(|source| source.layer_of(source.folder).is_none());
+    let unassigned = all
+        .iter()
+        .filter(|source| source.layer_of(source.folder).is_none());
     let named = |source: &Source<'_>| {
         format!(
             "{}/{} stands on no floor of floors.rs",
@@ -231,13 +239,16 @@ pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         format!("{dependency}: a folder uses only those below it, and has its own types' methods")
     });
     let obsolete = listed.difference(&found);
-    let obsolete = obsolete.map(|dependency| format!("{dependency}: is no more; run cargo xtask arrows --update"));
+    let obsolete = obsolete
+        .map(|dependency| format!("{dependency}: is no more; run cargo xtask arrows --update"));
     Ok(new.chain(obsolete).chain(without_layer(files)).collect())
 }
 
 /// Regenerates the list of exceptions. Review the diff afterwards.
 pub fn update(files: &[TextFile]) -> Result<(), String> {
-    let lines = upward_dependencies(files).into_iter().map(|dependency| dependency + "\n");
+    let lines = upward_dependencies(files)
+        .into_iter()
+        .map(|dependency| dependency + "\n");
     files::write(LIST, &format!("{HEADER}{}", lines.collect::<String>()))
 }
 
@@ -253,7 +264,9 @@ mod tests {
     }
 
     fn dependencies(path: &str, text: &str) -> Vec<String> {
-        upward_dependencies(&[file(path, text)]).into_iter().collect()
+        upward_dependencies(&[file(path, text)])
+            .into_iter()
+            .collect()
     }
 
     #[test]

@@ -61,6 +61,8 @@ mod tests {
         };
         assert_eq!(parse(""), Ok([1, FAULTS, 1]));
         assert_eq!(parse("--faults 3 --seed 9 --nodes 3"), Ok([9, 3, 3]));
-        assert!(parse("--seed").is_err() && parse("--seeds 1").is_err() && parse("--nodes 2").is_err());
+        assert!(
+            parse("--seed").is_err() && parse("--seeds 1").is_err() && parse("--nodes 2").is_err()
+        );
     }
 }

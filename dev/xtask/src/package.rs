@@ -80,7 +80,10 @@ pub fn make(built: &Binaries, compression: &str, dir: &Path) -> Result<PathBuf, 
     for (from, to) in FILES {
         copy_file(&files::root().join(from), &root.join(to))?;
     }
-    copy_file(&root.join(CONFIGURATION), &root.join(PRISTINE_CONFIGURATION))?;
+    copy_file(
+        &root.join(CONFIGURATION),
+        &root.join(PRISTINE_CONFIGURATION),
+    )?;
     let link = root.join(OTHER_UNIT_NAME);
     symlink("milena.service", &link).map_err(|error| format!("{}: {error}", link.display()))?;
     let control = [

@@ -87,10 +87,18 @@ pub async fn list(
         timeout_ms: timeout_ms(client),
         topics,
     };
-    controller::call(client, "listPartitionReassignments", &request, from_response).await
+    controller::call(
+        client,
+        "listPartitionReassignments",
+        &request,
+        from_response,
+    )
+    .await
 }
 
-pub(crate) fn from_response(response: ListPartitionReassignmentsResponse) -> Result<Reassignments, Error> {
+pub(crate) fn from_response(
+    response: ListPartitionReassignmentsResponse,
+) -> Result<Reassignments, Error> {
     Error::check(response.error_code, response.error_message.as_deref())?;
     let mut all = Reassignments::new();
     for topic in response.topics {

@@ -58,7 +58,9 @@ pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignmen
 pub fn throttled(moves: &Moves, select: fn(&Move) -> &BTreeSet<i32>) -> BTreeMap<String, String> {
     let mut topics: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for ((topic, partition), replica_move) in moves {
-        let pairs = select(replica_move).iter().map(|broker| format!("{partition}:{broker}"));
+        let pairs = select(replica_move)
+            .iter()
+            .map(|broker| format!("{partition}:{broker}"));
         topics.entry(topic.clone()).or_default().extend(pairs);
     }
     let text = |pairs: BTreeSet<String>| pairs.into_iter().collect::<Vec<_>>().join(",");

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::{
-    Action, RawResponse, Closed, Link, LinkOptions, LoginWork, SendError, CallError, Versions, call,
+    Action, CallError, Closed, Link, LinkOptions, LoginWork, RawResponse, SendError, Versions, call,
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::security::{Security, HandshakeError, tls_cause};
+use crate::security::{HandshakeError, Security, tls_cause};
 use crate::{Address, ClientConfig, Error};
 
 /// The state shared by both tasks and all handles.
@@ -199,7 +199,9 @@ impl Connection {
         let stream = config.connect(address).await;
         let stream = stream.map_err(failed)?;
         stream.set_nodelay(true).ok();
-        let secured = security.secure(stream, &address.host, connect_timeout).await;
+        let secured = security
+            .secure(stream, &address.host, connect_timeout)
+            .await;
         let (reader, writer) = secured.map_err(|reason| match reason {
             HandshakeError::Refused(reason) => Error::Tls {
                 peer: peer.clone(),

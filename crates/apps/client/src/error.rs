@@ -156,7 +156,9 @@ impl fmt::Display for Error {
                 }
                 _ => write!(f, "Timed out waiting for a node assignment. Call: {call}"),
             },
-            Error::Unsupported { peer, description } => write!(f, "{peer} does not support {description}"),
+            Error::Unsupported { peer, description } => {
+                write!(f, "{peer} does not support {description}")
+            }
             Error::Malformed { peer, description } => write!(f, "{peer} sent {description}"),
             Error::Refused {
                 message: Some(message),

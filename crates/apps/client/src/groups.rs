@@ -65,14 +65,17 @@ pub async fn list(
     states: &[String],
     types: &[String],
 ) -> Result<Vec<GroupListing>, Error> {
-    let accepts =
-        |filter: &[String], value: &str| filter.is_empty() || filter.iter().any(|item| item == value);
+    let accepts = |filter: &[String], value: &str| {
+        filter.is_empty() || filter.iter().any(|item| item == value)
+    };
     let is_consumer_group = |group: &GroupListing| {
         matches!(&group.group_type[..], "" | "Classic" | "Consumer")
             && matches!(&group.protocol[..], "" | "consumer")
     };
     let groups = list_all(client).await?.into_iter().filter(|group| {
-        is_consumer_group(group) && accepts(states, &group.state) && accepts(types, &group.group_type)
+        is_consumer_group(group)
+            && accepts(states, &group.state)
+            && accepts(types, &group.group_type)
     });
     Ok(groups.collect())
 }
@@ -153,7 +156,11 @@ pub fn coordinator(node: &Node) -> (String, u16, i32) {
     (node.address.host.clone(), node.address.port, node.id)
 }
 
-async fn describe_consumer_group(client: &mut Client, id: &str, node: &Node) -> Result<Group, Error> {
+async fn describe_consumer_group(
+    client: &mut Client,
+    id: &str,
+    node: &Node,
+) -> Result<Group, Error> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![Str::copy(id)],
         ..Default::default()
@@ -194,7 +201,11 @@ fn consumer_member(member: &consumer_group_describe_response::Member) -> Member 
     }
 }
 
-async fn describe_classic_group(client: &mut Client, id: &str, node: &Node) -> Result<Group, Error> {
+async fn describe_classic_group(
+    client: &mut Client,
+    id: &str,
+    node: &Node,
+) -> Result<Group, Error> {
     let request = DescribeGroupsRequest {
         groups: vec![Str::copy(id)],
         ..Default::default()
@@ -255,7 +266,8 @@ pub async fn committed_offsets(
     id: &str,
 ) -> Result<BTreeMap<TopicPartition, (i64, i32)>, Error> {
     let id = Str::copy(id);
-    let operation = async |client: &mut Client, node: &Node| committed(client, node.id, &id, None).await;
+    let operation =
+        async |client: &mut Client, node: &Node| committed(client, node.id, &id, None).await;
     at_coordinator(client, &id, "listConsumerGroupOffsets", operation).await
 }
 
@@ -377,7 +389,8 @@ pub async fn add_offsets(client: &mut Client, group: &mut Group) -> Result<(), E
                 .and_then(|t| t.partitions.get(partition));
             leader.is_some_and(|leader| leader.node >= 0)
         });
-        let requested: BTreeMap<TopicPartition, i64> = with_leader.map(|tp| (tp.clone(), -1)).collect();
+        let requested: BTreeMap<TopicPartition, i64> =
+            with_leader.map(|tp| (tp.clone(), -1)).collect();
         list_offsets(client, &requested, false).await
     });
     let end_offsets = end_offsets
@@ -402,7 +415,9 @@ pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
         Error::check(result.error_code, None)
     };
     let already_applied = ErrorCode::GroupIdNotFound;
-    client.change("deleteConsumerGroups", already_applied, delete).await
+    client
+        .change("deleteConsumerGroups", already_applied, delete)
+        .await
 }
 
 /// Fetches the committed offsets of several groups with one request per coordinator, without retries. Groups that

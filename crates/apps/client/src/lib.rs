@@ -10,6 +10,7 @@
 mod address;
 mod client;
 mod config;
+mod connect;
 mod connection;
 pub mod consumer;
 mod error;
@@ -18,11 +19,10 @@ mod metrics;
 mod page;
 mod ports;
 pub mod producer;
-mod connect;
 mod renewals;
 mod security;
-pub mod share;
 mod server_certificates;
+pub mod share;
 pub mod users;
 
 use std::pin::{Pin, pin};
@@ -31,6 +31,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use address::Address;
 pub use client::{Client, Leader, Node, Target, Topic};
 pub use config::{ClientConfig, Forwarding, duration_ms};
+pub use connect::connect;
 pub use connection::{Connection, Pending};
 pub use consumer::Consumer;
 pub use error::Error;
@@ -38,10 +39,9 @@ pub use metrics::Metric;
 pub use page::{Page, PageAccess, read_page};
 pub use ports::mismatch as port_mismatch;
 pub use producer::Producer;
-pub use connect::connect;
 pub use security::{client_tls, system_properties};
-pub use share::ShareConsumer;
 pub use server_certificates::certificates;
+pub use share::ShareConsumer;
 
 /// Milliseconds since 1970.
 pub fn now_millis() -> i64 {

@@ -189,7 +189,9 @@ impl Security {
                 Some(reason) => HandshakeError::Refused(reason),
                 None => HandshakeError::Closed(error.to_string()),
             }),
-            Err(_) => Err(HandshakeError::Closed("no response to the TLS handshake".into())),
+            Err(_) => Err(HandshakeError::Closed(
+                "no response to the TLS handshake".into(),
+            )),
         }
     }
 }

@@ -42,7 +42,10 @@ pub async fn certificates(address: &Address, limit: Duration) -> Result<Vec<Cert
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
     match (presented.is_empty(), failure) {
-        (true, reason) => Err(format!("TLS handshake failed: {}", reason.unwrap_or_default())),
+        (true, reason) => Err(format!(
+            "TLS handshake failed: {}",
+            reason.unwrap_or_default()
+        )),
         (false, _) => presented
             .iter()
             .map(|der| Ok(Certificate::read(der)?))
@@ -68,7 +71,10 @@ impl ServerCertVerifier for AcceptAll {
     ) -> Result<ServerCertVerified, Error> {
         let all = std::iter::once(leaf).chain(intermediates);
         let all = all.map(|der| der.clone().into_owned()).collect();
-        *self.presented.lock().unwrap_or_else(PoisonError::into_inner) = all;
+        *self
+            .presented
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = all;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -77,7 +77,10 @@ impl Route {
 
     fn client(&self, properties: &BTreeMap<String, String>) -> Result<ClientConfig, Error> {
         let mut config = ClientConfig::new(properties)?;
-        let (advertised, local) = (self.node_listener.advertised.clone(), self.node_listener.local.clone());
+        let (advertised, local) = (
+            self.node_listener.advertised.clone(),
+            self.node_listener.local.clone(),
+        );
         config.address_overrides.insert(advertised, local);
         Ok(config)
     }
@@ -214,7 +217,11 @@ impl Connector {
     pub fn tls_listener(&self) -> &str {
         let mut routes = self.routes.iter();
         let has_tls = |route: &&Route| route.protocol == SecurityProtocol::SaslSsl;
-        &routes.find(has_tls).unwrap_or(&self.routes[0]).node_listener.name
+        &routes
+            .find(has_tls)
+            .unwrap_or(&self.routes[0])
+            .node_listener
+            .name
     }
 
     /// The certificate presented to browsers: the console's own, or that of the listener.
@@ -259,9 +266,15 @@ fn check_login_listener(config: &NodeConfig, broker: &dyn LocalBroker) -> Result
 
 /// Returns the listeners to use, in order of preference. Listeners with users win, so that no page shows more than a
 /// user may see. Among those the inter-broker listener is the last resort, because it often has only the nodes' users.
-fn candidates<'a>(config: &NodeConfig, listeners: &'a [NodeListener]) -> Result<Vec<&'a NodeListener>, String> {
-    let is_controller = |listeners: &&NodeListener| config.controller_listener_names().contains(&listeners.name);
-    let mut all = listeners.iter().filter(|listeners| !is_controller(listeners));
+fn candidates<'a>(
+    config: &NodeConfig,
+    listeners: &'a [NodeListener],
+) -> Result<Vec<&'a NodeListener>, String> {
+    let is_controller =
+        |listeners: &&NodeListener| config.controller_listener_names().contains(&listeners.name);
+    let mut all = listeners
+        .iter()
+        .filter(|listeners| !is_controller(listeners));
     let chosen = config.text(LOGIN_LISTENER).unwrap_or_default().trim();
     if !chosen.is_empty() {
         let found = all.find(|listeners| listeners.name.eq_ignore_ascii_case(chosen));
@@ -269,7 +282,8 @@ fn candidates<'a>(config: &NodeConfig, listeners: &'a [NodeListener]) -> Result<
         return Ok(vec![found.ok_or_else(missing)?]);
     }
     let has_users = |listeners: &&NodeListener| protocol(config, listeners).has_sasl();
-    let is_inter_broker = |listeners: &&NodeListener| listeners.name == config.inter_broker_listener();
+    let is_inter_broker =
+        |listeners: &&NodeListener| listeners.name == config.inter_broker_listener();
     let with_users = all.clone().filter(has_users);
     let mut usable: Vec<&NodeListener> = with_users
         .filter(|listeners| has_passwords(config, &listeners.name))
@@ -278,8 +292,15 @@ fn candidates<'a>(config: &NodeConfig, listeners: &'a [NodeListener]) -> Result<
         usable.sort_by_key(is_inter_broker);
         return Ok(usable);
     }
-    let is_plain = |listeners: &&NodeListener| protocol(config, listeners) == SecurityProtocol::Plaintext;
-    let best = all.max_by_key(|listeners| (has_users(listeners), is_plain(listeners), is_inter_broker(listeners)));
+    let is_plain =
+        |listeners: &&NodeListener| protocol(config, listeners) == SecurityProtocol::Plaintext;
+    let best = all.max_by_key(|listeners| {
+        (
+            has_users(listeners),
+            is_plain(listeners),
+            is_inter_broker(listeners),
+        )
+    });
     let best = best.ok_or("the console needs a broker, but this node is only a controller")?;
     Ok(vec![best])
 }
@@ -296,9 +317,15 @@ fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
     enabled.any(|name| PASSWORD_MECHANISMS.contains(&name.trim()))
 }
 
-fn properties(node_listener: &NodeListener, protocol: SecurityProtocol) -> BTreeMap<String, String> {
+fn properties(
+    node_listener: &NodeListener,
+    protocol: SecurityProtocol,
+) -> BTreeMap<String, String> {
     BTreeMap::from([
-        ("bootstrap.servers".into(), node_listener.advertised.to_string()),
+        (
+            "bootstrap.servers".into(),
+            node_listener.advertised.to_string(),
+        ),
         ("client.id".into(), "milena-console".into()),
         ("security.protocol".into(), protocol.name().into()),
         // A user is waiting for the page.

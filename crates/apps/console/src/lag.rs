@@ -12,9 +12,9 @@ use milena_protocol::Str;
 use milena_protocol::fetch_response::PartitionData;
 use tokio::time::timeout;
 
-use crate::queries::{self, Partition, OffsetSpec};
-use crate::parts::{count, pluralize, duration};
+use crate::parts::{count, duration, pluralize};
 use crate::peek;
+use crate::queries::{self, OffsetSpec, Partition};
 
 /// The limits for reading next records. The remaining offsets get no time lag.
 const SEARCHES_MAX: usize = 2000;
@@ -125,8 +125,11 @@ impl Lags {
         lags.end_offsets = queries::offsets(client, &partitions, OffsetSpec::End)
             .await
             .unwrap_or_default();
-        let distance =
-            |(partition, offset): &Position| lags.end_offsets.get(partition).map_or(0, |end| end - offset);
+        let distance = |(partition, offset): &Position| {
+            lags.end_offsets
+                .get(partition)
+                .map_or(0, |end| end - offset)
+        };
         let mut lagging: Vec<Position> = positions.into_iter().collect();
         lagging.retain(|position| (1..=distance_max).contains(&distance(position)));
         lagging.sort_by_key(distance);
@@ -159,8 +162,9 @@ impl Lags {
                     .iter()
                     .filter(|it| it.1.is_read_committed == is_read_committed);
                 let chosen: Offsets = matching.map(|(position, _)| position.clone()).collect();
-                let offset =
-                    |(p, committed): (&Partition, &i64)| (p.clone(), searches[&(p.clone(), *committed)].offset);
+                let offset = |(p, committed): (&Partition, &i64)| {
+                    (p.clone(), searches[&(p.clone(), *committed)].offset)
+                };
                 let starts = chosen.iter().map(offset).collect();
                 let mut fetched = peek::fetch(client, &starts, is_read_committed).await;
                 for position in chosen {
@@ -189,7 +193,10 @@ impl Lags {
             None => lag.unknown = 1,
             Some(end) if *end < offset => lag.beyond_end = 1,
             Some(end) => {
-                let next = self.next_timestamps.get(&(partition.clone(), offset)).copied();
+                let next = self
+                    .next_timestamps
+                    .get(&(partition.clone(), offset))
+                    .copied();
                 lag.known = 1;
                 lag.records = if next == Some(None) { 0 } else { end - offset };
                 let timestamp = next.flatten().filter(|timestamp| *timestamp >= 0);
@@ -219,9 +226,10 @@ pub async fn backlog(
     let offsets: Offsets = backlogs.iter().filter_map(first_ready).collect();
     let lags = Lags::fetch(client, [&offsets], SMALL_LAG_MAX).await;
     for position in offsets {
-        if let (Some(None), Some(Some(backlog))) =
-            (lags.next_timestamps.get(&position), backlogs.get_mut(&position.0))
-        {
+        if let (Some(None), Some(Some(backlog))) = (
+            lags.next_timestamps.get(&position),
+            backlogs.get_mut(&position.0),
+        ) {
             backlog.ready = BacklogRecords::default();
         }
     }

@@ -11,20 +11,20 @@
 //! form's token has been verified.
 #![forbid(unsafe_code)]
 
-mod queries;
 mod connector;
 mod lag;
 mod load;
+mod page;
+mod page_error;
 mod pages;
 mod parts;
 mod peek;
 mod proxy;
+mod queries;
 mod random;
 mod schemas;
 mod session;
 mod site;
-mod page_error;
-mod page;
 
 use std::io;
 use std::sync::Arc;
@@ -131,6 +131,8 @@ fn configured_token<'a>(config: &'a NodeConfig, connector: &Connector) -> Option
 
 /// The host names that browsers may use for this node.
 fn hosts(address: &Address, listeners: &[NodeListener]) -> Vec<String> {
-    let advertised = listeners.iter().map(|listeners| listeners.advertised.host.clone());
+    let advertised = listeners
+        .iter()
+        .map(|listeners| listeners.advertised.host.clone());
     advertised.chain([address.host.clone()]).collect()
 }

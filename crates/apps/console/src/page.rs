@@ -7,12 +7,12 @@ use std::sync::Arc;
 use maud::Markup;
 use milena_base::Prng;
 use milena_client::Client;
-use milena_web::{Pairs, ChunkSender, Response};
+use milena_web::{ChunkSender, Pairs, Response};
 
+use crate::page_error::PageError;
 use crate::parts::CommandLines;
 use crate::random;
 use crate::session::Session;
-use crate::page_error::PageError;
 
 /// A page of the console.
 pub struct Page {
@@ -54,10 +54,16 @@ impl PageContext {
     }
 
     /// Redirects to a page, which shows the notice.
-    pub fn redirect(&self, notice: impl Into<String>, path: &str) -> Result<PageResponse, PageError> {
+    pub fn redirect(
+        &self,
+        notice: impl Into<String>,
+        path: &str,
+    ) -> Result<PageResponse, PageError> {
         let key = self.session.add_notice(notice.into());
         let separator = if path.contains('?') { '&' } else { '?' };
-        Ok(PageResponse::Redirect(format!("{path}{separator}done={key}")))
+        Ok(PageResponse::Redirect(format!(
+            "{path}{separator}done={key}"
+        )))
     }
 
     /// Like [`PageContext::redirect`], and appends a warning to the notice if there is one.

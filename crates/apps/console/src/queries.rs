@@ -156,7 +156,8 @@ async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMa
         let records = start.map_or(0, |start| end - start);
         (partition.clone(), records as f64 / SECONDS as f64)
     };
-    end_offsets.iter()
+    end_offsets
+        .iter()
         .filter(|(partition, _)| before.contains_key(*partition))
         .map(rate)
         .collect()
@@ -185,7 +186,9 @@ pub async fn offsets(
     let with_leader = partitions
         .iter()
         .filter(|(topic, partition)| client.leader(topic, *partition).is_ok());
-    let requested = with_leader.map(|partition| (partition.clone(), time)).collect();
+    let requested = with_leader
+        .map(|partition| (partition.clone(), time))
+        .collect();
     let found = list_offsets(client, &requested, false).await?;
     Ok(found
         .into_iter()

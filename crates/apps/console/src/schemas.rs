@@ -10,9 +10,9 @@ use milena_registry::service::{Local, LocalUser, Registry};
 use milena_schemas::json::Json;
 use milena_schemas::{Notation, wire};
 
+use crate::page_error::PageError;
 use crate::parts::quoted;
 use crate::session::Session;
-use crate::page_error::PageError;
 
 /// This node's registry.
 #[derive(Clone)]
@@ -151,7 +151,8 @@ pub async fn encode(
     let (id, schema) = found.map_err(page_error)?;
     let message = Some(message).filter(|it| !it.is_empty());
     let payload = schema.encode_as(text, message, Notation::Readable);
-    let payload = payload
-        .map_err(|reason| PageError::bad_request(format!("The JSON does not match {subject}: {reason}")))?;
+    let payload = payload.map_err(|reason| {
+        PageError::bad_request(format!("The JSON does not match {subject}: {reason}"))
+    })?;
     Ok(wire::join(id, &payload).into())
 }

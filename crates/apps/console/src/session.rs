@@ -90,7 +90,9 @@ impl Session {
     /// Removes and returns a notice.
     pub fn take_notice(&self, key: &str) -> Option<String> {
         let mut notices = lock(&self.notices);
-        let index = notices.iter().position(|(notice_key, _)| notice_key == key)?;
+        let index = notices
+            .iter()
+            .position(|(notice_key, _)| notice_key == key)?;
         notices.remove(index).map(|(_, notice)| notice)
     }
 }
@@ -130,7 +132,9 @@ impl Sessions {
     }
 
     pub fn accepts_token(&self, token: &str) -> bool {
-        self.token.as_ref().is_some_and(|expected| expected.matches(token))
+        self.token
+            .as_ref()
+            .is_some_and(|expected| expected.matches(token))
     }
 
     /// Opens a session, and returns the value of its cookie.
@@ -166,7 +170,9 @@ impl Sessions {
     /// The sessions that have not expired.
     fn current(&self) -> MutexGuard<'_, Vec<OpenSession>> {
         let mut open = lock(&self.open);
-        open.retain(|open| open.last_used_at.elapsed() < IDLE_MAX && open.created_at.elapsed() < AGE_MAX);
+        open.retain(|open| {
+            open.last_used_at.elapsed() < IDLE_MAX && open.created_at.elapsed() < AGE_MAX
+        });
         open
     }
 }

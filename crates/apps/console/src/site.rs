@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use maud::Markup;
-use milena_web::{ResponseFuture, Body, Pairs, Request, Response};
+use milena_web::{Body, Pairs, Request, Response, ResponseFuture};
 
 use crate::connector::Connector;
+use crate::page::{Page, PageContext, PageResponse, StreamBody, new_client};
+use crate::page_error::PageError;
 use crate::pages::{self, PAGES, login};
-use crate::parts::{Layout, CommandLines, error_banner};
+use crate::parts::{CommandLines, Layout, error_banner};
 use crate::proxy::Proxies;
 use crate::random;
 use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
-use crate::page_error::PageError;
-use crate::page::{StreamBody, Page, PageResponse, PageContext, new_client};
 
 const STYLE: &str = include_str!("../assets/console.css");
 const SCRIPT: &str = include_str!("../assets/console.js");
@@ -120,9 +120,16 @@ impl Site {
     }
 
     /// Starts a session and redirects to `location`.
-    pub fn start_session(&self, request: &Request, session: Arc<Session>, location: &str) -> Response {
+    pub fn start_session(
+        &self,
+        request: &Request,
+        session: Arc<Session>,
+        location: &str,
+    ) -> Response {
         match self.sessions.begin(session) {
-            Ok(id) => Response::see_other(location).with("set-cookie", &self.cookie(request, &id, "")),
+            Ok(id) => {
+                Response::see_other(location).with("set-cookie", &self.cookie(request, &id, ""))
+            }
             Err(error) => Response::text(500, format!("cannot generate random bytes: {error}")),
         }
     }
@@ -195,11 +202,17 @@ impl Site {
         };
         match result {
             Ok(PageResponse::Page(title, body)) => html(200, layout(&title).wrap(&body)),
-            Ok(PageResponse::Rejected(status, title, body)) => html(status, layout(&title).wrap(&body)),
+            Ok(PageResponse::Rejected(status, title, body)) => {
+                html(status, layout(&title).wrap(&body))
+            }
             Ok(PageResponse::Streamed(title, stream)) => {
                 // A random marker cannot occur in the page by accident.
                 let marker = random::token().unwrap_or_default();
-                streamed(&layout(&title).wrap(&maud::html! { (marker) }), &marker, stream)
+                streamed(
+                    &layout(&title).wrap(&maud::html! { (marker) }),
+                    &marker,
+                    stream,
+                )
             }
             Ok(PageResponse::Redirect(location)) => Response::see_other(&location),
             Ok(PageResponse::Other(response)) => with_security_headers(response),
@@ -230,7 +243,10 @@ fn check_method(request: &Request, hosts: &[String]) -> Result<(), PageError> {
             "The form was rejected because it was sent from another site.",
         )),
         "POST" => Ok(()),
-        other => Err(PageError::new(405, format!("Method {other} is not allowed."))),
+        other => Err(PageError::new(
+            405,
+            format!("Method {other} is not allowed."),
+        )),
     }
 }
 
@@ -240,7 +256,8 @@ fn is_cross_site(request: &Request, hosts: &[String]) -> bool {
     let host = request.header("host").unwrap_or_default();
     let is_same_site = |origin: &str| {
         let authority = origin.split_once("://").map(|(_, authority)| authority);
-        authority.is_some_and(|authority| authority == host || milena_web::matches_any(authority, hosts))
+        authority
+            .is_some_and(|authority| authority == host || milena_web::matches_any(authority, hosts))
     };
     site != "same-origin" || !request.header("origin").is_none_or(is_same_site)
 }

@@ -117,7 +117,11 @@ impl<'a> Bitnami<'a> {
         let truststore =
             configured.or_else(|| self.certificate_file(&format!("kafka.truststore.{extension}")));
         if let Some(truststore) = truststore {
-            set(keys, "ssl.truststore.location", &truststore.to_string_lossy());
+            set(
+                keys,
+                "ssl.truststore.location",
+                &truststore.to_string_lossy(),
+            );
         }
         if let Some(password) = self.value("CERTIFICATE_PASSWORD")? {
             for store in ["key", "keystore", "truststore"] {

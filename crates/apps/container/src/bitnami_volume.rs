@@ -44,7 +44,9 @@ fn choose(dir: &Path, root: &Path, mounts: &str) -> (PathBuf, Option<String>) {
     let (dir_text, substitute_text, root) = (dir.display(), substitute.display(), root.display());
     if holds_data(dir) {
         let warning = if holds_data(&substitute) {
-            Some(format!("{dir_text} is used; the data in {substitute_text} is ignored"))
+            Some(format!(
+                "{dir_text} is used; the data in {substitute_text} is ignored"
+            ))
         } else {
             hides_volume.then(|| format!(
                 "{dir_text} is on an anonymous volume, not on the volume at {root}, so `compose down` loses it; \
@@ -80,7 +82,9 @@ fn substitute(dir: &Path, root: &Path) -> Option<PathBuf> {
 /// Whether `dir` is on an anonymous volume that is mounted within a volume at `root`.
 fn hides_volume(dir: &Path, root: &Path, mounts: &str) -> bool {
     let enclosing: Vec<Mount<'_>> = data_dir::enclosing_mounts(dir, mounts).collect();
-    let innermost = enclosing.iter().max_by_key(|mount| mount.mount_point.as_os_str().len());
+    let innermost = enclosing
+        .iter()
+        .max_by_key(|mount| mount.mount_point.as_os_str().len());
     innermost.is_some_and(|mount| mount.is_anonymous && mount.mount_point != root)
         && enclosing.iter().any(|mount| mount.mount_point == root)
 }
@@ -111,7 +115,9 @@ mod tests {
         fn start(&self, dir: &str, volumes: &[(&str, &str)]) -> (String, String) {
             let root = self.0.path().display().to_string();
             let mounts = volumes.iter();
-            let mounts = mounts.map(|(name, mount_point)| format!("2 1 8:1 /v/{name}/_data {root}{mount_point} rw"));
+            let mounts = mounts.map(|(name, mount_point)| {
+                format!("2 1 8:1 /v/{name}/_data {root}{mount_point} rw")
+            });
             let mounts = mounts.collect::<Vec<_>>().join("\n");
             let mut keys = Keys::from([("log.dirs".into(), format!("{root}{dir}"))]);
             let warnings = redirect(&mut keys, self.0.path(), &mounts).join("\n");

@@ -113,7 +113,8 @@ fn count_at_broker(binary: Binary, config: &ClientConfig) -> Result<usize, Strin
 }
 
 fn count_at_zookeeper(binary: Binary, check: &ReadyCheck) -> Result<usize, String> {
-    let named = ZooKeeperStart::from_zookeeper_keys(&check.properties.clone().into_iter().collect());
+    let named =
+        ZooKeeperStart::from_zookeeper_keys(&check.properties.clone().into_iter().collect());
     let (mut start, _) = named
         .map_err(|error| error.to_string())?
         .ok_or("-z is empty")?;

@@ -88,7 +88,10 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
     let has_volume = used.iter().any(|dir| has_data_volume(dir, mounts));
     let mut warnings = Vec::new();
     for dir in known {
-        if used.iter().any(|used_dir| Path::new(used_dir).starts_with(dir)) {
+        if used
+            .iter()
+            .any(|used_dir| Path::new(used_dir).starts_with(dir))
+        {
             continue;
         }
         if is_formatted(Path::new(dir)) {
@@ -103,7 +106,8 @@ fn unused_among(known: &[&str], dirs: &str, mounts: &str) -> Vec<String> {
     }
     for dir in used {
         let path = Path::new(dir);
-        let innermost = enclosing_mounts(path, mounts).max_by_key(|mount| mount.mount_point.as_os_str().len());
+        let innermost =
+            enclosing_mounts(path, mounts).max_by_key(|mount| mount.mount_point.as_os_str().len());
         // A volume at /bitnami has its own warnings.
         if innermost.is_some_and(|mount| mount.is_anonymous)
             && has_data_volume(dir, mounts)

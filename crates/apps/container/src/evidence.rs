@@ -59,7 +59,10 @@ pub fn requires_bitnami(environment: &Environment) -> bool {
 
 /// The number of settings that only bitnami's image reads.
 pub fn for_bitnami(environment: &Environment) -> usize {
-    environment.keys().filter(|name| is_bitnami_variable(name)).count()
+    environment
+        .keys()
+        .filter(|name| is_bitnami_variable(name))
+        .count()
 }
 
 /// The number of settings that only the other images read.

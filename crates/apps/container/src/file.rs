@@ -50,7 +50,9 @@ pub fn find_generated() -> Option<PathBuf> {
 /// Returns the file that Confluent's `configure` step wrote, including later edits.
 pub fn find_configured() -> Option<PathBuf> {
     let path = Path::new(CONFLUENT_FILE);
-    is_generated(path).then(|| path.to_owned()).or_else(find_generated)
+    is_generated(path)
+        .then(|| path.to_owned())
+        .or_else(find_generated)
 }
 
 /// `sed -i` replaces the link with a copy, which would be stale at the container's next start.

@@ -40,7 +40,8 @@ fn running_server() -> Option<Properties> {
         .ok()?
         .flatten()
         .map(|entry| entry.path());
-    let mut processes = processes.filter(|process| namespace(process).as_ref() == Some(&own_namespace));
+    let mut processes =
+        processes.filter(|process| namespace(process).as_ref() == Some(&own_namespace));
     processes.find_map(|process| {
         let command = fs::read_to_string(process.join("cmdline")).ok()?;
         let (file, overrides) = server_arguments(&command)?;

@@ -124,7 +124,10 @@ fn install_into(dir: &Path) -> Result<(), String> {
 /// Links each tool with and without `.sh`. If one of the names belongs to another program, nothing is changed.
 fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     let spellings = |name: &str| [name.to_owned(), format!("{name}.sh")];
-    let names: Vec<String> = milena_tools::NAMES.iter().flat_map(|n| spellings(n)).collect();
+    let names: Vec<String> = milena_tools::NAMES
+        .iter()
+        .flat_map(|n| spellings(n))
+        .collect();
     let scripts = SCRIPTS.iter().map(|(name, text)| {
         let text = text.replace(SOURCE_TREE_BINARY, &program.display().to_string());
         ((*name).to_owned(), text)

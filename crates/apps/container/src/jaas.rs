@@ -32,7 +32,8 @@ pub fn set_options(
         get(environment, name).is_some_and(|actual| actual.eq_ignore_ascii_case(value))
     };
     // ACLs in ZooKeeper require the login.
-    if is_set_to("ZOOKEEPER_SASL_ENABLED", "false") && !is_set_to("KAFKA_ZOOKEEPER_SET_ACL", "true") {
+    if is_set_to("ZOOKEEPER_SASL_ENABLED", "false") && !is_set_to("KAFKA_ZOOKEEPER_SET_ACL", "true")
+    {
         add(environment, "-Dzookeeper.sasl.client=false");
     }
     if image != Image::Bitnami {

@@ -128,7 +128,8 @@ impl Resolver {
         let loaded = async {
             let json = self.get(target.clone()).await?;
             // A JSON record is readable without its schema, even if that cannot be parsed.
-            let accept_all = Json::object([("schemaType", "JSON".into()), ("schema", "true".into())]);
+            let accept_all =
+                Json::object([("schemaType", "JSON".into()), ("schema", "true".into())]);
             let is_json = json.get("schemaType") == accept_all.get("schemaType");
             self.parse(if is_json { accept_all } else { json }).await
         };

@@ -240,7 +240,10 @@ impl Parser<'_> {
     }
 
     fn expected(&self, description: &str) -> Error {
-        invalid(format!("invalid JSON at byte {}: expected {description}", self.position))
+        invalid(format!(
+            "invalid JSON at byte {}: expected {description}",
+            self.position
+        ))
     }
 
     fn peek(&self) -> Option<u8> {

@@ -10,7 +10,9 @@ use milena_metadata::{ConfigResource, Image, Loader};
 use milena_node_dirs::format::Ensemble;
 use milena_node_dirs::metadata_log::{bootstrap_records, metadata_partition_dir};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
-use milena_zk_migration::{FindOldCluster, NodeSettings, ZooKeeperStart, roll_back_dirs, unfinished};
+use milena_zk_migration::{
+    FindOldCluster, NodeSettings, ZooKeeperStart, roll_back_dirs, unfinished,
+};
 
 use crate::metadata_shell::replay;
 use crate::output::out;
@@ -23,7 +25,8 @@ const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();
     let properties = settings::load(Path::new(path))?;
-    let configured = ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
+    let configured =
+        ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
     let Some((start, _)) = configured else {
         return Err(format!("{path} does not set zookeeper.connect"));
     };

@@ -142,7 +142,9 @@ async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Er
         Error::check(response.error_code, response.error_message.as_deref())
     };
     let already_applied = ErrorCode::BrokerIdNotRegistered;
-    client.change("unregisterBroker", already_applied, unregister).await
+    client
+        .change("unregisterBroker", already_applied, unregister)
+        .await
 }
 
 pub(crate) async fn unregister_controller(

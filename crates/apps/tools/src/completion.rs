@@ -114,7 +114,9 @@ fn words(name: &str) -> Vec<Word> {
         Some(Table::Flags(spec)) => {
             let takes_value = |arg| matches!(arg, options::Arg::Required(_));
             let flags = spec.flags.iter();
-            words = flags.map(|f| flag(f.name, f.help, takes_value(f.arg))).collect();
+            words = flags
+                .map(|f| flag(f.name, f.help, takes_value(f.arg)))
+                .collect();
         }
         Some(Table::Commands(tool)) => {
             // The name of a tool's only subcommand is not part of the command line.

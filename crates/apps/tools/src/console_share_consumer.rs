@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::connect::{self, Properties};
 use crate::console_consumer::flags::{DEFAULT_FORMATTER, FORMATTER_HELP, formatter_properties};
 use crate::console_consumer::format::Formatter;
-use crate::console_consumer::{StopReason, Events, flush};
+use crate::console_consumer::{Events, StopReason, flush};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::output::{self, Stop, out};
 
@@ -316,7 +316,8 @@ fn print(
         match formatter.write(&delivery.record, &mut text) {
             Ok(()) => acknowledgements.push((delivery, plan.ack_type)),
             Err(reason) if plan.rejects_errors => {
-                let message = format_args!("Error processing message, rejecting this message: {reason}");
+                let message =
+                    format_args!("Error processing message, rejecting this message: {reason}");
                 output::log("ERROR", message, LOGGER);
                 acknowledgements.push((delivery, Acknowledge::Reject));
             }

@@ -99,7 +99,11 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     );
     let rules: [(&str, &[&str], &[&str]); 4] = [
         ("create", &[lifetime], &[hmac, renewal, expiry]),
-        ("renew", &[hmac, renewal], &[renewer, lifetime, expiry, owner]),
+        (
+            "renew",
+            &[hmac, renewal],
+            &[renewer, lifetime, expiry, owner],
+        ),
         ("expire", &[hmac, expiry], &[lifetime, renewal, owner]),
         ("describe", &[], &[renewal, lifetime, hmac, expiry]),
     ];
@@ -181,7 +185,9 @@ impl TokenCommand {
     fn announce(&self) {
         let line = match self {
             TokenCommand::Create {
-                renewers, lifetime_ms, ..
+                renewers,
+                lifetime_ms,
+                ..
             } => format!(
                 "Calling create token operation with renewers :[{}] , max-life-time-period :{lifetime_ms}",
                 renewers.join(", ")

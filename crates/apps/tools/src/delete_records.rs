@@ -157,7 +157,8 @@ async fn try_delete(
     results: &mut Results,
 ) -> Result<(), Error> {
     let pending = offsets.iter().filter(|(tp, _)| !results.contains_key(*tp));
-    let pending: Vec<(TopicPartition, i64)> = pending.map(|(tp, offset)| (tp.clone(), *offset)).collect();
+    let pending: Vec<(TopicPartition, i64)> =
+        pending.map(|(tp, offset)| (tp.clone(), *offset)).collect();
     let mut topics: Vec<Str> = pending.iter().map(|(tp, _)| tp.0.clone()).collect();
     topics.dedup();
     if topics.is_empty() {

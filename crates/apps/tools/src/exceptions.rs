@@ -60,7 +60,9 @@ const IRREGULAR_NAMES: &[(&str, &str)] = &[
 
 /// Kafka's exception class of a code (`TopicExistsException` of `TOPIC_ALREADY_EXISTS`), with its package.
 pub fn exception(code: ErrorCode) -> String {
-    let other = IRREGULAR_NAMES.iter().find(|(name, _)| *name == code.name());
+    let other = IRREGULAR_NAMES
+        .iter()
+        .find(|(name, _)| *name == code.name());
     let name = match other {
         Some((_, class)) => class.to_string(),
         None => camel(code.name()) + "Exception",

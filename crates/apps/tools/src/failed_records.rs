@@ -42,7 +42,9 @@ impl FailedRecords {
                 let _ = writeln!(text, "{count} failed with {reason}");
             }
         }
-        Err(Stop::Message(text + &output::lost_records_message(self.total)))
+        Err(Stop::Message(
+            text + &output::lost_records_message(self.total),
+        ))
     }
 }
 

@@ -37,7 +37,9 @@ mod tests {
     #[test]
     fn names_match_as_a_whole() {
         let matches = |pattern: &str, name: &str| NameFilter::new(pattern).unwrap().matches(name);
-        assert!(matches("al.*|delta", "alpha") && matches("a, delta", "delta") && matches("'a'", "a"));
+        assert!(
+            matches("al.*|delta", "alpha") && matches("a, delta", "delta") && matches("'a'", "a")
+        );
         assert!(!matches("al", "alpha") && !matches("a|b", "ab"));
         assert!(
             NameFilter::new("foo[")

@@ -8,7 +8,8 @@ use std::path::Path;
 use milena_config::NodeConfig;
 use milena_node_dirs::format::FormatRequest;
 use milena_zk_migration::{
-    FindOldCluster, MigratedMetadata, MigrationPreview, OldCluster, Options, NodeSettings, ZooKeeperStart,
+    FindOldCluster, MigratedMetadata, MigrationPreview, NodeSettings, OldCluster, Options,
+    ZooKeeperStart,
 };
 
 use crate::output::out;
@@ -19,7 +20,8 @@ use crate::subcommands::Parsed;
 pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();
     let properties = settings::load(Path::new(path))?;
-    let configured = ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
+    let configured =
+        ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
     let Some((mut start, _)) = configured else {
         return Err(format!(
             "--from-zookeeper requires zookeeper.connect, which is not set in {path}"

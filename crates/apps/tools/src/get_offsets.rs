@@ -118,9 +118,9 @@ impl PartitionSelection {
 
     pub fn matches(&self, topic: &str, partition: i32) -> bool {
         match self {
-            PartitionSelection::Rules(rules) => rules
-                .iter()
-                .any(|(names, low, high)| (*low..*high).contains(&partition) && names.matches(topic)),
+            PartitionSelection::Rules(rules) => rules.iter().any(|(names, low, high)| {
+                (*low..*high).contains(&partition) && names.matches(topic)
+            }),
             PartitionSelection::Set(names, numbers) => {
                 (numbers.is_empty() || numbers.contains(&partition)) && names.matches(topic)
             }

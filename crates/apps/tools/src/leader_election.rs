@@ -295,7 +295,8 @@ mod tests {
         let text = r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":0}]}"#;
         let selected: Vec<_> = parse(text).unwrap().into_iter().collect();
         assert_eq!(selected, [("a".to_owned(), 0), ("a".to_owned(), 1)]);
-        let duplicates = r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#;
+        let duplicates =
+            r#"{"partitions":[{"topic":"a","partition":1},{"topic":"a","partition":1}]}"#;
         let text = "Replica election data contains duplicate partitions: a-1";
         assert_eq!(parse(duplicates).unwrap_err(), text);
         let text = "Replica election data is missing \"partitions\" field";

@@ -108,7 +108,11 @@ async fn describe(
             joined(&known)
         ));
     }
-    let requested = if requested.is_empty() { known } else { requested };
+    let requested = if requested.is_empty() {
+        known
+    } else {
+        requested
+    };
     out("Querying brokers for log directories information\n");
     let mut found = BTreeMap::new();
     let request = DescribeLogDirsRequest { topics: None };

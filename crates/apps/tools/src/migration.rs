@@ -32,7 +32,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub async fn finalize(mut client: Client) -> Result<(), Error> {
     let (kind, name) = (ConfigResource::BROKER, "");
     let configs = resources::describe(&mut client, kind, name).await?;
-    if !configs.iter().any(|config| *config.name == *unfinished::KEY) {
+    if !configs
+        .iter()
+        .any(|config| *config.name == *unfinished::KEY)
+    {
         out(
             "There is nothing to finalize: no migration from ZooKeeper is in progress.\n"
                 .to_owned(),

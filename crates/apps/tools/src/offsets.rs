@@ -131,7 +131,13 @@ async fn query_leader(
                 let what = format!("ListOffsets with the time {}", partition.timestamp);
                 let peer = connection.peer().to_owned();
                 let tp = (name.clone(), partition.partition_index);
-                found.insert(tp, Err(Error::Unsupported { peer, description: what }));
+                found.insert(
+                    tp,
+                    Err(Error::Unsupported {
+                        peer,
+                        description: what,
+                    }),
+                );
             }
             is_supported
         });

@@ -130,7 +130,11 @@ impl Spec {
                 _ => {}
             }
             options.order.push(flag.name);
-            options.values_by_flag.entry(flag.name).or_default().extend([value]);
+            options
+                .values_by_flag
+                .entry(flag.name)
+                .or_default()
+                .extend([value]);
         }
         options.check_available()?;
         Ok(options)
@@ -300,7 +304,10 @@ impl Options {
 
     fn check_available(&self) -> Result<(), String> {
         let is_unavailable = |flag: &&Flag| {
-            let is_unmet = !flag.requires.iter().any(|required| self.values_by_flag.contains_key(required));
+            let is_unmet = !flag
+                .requires
+                .iter()
+                .any(|required| self.values_by_flag.contains_key(required));
             self.values_by_flag.contains_key(flag.name) && !flag.requires.is_empty() && is_unmet
         };
         let unavailable: Vec<&str> = self

@@ -25,7 +25,11 @@ impl OwnershipGuard {
         let dirs = config.log_dirs().iter().map(PathBuf::as_path);
         let dirs = dirs.chain([config.metadata_log_dir()]);
         let is_root = rustix::process::geteuid().is_root();
-        OwnershipGuard(dirs.filter(|_| is_root).filter_map(OwnedDir::for_dir).collect())
+        OwnershipGuard(
+            dirs.filter(|_| is_root)
+                .filter_map(OwnedDir::for_dir)
+                .collect(),
+        )
     }
 }
 

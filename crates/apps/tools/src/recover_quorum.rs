@@ -12,9 +12,9 @@ use milena_node_dirs::recovery::{
 };
 
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use crate::output::{self, Stop, out};
 use crate::ownership::OwnershipGuard;
 use crate::recovery_bucket::Bucket;
-use crate::output::{self, Stop, out};
 use crate::{running_nodes, settings};
 
 pub const SPEC: Spec = Spec {

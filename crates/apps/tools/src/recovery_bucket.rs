@@ -105,7 +105,10 @@ impl Bucket {
     }
 }
 
-fn with_timeout<T>(remote: &Opened, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+fn with_timeout<T>(
+    remote: &Opened,
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
     let result = remote.block_on(async { tokio::time::timeout(TIMEOUT, request).await });
     result.unwrap_or_else(|_| Err(Error::Local("the store does not respond".into())))
 }

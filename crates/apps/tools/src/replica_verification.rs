@@ -252,7 +252,12 @@ fn request(
     request
 }
 
-fn add_response(client: &Client, broker: i32, response: FetchResponse, fetched: &mut FetchedReplicas) {
+fn add_response(
+    client: &Client,
+    broker: i32,
+    response: FetchResponse,
+    fetched: &mut FetchedReplicas,
+) {
     for topic in response.responses {
         let name = if topic.topic.is_empty() {
             client.name_of_topic(topic.topic_id).cloned()
@@ -355,7 +360,10 @@ fn compare_batches(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec
         };
         for (other, candidate) in others {
             if reference.last_offset != candidate.last_offset {
-                let (left, other) = ((*first, reference.last_offset), (*other, candidate.last_offset));
+                let (left, other) = (
+                    (*first, reference.last_offset),
+                    (*other, candidate.last_offset),
+                );
                 mismatches.push(Mismatch::Offset(left, other));
                 return (next, mismatches);
             }
@@ -397,7 +405,10 @@ mod tests {
     #[test]
     fn differences_are_reported() {
         let replica = replica_data(10, &[(3, 7), (6, 8)]);
-        let changed = BTreeMap::from([(1, replica.clone()), (2, replica_data(10, &[(3, 1), (6, 8)]))]);
+        let changed = BTreeMap::from([
+            (1, replica.clone()),
+            (2, replica_data(10, &[(3, 1), (6, 8)])),
+        ]);
         let (next, mismatches) = compare_batches(&changed);
         assert_eq!(next, Some(7));
         assert_eq!(

@@ -15,8 +15,8 @@ use milena_metadata::Topic;
 use milena_object_store::Opened;
 
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
-use crate::ownership::OwnershipGuard;
 use crate::output::{self, Stop, out};
+use crate::ownership::OwnershipGuard;
 use crate::settings;
 
 const URL: &str = "remote.storage.url";
@@ -333,7 +333,8 @@ fn summary(plan: &Plan, topic: &Topic) -> [String; 6] {
         Some(Source::Backup) => "backup",
         Some(Source::Nothing) | None => "empty",
     };
-    let sum = |field: fn(&&PartitionPlan) -> i64| partitions.iter().map(field).sum::<i64>().to_string();
+    let sum =
+        |field: fn(&&PartitionPlan) -> i64| partitions.iter().map(field).sum::<i64>().to_string();
     [
         topic.name.to_string(),
         partitions.len().to_string(),

@@ -67,18 +67,30 @@ fn known_addresses(contents: &LogContents, config: &NodeConfig) -> BTreeMap<(Str
     }
     for voter in contents.voters.iter().flat_map(|voters| voters.iter()) {
         for endpoint in &voter.endpoints {
-            add(&endpoint.host, endpoint.port, format!("controller {}", voter.key.id));
+            add(
+                &endpoint.host,
+                endpoint.port,
+                format!("controller {}", voter.key.id),
+            );
         }
     }
     let cluster = &contents.image.cluster;
     for controller in cluster.controllers.values() {
         for endpoint in controller.listeners.values() {
-            add(&endpoint.host, endpoint.port, format!("controller {}", controller.id));
+            add(
+                &endpoint.host,
+                endpoint.port,
+                format!("controller {}", controller.id),
+            );
         }
     }
     for broker in cluster.brokers.values() {
         for endpoint in broker.listeners.values() {
-            add(&endpoint.host, endpoint.port, format!("broker {}", broker.id));
+            add(
+                &endpoint.host,
+                endpoint.port,
+                format!("broker {}", broker.id),
+            );
         }
     }
     known

@@ -89,7 +89,8 @@ pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) -> Res
             .await
     {
         let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
-        let failed = |reason| format!("Cannot decode offset {offset} of {topic}-{partition}: {reason}");
+        let failed =
+            |reason| format!("Cannot decode offset {offset} of {topic}-{partition}: {reason}");
         record.value = Some(json.map_err(failed)?.into());
     }
     Ok(())

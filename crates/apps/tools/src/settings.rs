@@ -32,7 +32,10 @@ pub fn add_sibling_brokers(path: &Path, start: &mut ZooKeeperStart) {
     let entries = std::fs::read_dir(folder.unwrap_or(Path::new(".")));
     let entries = entries.into_iter().flatten().flatten().take(FILES_MAX);
     let files = entries.map(|entry| entry.path());
-    for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "properties")) {
+    for file in files.filter(|file| {
+        file.extension()
+            .is_some_and(|extension| extension == "properties")
+    }) {
         if let Ok(other) = read(&file) {
             start.share_machine_with(&other);
         }

@@ -282,7 +282,11 @@ fn describe_directories(directories: &[PathBuf]) -> (String, bool) {
     let mut text = String::new();
     let mut list = |singular: &str, plural: &str, items: &[String]| {
         if !items.is_empty() {
-            let _ = writeln!(text, "{}:", if items.len() == 1 { singular } else { plural });
+            let _ = writeln!(
+                text,
+                "{}:",
+                if items.len() == 1 { singular } else { plural }
+            );
             items.iter().for_each(|item| {
                 let _ = writeln!(text, "  {item}");
             });
@@ -312,7 +316,8 @@ pub(crate) fn read(path: &Path) -> Result<Option<MetaProperties>, String> {
     match std::fs::read_to_string(path) {
         Ok(text) => {
             let meta = MetaProperties::parse(&text);
-            meta.map(Some).map_err(|error| load_error(error.to_string()))
+            meta.map(Some)
+                .map_err(|error| load_error(error.to_string()))
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(load_error(error.to_string())),

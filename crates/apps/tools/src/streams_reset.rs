@@ -11,8 +11,8 @@ use milena_protocol::Str;
 use crate::consumer_groups::collect;
 use crate::offsets::{self, EARLIEST, LATEST};
 use crate::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::reset_offsets::{Failure, Plan, Strategy};
 use crate::output::{self, Stop, out};
+use crate::reset_offsets::{Failure, Plan, Strategy};
 use crate::{connect, topics};
 
 pub const SPEC: Spec = Spec {
@@ -150,18 +150,29 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
     properties.insert("bootstrap.servers".into(), servers.into());
     let group = options.value("application-id")?.unwrap_or_default();
-    let strategy = Strategy::from_options(&options, Some(group)).map_err(|failure| match failure {
-        Failure::Usage(text) => Stop::Usage(text),
-        Failure::Exception { exception: thrown, .. } => error_stop(thrown),
-    })?;
+    let strategy =
+        Strategy::from_options(&options, Some(group)).map_err(|failure| match failure {
+            Failure::Usage(text) => Stop::Usage(text),
+            Failure::Exception {
+                exception: thrown, ..
+            } => error_stop(thrown),
+        })?;
     let mut client = connect::open(&properties)?;
     crate::progress::run(async {
         // List the groups first, because setting the offsets creates the group.
-        let groups = collect::list_all(&mut client).await.map_err(request_failure)?;
+        let groups = collect::list_all(&mut client)
+            .await
+            .map_err(request_failure)?;
         let groups: Vec<String> = groups.into_iter().map(|group| group.id).collect();
         ensure_no_members(&mut client, group, options.has("force")).await?;
-        let response = client.metadata("listTopics", None).await.map_err(request_failure)?;
-        let names = response.topics.iter().filter_map(|topic| topic.name.as_ref());
+        let response = client
+            .metadata("listTopics", None)
+            .await
+            .map_err(request_failure)?;
+        let names = response
+            .topics
+            .iter()
+            .filter_map(|topic| topic.name.as_ref());
         let existing: BTreeSet<Str> = names.map(Str::detached).collect();
         if options.has("dry-run") {
             out(
@@ -223,8 +234,12 @@ fn select_topics(options: &Options, existing: &BTreeSet<Str>) -> SelectedTopics 
     }
     let exists = |name: &Str| existing.contains(name);
     let (input, missing_input): (_, Vec<Str>) = input.into_iter().partition(exists);
-    let (intermediate, missing_intermediate): (_, Vec<Str>) = intermediate.into_iter().partition(exists);
-    for (kind, missing) in [("input", &missing_input), ("intermediate", &missing_intermediate)] {
+    let (intermediate, missing_intermediate): (_, Vec<Str>) =
+        intermediate.into_iter().partition(exists);
+    for (kind, missing) in [
+        ("input", &missing_input),
+        ("intermediate", &missing_intermediate),
+    ] {
         if !missing.is_empty() {
             out(format_args!(
                 "Following {kind} topics are not found, skipping them\n"
@@ -305,9 +320,12 @@ async fn look_up(
 ) -> Result<Plan, Stop> {
     let requested: BTreeMap<TopicPartition, i64> =
         partitions.iter().map(|tp| (tp.clone(), time)).collect();
-    let found = offsets::look_up(client, &requested).await.map_err(request_failure)?;
-    let offset =
-        |(tp, offset): (TopicPartition, Result<i64, Error>)| Ok((tp, offset.map_err(request_failure)?));
+    let found = offsets::look_up(client, &requested)
+        .await
+        .map_err(request_failure)?;
+    let offset = |(tp, offset): (TopicPartition, Result<i64, Error>)| {
+        Ok((tp, offset.map_err(request_failure)?))
+    };
     found.into_iter().map(offset).collect()
 }
 
@@ -336,7 +354,8 @@ async fn plan_offsets(
                 .into_iter()
                 .filter(|(tp, _)| partitions.contains(tp));
             current.extend(known.map(|(tp, (offset, _))| (tp, offset)));
-            current.values_mut()
+            current
+                .values_mut()
                 .for_each(|offset| *offset = offset.saturating_add(shift));
             current
         }
@@ -374,7 +393,8 @@ async fn offsets_at_time(
 ) -> Result<Plan, Stop> {
     let mut plan = look_up(client, partitions, time).await?;
     let without_offset = plan.iter().filter(|(_, offset)| **offset < 0);
-    let without_offset: BTreeSet<TopicPartition> = without_offset.map(|(tp, _)| tp.clone()).collect();
+    let without_offset: BTreeSet<TopicPartition> =
+        without_offset.map(|(tp, _)| tp.clone()).collect();
     for (topic, partition) in &without_offset {
         out(format_args!(
             "Partition {partition} from topic {topic} is empty, without a committed record. Falling back to latest known offset.\n"
@@ -405,7 +425,8 @@ pub fn is_internal(name: &str, application: &str) -> bool {
     let has_prefix = name
         .strip_prefix(application)
         .is_some_and(|rest| rest.starts_with('-'));
-    has_prefix && (suffixes.iter().any(|suffix| name.ends_with(suffix)) || joins.into_iter().any(numbered))
+    has_prefix
+        && (suffixes.iter().any(|suffix| name.ends_with(suffix)) || joins.into_iter().any(numbered))
 }
 
 /// The topics that may belong to another application with a longer name. For example, `shop-v2-x-changelog` belongs to `shop-v2`
@@ -426,7 +447,11 @@ fn owned_by_longer_names<'a>(
 
 /// Excludes the topics of other applications. If this application has no group, they cannot be distinguished, and the
 /// result is empty.
-fn exclude_other_applications(options: &Options, candidates: Vec<Str>, groups: &[String]) -> Result<Vec<Str>, Stop> {
+fn exclude_other_applications(
+    options: &Options,
+    candidates: Vec<Str>,
+    groups: &[String],
+) -> Result<Vec<Str>, Stop> {
     let application = options.value("application-id")?.unwrap_or_default();
     let has_group = groups.iter().any(|group| group == application);
     if !has_group && !candidates.is_empty() {
@@ -447,7 +472,9 @@ fn exclude_other_applications(options: &Options, candidates: Vec<Str>, groups: &
         ));
     }
     let others: Vec<Str> = others.into_iter().map(|(topic, _)| topic.clone()).collect();
-    let remaining = candidates.into_iter().filter(|topic| !others.contains(topic));
+    let remaining = candidates
+        .into_iter()
+        .filter(|topic| !others.contains(topic));
     Ok(remaining.collect())
 }
 
@@ -467,7 +494,10 @@ async fn delete_internal(
         .collect();
     let specified = list(options, "internal-topics");
     let (kind, topics) = match specified.is_empty() {
-        true => ("inferred", exclude_other_applications(options, candidates, groups)?),
+        true => (
+            "inferred",
+            exclude_other_applications(options, candidates, groups)?,
+        ),
         false if specified.iter().all(|name| candidates.contains(name)) => ("specified", specified),
         false => {
             return Err(error_stop(

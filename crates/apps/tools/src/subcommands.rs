@@ -308,7 +308,8 @@ impl Tool {
             let message = format!(
                 "argument {flag}: could not convert '{text}' to {kind} (For input string: \"{text}\")"
             );
-            let (ParseError::Help(text) | ParseError::Invalid(text)) = self.usage_error(command, &message);
+            let (ParseError::Help(text) | ParseError::Invalid(text)) =
+                self.usage_error(command, &message);
             text.trim_end().to_owned()
         };
         let value = parsed.value(name);

@@ -24,7 +24,7 @@ use crate::topics::describe::{Partition, Report, Topic};
 use crate::{
     acls, client_metrics, cluster, configs, connect, console_consumer, console_share_consumer,
     delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs,
-    metadata_quorum, perf, reassign, reset_offsets, output, share_groups, storage, streams_groups,
+    metadata_quorum, output, perf, reassign, reset_offsets, share_groups, storage, streams_groups,
     subcommands, topics, transactions,
 };
 
@@ -130,8 +130,9 @@ fn command_lines() {
 /// Times, partitions and files of `--reset-offsets`; `\n` stands for a line's end.
 #[test]
 fn offset_resets() {
-    let render =
-        |result: Result<String, String>| result.unwrap_or_else(|reason| format!("refused: {reason}"));
+    let render = |result: Result<String, String>| {
+        result.unwrap_or_else(|reason| format!("refused: {reason}"))
+    };
     let plans = |text: &str, single: Option<&str>| {
         reset_offsets::csv::parse(&text.replace("\\n", "\n"), single)
     };
@@ -245,11 +246,16 @@ fn config_pairs() {
             names: vec![name.to_string()],
         };
         let added = pairs.into_iter().collect();
-        let check_keys = |name: &str| match configs::check_client_keys(&entities(name), &added, &[]) {
+        let check_keys = |name: &str| match configs::check_client_keys(&entities(name), &added, &[])
+        {
             Ok(()) => "taken".to_string(),
             Err(reason) => reason,
         };
-        format!("by name: {}\nby default: {}", check_keys("x"), check_keys(""))
+        format!(
+            "by name: {}\nby default: {}",
+            check_keys("x"),
+            check_keys("")
+        )
     });
 }
 

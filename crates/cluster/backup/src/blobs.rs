@@ -89,7 +89,8 @@ impl Input {
         }
         let length = (&self.buffer[8..]).get_u32() as usize;
         let bytes = self.take(LOG_OVERHEAD_BYTES + length).await?;
-        let mut checked = check_replicated(bytes).map_err(|error| Error::corrupt(&self.key, error))?;
+        let mut checked =
+            check_replicated(bytes).map_err(|error| Error::corrupt(&self.key, error))?;
         let batch = checked.pop();
         batch
             .map(Some)
@@ -217,7 +218,9 @@ impl Heartbeat {
     ) -> Result<(), Error> {
         let key = format!("{}{broker}", layout.heartbeats_dir());
         let text = format!("{} {}\n", self.time.0, self.period.as_millis());
-        ControlObjectProof::of(layout).write(storage, &key, text).await
+        ControlObjectProof::of(layout)
+            .write(storage, &key, text)
+            .await
     }
 
     /// The heartbeats of a generation. A damaged one is `None`: it must not prevent a restore, and a running broker

@@ -69,7 +69,8 @@ impl Leaders<'_> {
             .map(|broker| self.counts[*broker])
             .sum::<u32>()
             / targets.len().max(1) as u32;
-        let mut partitions: Vec<PartitionIndex> = self.leader_partitions.iter().flatten().copied().collect();
+        let mut partitions: Vec<PartitionIndex> =
+            self.leader_partitions.iter().flatten().copied().collect();
         // Partitions that move anyway go first. The multiplier scatters the rest, so that every topic takes part.
         partitions.sort_by_cached_key(|index| {
             (

@@ -7,7 +7,7 @@ use milena_base::BrokerId;
 
 use crate::dir_choice::PlacedDirs;
 use crate::replica_set::{PartitionIndex, Replica, ReplicaSet, TopicIndex};
-use crate::{BrokerState, Cluster, PlanError, Load, Move, Request};
+use crate::{BrokerState, Cluster, Load, Move, PlanError, Request};
 
 /// A broker's position in [`Cluster::brokers`].
 pub(crate) type BrokerIndex = usize;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::placement::{BrokerIndex, Placement};
 use crate::replica_set::{PartitionIndex, TopicIndex};
-use crate::{BrokerState, Cluster, PlanError, Partition, Request, Topic};
+use crate::{BrokerState, Cluster, Partition, PlanError, Request, Topic};
 
 /// The partitions that the request must move and the plan does not.
 #[derive(Debug, Default)]
@@ -177,7 +177,8 @@ pub(crate) fn best_target(
     }
     let candidates = placement.lowest_of_each_rack(|broker| {
         let placed = &placement.brokers[broker];
-        let is_possible = placed.has_capacity(partition.bytes) && !partition.replicas.contains(&broker);
+        let is_possible =
+            placed.has_capacity(partition.bytes) && !partition.replicas.contains(&broker);
         is_possible.then_some((topic_replicas[broker], placed.replicas, placed.bytes))
     });
     candidates

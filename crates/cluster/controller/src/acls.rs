@@ -243,7 +243,9 @@ fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), Refusal> {
     }
     match AclOperation::from_code(acl.operation) {
         None => return invalid_field("operation", None),
-        Some(AclOperation::Any) => return invalid_field("operation", Some(AclOperation::Any.name())),
+        Some(AclOperation::Any) => {
+            return invalid_field("operation", Some(AclOperation::Any.name()));
+        }
         Some(_) => {}
     }
     match Permission::from_code(acl.permission_type) {

@@ -55,8 +55,12 @@ impl Controller {
                     && self.state.image.configs.is_migration_unfinished();
             let clean = epoch_matches || planted(Plant::Kip966);
             let in_sync = !self.state.index.in_isr(request.broker_id).is_empty();
-            self.log_comparison
-                .on_registration(request, existing.as_deref(), epoch_matches, in_sync);
+            self.log_comparison.on_registration(
+                request,
+                existing.as_deref(),
+                epoch_matches,
+                in_sync,
+            );
             if !clean {
                 self.mark_isrs_in_doubt(request.broker_id);
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::ErrorCode;
-use milena_config::alter::{self, AlterOp, ConfigChanges, AlterError, ResourceType};
+use milena_config::alter::{self, AlterError, AlterOp, ConfigChanges, ResourceType};
 use milena_metadata::ConfigResource;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicConfigs;
@@ -145,16 +145,23 @@ impl Controller {
     ) -> (Results, RecordList) {
         let mut seen = BTreeSet::new();
         let keys = requested.iter().map(|(key, _)| key);
-        let duplicates: BTreeSet<ResourceKey> = keys.filter(|n| !seen.insert(*n)).cloned().collect();
+        let duplicates: BTreeSet<ResourceKey> =
+            keys.filter(|n| !seen.insert(*n)).cloned().collect();
         let duplicate = || {
             Err(Refusal::new(
                 ErrorCode::InvalidRequest,
                 "Duplicate resource.",
             ))
         };
-        let mut responses: Results = duplicates.iter().map(|n| (n.clone(), duplicate())).collect();
+        let mut responses: Results = duplicates
+            .iter()
+            .map(|n| (n.clone(), duplicate()))
+            .collect();
         let mut records = RecordList::default();
-        for (key, input) in requested.into_iter().filter(|(n, _)| !duplicates.contains(n)) {
+        for (key, input) in requested
+            .into_iter()
+            .filter(|(n, _)| !duplicates.contains(n))
+        {
             let result = known_kind(key.0).and_then(|kind| {
                 let resource = ConfigResource::new(key.0, key.1.clone());
                 let current = self.current(&resource);
@@ -329,7 +336,8 @@ impl Controller {
         topic: &CreatableTopic,
     ) -> Vec<CreatableTopicConfigs> {
         let overrides = topic.configs.iter();
-        let overrides = overrides.filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())));
+        let overrides =
+            overrides.filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())));
         let mut entries = self.layers.effective_topic(&overrides.collect());
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         let config = |entry: milena_config::ConfigEntry| CreatableTopicConfigs {

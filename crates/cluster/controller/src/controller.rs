@@ -9,9 +9,9 @@ use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
 use milena_protocol::MetadataRecord;
 use milena_quota::Allowance;
 
-use crate::log_comparison::LogComparison;
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX};
 use crate::heartbeats::Heartbeats;
+use crate::log_comparison::LogComparison;
 use crate::placement::UsableBroker;
 use crate::state::ControllerState;
 use crate::timers::Timers;
@@ -284,7 +284,9 @@ impl Controller {
                 let fenced = broker.is_some_and(|b| b.fenced);
                 self.heartbeats.register(r.broker_id, fenced);
             }
-            R::Config(r) if r.resource_type == ConfigResource::BROKER => self.apply_dynamic_configs(),
+            R::Config(r) if r.resource_type == ConfigResource::BROKER => {
+                self.apply_dynamic_configs()
+            }
             _ => {}
         }
         Ok(())

@@ -35,7 +35,8 @@ impl Controller {
         let mut records = RecordList::default();
         for topic in topics {
             let added = self.add_partitions(topic);
-            let (error_code, error_message) = error_fields(&added.map(|new_records| records.append(new_records)));
+            let (error_code, error_message) =
+                error_fields(&added.map(|new_records| records.append(new_records)));
             results.push(CreatePartitionsTopicResult {
                 name: topic.name.clone(),
                 error_code,

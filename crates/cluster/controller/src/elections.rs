@@ -68,7 +68,8 @@ impl Controller {
         records: &mut RecordList,
     ) {
         let is_removed = |r: i32| Some(r) == event.removed || Some(r) == event.unclean;
-        let is_live = |r: i32| !is_removed(r) && (Some(r) == event.added || self.state.is_active(r));
+        let is_live =
+            |r: i32| !is_removed(r) && (Some(r) == event.added || self.state.is_active(r));
         for key in partitions {
             let (Some(topic), Some(partition)) =
                 (self.state.topic(key.topic_id), self.state.partition(key))

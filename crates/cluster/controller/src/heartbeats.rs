@@ -192,7 +192,10 @@ impl Heartbeats {
 
     /// Brokers that are not stopping, and whether they are fenced.
     pub fn not_stopping(&self) -> impl Iterator<Item = (i32, bool)> + '_ {
-        let brokers = self.brokers.iter().filter(|(_, known)| !known.is_stopping());
+        let brokers = self
+            .brokers
+            .iter()
+            .filter(|(_, known)| !known.is_stopping());
         brokers.map(|(id, known)| (*id, known.fenced))
     }
 
@@ -217,7 +220,10 @@ impl Heartbeats {
 
     /// A stopping broker may exit when it leads no partition, and all active brokers know the new leaders.
     fn when_stopping(&self, known: &KnownBroker, heartbeat: Heartbeat) -> BrokerState {
-        let active = self.brokers.values().filter(|h| !h.fenced && !h.is_stopping());
+        let active = self
+            .brokers
+            .values()
+            .filter(|h| !h.fenced && !h.is_stopping());
         let lowest = active.map(|h| h.metadata_offset).min().unwrap_or(i64::MAX);
         if !heartbeat.has_leaderships && known.shutdown_offset <= lowest {
             return BrokerState::ShutdownNow;

@@ -422,7 +422,8 @@ impl Controller {
             let is_live = self.may_lead(partition, replica);
             let deadline = if eligible.contains(&replica) {
                 Instant::NEVER
-            } else if !eligible.is_empty() || self.log_end(partition, leaderless, replica).is_some() {
+            } else if !eligible.is_empty() || self.log_end(partition, leaderless, replica).is_some()
+            {
                 continue;
             } else if starts_after_longest(replica) {
                 Instant::NEVER

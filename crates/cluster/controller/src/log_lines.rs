@@ -206,15 +206,21 @@ impl ChangeLog {
             let named = resource_name(resource);
             format!("{named}: {}", list_items(changes))
         });
-        let by_leader = self.by_leader.iter().map(|(leader, partitions)| match *leader {
-            NO_LEADER => format!("no leader for {}", by_topic(partitions)),
-            leader => format!("broker {leader} leads {}", by_topic(partitions)),
-        });
+        let by_leader = self
+            .by_leader
+            .iter()
+            .map(|(leader, partitions)| match *leader {
+                NO_LEADER => format!("no leader for {}", by_topic(partitions)),
+                leader => format!("broker {leader} leads {}", by_topic(partitions)),
+            });
         let mut lines = Vec::new();
         let mut add_line = |label: &str, items: Vec<String>| {
             if !items.is_empty() {
                 let text = format!("{label}: {}", list_items(&items));
-                lines.push(LogLine { text, is_warning: false });
+                lines.push(LogLine {
+                    text,
+                    is_warning: false,
+                });
             }
         };
         add_line("topics were created", created.collect());
@@ -227,7 +233,10 @@ impl ChangeLog {
         add_line("delegation tokens were changed", self.tokens);
         add_line("features were changed", self.features);
         add_line("replicas were reassigned", self.reassigned);
-        let plain = |text| LogLine { text, is_warning: false };
+        let plain = |text| LogLine {
+            text,
+            is_warning: false,
+        };
         lines.extend(self.brokers.into_iter().map(plain));
         lines.extend(by_leader.map(plain));
         if !self.unclean.is_empty() {
@@ -235,7 +244,10 @@ impl ChangeLog {
                 "unclean election: the new leader was not in sync, and records that only other replicas have may be lost: {}",
                 by_topic(&self.unclean)
             );
-            lines.push(LogLine { text, is_warning: true });
+            lines.push(LogLine {
+                text,
+                is_warning: true,
+            });
         }
         lines
     }
@@ -348,7 +360,8 @@ mod tests {
             .iter()
             .for_each(|record| change_log.record(state, record));
         let lines = change_log.lines(state).into_iter();
-        let shown = |line: LogLine| format!("{}{}", if line.is_warning { "! " } else { "" }, line.text);
+        let shown =
+            |line: LogLine| format!("{}{}", if line.is_warning { "! " } else { "" }, line.text);
         lines.map(shown).collect()
     }
 

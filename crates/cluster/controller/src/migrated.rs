@@ -21,7 +21,10 @@ impl Controller {
             _ => false,
         };
         self.state.image.configs.is_migration_unfinished()
-            || self.bootstrap.iter().any(|(record, _)| marks_migration(record))
+            || self
+                .bootstrap
+                .iter()
+                .any(|(record, _)| marks_migration(record))
     }
 
     /// Enables eligible leader replicas once every replica is in sync. By then every broker has registered and has all

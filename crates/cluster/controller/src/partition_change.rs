@@ -355,7 +355,10 @@ mod tests {
             (&[1][..], &[2, 3][..], 1)
         );
         let offline = after(&shrunk, &[], |c| c.isr = vec![]).unwrap();
-        assert_eq!((&offline.isr[..], &offline.elr[..]), (&[][..], &[1, 2, 3][..]));
+        assert_eq!(
+            (&offline.isr[..], &offline.elr[..]),
+            (&[][..], &[1, 2, 3][..])
+        );
         assert_eq!(
             (offline.leader, &offline.last_known_elr[..]),
             (NO_LEADER, &[1][..])
@@ -366,7 +369,10 @@ mod tests {
             (2, &[2][..], &[1, 3][..])
         );
         assert!(restored.last_known_elr.is_empty());
-        assert_eq!(restored.leader_recovery_state, LeaderRecoveryState::Recovered);
+        assert_eq!(
+            restored.leader_recovery_state,
+            LeaderRecoveryState::Recovered
+        );
     }
 
     #[test]
@@ -384,8 +390,13 @@ mod tests {
         assert_eq!(stopped.last_known_elr, [1]);
         let restored = after(&stopped, &[1], |_| ()).unwrap();
         assert_eq!((restored.leader, &restored.isr[..]), (1, &[1][..]));
-        assert_eq!(restored.leader_recovery_state, LeaderRecoveryState::Recovering);
-        let recovered = after(&restored, &[1], |c| c.recovery = LeaderRecoveryState::Recovered);
+        assert_eq!(
+            restored.leader_recovery_state,
+            LeaderRecoveryState::Recovering
+        );
+        let recovered = after(&restored, &[1], |c| {
+            c.recovery = LeaderRecoveryState::Recovered
+        });
         let recovered = recovered.unwrap();
         assert_eq!(
             recovered.leader_recovery_state,

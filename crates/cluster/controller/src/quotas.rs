@@ -74,7 +74,10 @@ fn ops_of(entry: &EntryData, entity: &QuotaEntity) -> Result<Ops, Refusal> {
 }
 
 fn duplicate(entity: &QuotaEntity) -> Refusal {
-    invalid(format!("Ignoring duplicate entity {}", format_entity(entity)))
+    invalid(format!(
+        "Ignoring duplicate entity {}",
+        format_entity(entity)
+    ))
 }
 
 /// The keys that are valid for an entity.
@@ -148,8 +151,12 @@ impl Controller {
                 *result = Err(duplicate(&entity));
                 continue;
             }
-            let new_records = ops_of(entry, &entity).and_then(|ops| self.quota_records(&entity, ops));
-            results.insert(entity, new_records.map(|new_records| records.append(new_records)));
+            let new_records =
+                ops_of(entry, &entity).and_then(|ops| self.quota_records(&entity, ops));
+            results.insert(
+                entity,
+                new_records.map(|new_records| records.append(new_records)),
+            );
         }
         if request.validate_only {
             records = RecordList::default();

@@ -22,10 +22,16 @@ use milena_protocol::{
 };
 
 use crate::refusal::default_text;
-use crate::{ControllerResponse, ControllerRequest, Decision, Refusal, acls, quotas, scram, tokens};
+use crate::{
+    ControllerRequest, ControllerResponse, Decision, Refusal, acls, quotas, scram, tokens,
+};
 
 /// A response with the error in every error field. `version` is the request version.
-pub(crate) fn whole_request(request: &ControllerRequest, refusal: &Refusal, version: i16) -> Decision {
+pub(crate) fn whole_request(
+    request: &ControllerRequest,
+    refusal: &Refusal,
+    version: i16,
+) -> Decision {
     use ControllerRequest as R;
     let (code, text) = (refusal.code.code(), refusal.message.clone());
     let response: ControllerResponse = match request {
@@ -141,7 +147,11 @@ impl RefuseAll for CreateTopicsRequest {
 }
 
 impl RefuseAll for CreatePartitionsRequest {
-    fn error_response(&self, error_code: i16, error_message: Option<Str>) -> CreatePartitionsResponse {
+    fn error_response(
+        &self,
+        error_code: i16,
+        error_message: Option<Str>,
+    ) -> CreatePartitionsResponse {
         let result = |name: &Str| create_partitions_response::CreatePartitionsTopicResult {
             name: name.clone(),
             error_code,

@@ -165,7 +165,11 @@ impl ControllerState {
 
     /// Panics if the index differs from the image, or if a partition has an impossible state.
     pub fn check(&self) {
-        assert_eq!(self.index, Index::from_image(&self.image), "the index has drifted");
+        assert_eq!(
+            self.index,
+            Index::from_image(&self.image),
+            "the index has drifted"
+        );
         for topic in self.image.topics.iter() {
             for (id, partition) in &topic.partitions {
                 check_partition(partition, &format!("{}-{id}", topic.name));

@@ -268,7 +268,13 @@ impl Cluster {
         let shutting_down = match record.in_controlled_shutdown {
             0 => None,
             1 => Some(true),
-            other => return Err(invalid_field(record.broker_id, "inControlledShutdown", other)),
+            other => {
+                return Err(invalid_field(
+                    record.broker_id,
+                    "inControlledShutdown",
+                    other,
+                ));
+            }
         };
         let broker = self.broker_mut(record.broker_id, record.broker_epoch)?;
         broker.fenced = fenced.unwrap_or(broker.fenced);

@@ -78,7 +78,8 @@ impl Partition {
     /// The partition after a change. Each change raises the partition epoch. If the record names a leader, even the
     /// same one, the leader epoch increases, too.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Partition, ReplayError> {
-        let or_current = |new: &Option<Vec<i32>>, old: &Vec<i32>| new.as_ref().unwrap_or(old).clone();
+        let or_current =
+            |new: &Option<Vec<i32>>, old: &Vec<i32>| new.as_ref().unwrap_or(old).clone();
         let replicas = or_current(&change.replicas, &self.replicas);
         let listed = change.directories.as_ref().unwrap_or(&self.directories);
         let (leader, leader_epoch) = match change.leader {

@@ -117,7 +117,8 @@ pub struct AclFilter<'a> {
 
 impl AclFilter<'_> {
     pub fn matches(&self, acl: &AccessControlEntryRecord) -> bool {
-        let matches = |expected: Option<&str>, text: &Str| expected.is_none_or(|expected| *text == *expected);
+        let matches =
+            |expected: Option<&str>, text: &Str| expected.is_none_or(|expected| *text == *expected);
         [ResourceType::Any.code(), acl.resource_type].contains(&self.resource_type.code())
             && [AclOperation::Any.code(), acl.operation].contains(&self.operation.code())
             && [Permission::Any.code(), acl.permission_type].contains(&self.permission.code())
@@ -133,10 +134,13 @@ impl AclFilter<'_> {
             (PatternType::Any | PatternType::Match, None) => true,
             (PatternType::Any, Some(expected)) => name == expected,
             // Matches every pattern that applies to the name.
-            (PatternType::Match, Some(expected)) if is_literal => name == expected || name == WILDCARD,
+            (PatternType::Match, Some(expected)) if is_literal => {
+                name == expected || name == WILDCARD
+            }
             (PatternType::Match, Some(expected)) => expected.starts_with(name),
             (pattern, expected) => {
-                pattern.code() == acl.pattern_type && expected.is_none_or(|expected| name == expected)
+                pattern.code() == acl.pattern_type
+                    && expected.is_none_or(|expected| name == expected)
             }
         }
     }

@@ -3,6 +3,6 @@
 mod it {
     pub mod generator;
     pub mod loading;
-    pub mod semantics;
     pub mod replay;
+    pub mod semantics;
 }

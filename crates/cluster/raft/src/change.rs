@@ -45,13 +45,18 @@ impl VoterChange {
         };
         let response = match &self.kind {
             ChangeKind::Add(_) => RaftResponse::AddRaftVoter(add_voter_response(error, message)),
-            ChangeKind::Remove => RaftResponse::RemoveRaftVoter(remove_voter_response(error, message)),
+            ChangeKind::Remove => {
+                RaftResponse::RemoveRaftVoter(remove_voter_response(error, message))
+            }
         };
         out.push(Effect::Respond { token, response });
     }
 }
 
-pub(crate) fn add_voter_response(error: ErrorCode, message: Option<String>) -> AddRaftVoterResponse {
+pub(crate) fn add_voter_response(
+    error: ErrorCode,
+    message: Option<String>,
+) -> AddRaftVoterResponse {
     AddRaftVoterResponse {
         error_code: error.code(),
         error_message: message.map(Into::into),
@@ -59,7 +64,10 @@ pub(crate) fn add_voter_response(error: ErrorCode, message: Option<String>) -> A
     }
 }
 
-pub(crate) fn remove_voter_response(error: ErrorCode, message: Option<String>) -> RemoveRaftVoterResponse {
+pub(crate) fn remove_voter_response(
+    error: ErrorCode,
+    message: Option<String>,
+) -> RemoveRaftVoterResponse {
     RemoveRaftVoterResponse {
         error_code: error.code(),
         error_message: message.map(Into::into),

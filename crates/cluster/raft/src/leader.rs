@@ -275,7 +275,9 @@ impl Leader {
         }
         self.observers.values().any(|other| {
             other.key.id != replica.id
-                && other.join_requested_at.is_some_and(|at| now.since(at) < window)
+                && other
+                    .join_requested_at
+                    .is_some_and(|at| now.since(at) < window)
                 && self.is_caught_up(other.key, now)
         })
     }
@@ -303,7 +305,8 @@ impl Leader {
     /// Sets the high watermark to the largest offset that a majority has, but only if a record of this epoch is below
     /// it.
     fn raise_high_watermark(&mut self) -> bool {
-        let mut end_offsets: Vec<Option<Offset>> = self.voters.values().map(|state| state.end).collect();
+        let mut end_offsets: Vec<Option<Offset>> =
+            self.voters.values().map(|state| state.end).collect();
         end_offsets.sort_by_key(|end| std::cmp::Reverse(*end));
         let Some(Some(candidate)) = end_offsets.get(self.voters.len() / 2).copied() else {
             return false;

@@ -38,12 +38,12 @@ mod voters;
 pub use batch::{BATCH_BYTES_MAX, ControlRecord, MetadataBatch, batches_of, walk};
 pub use log::{BOOTSTRAP_SNAPSHOT, Fault, OffsetAndEpoch, ReplicatedLog, SnapshotId};
 pub use message::{
-    Effect, Event, KRAFT_VERSIONS, LeaderAndEpoch, METADATA_TOPIC, Peer, RaftConfig, RaftRequest,
-    RaftResponse, CallError,
+    CallError, Effect, Event, KRAFT_VERSIONS, LeaderAndEpoch, METADATA_TOPIC, Peer, RaftConfig,
+    RaftRequest, RaftResponse,
 };
 pub use quorum_state::{QUORUM_STATE_FILE, QuorumState, QuorumStateError};
 pub use raft::{
-    AppendedRecords, AppendError, RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP, Raft, SnapshotError,
+    AppendError, AppendedRecords, RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP, Raft, SnapshotError,
 };
 pub use snapshot::{Retention, SnapshotBuilder, SnapshotPolicy, last_contained_log_timestamp};
 pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};

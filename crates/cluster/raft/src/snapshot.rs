@@ -10,7 +10,7 @@ use bytes::Bytes;
 use milena_base::{Instant, Now, Offset, Timestamp};
 use milena_records::{BatchBuilder, Compression};
 
-use crate::batch::{ControlRecord, control_batch, build_stamped, value_record, walk};
+use crate::batch::{ControlRecord, build_stamped, control_batch, value_record, walk};
 use crate::log::{Fault, ReplicatedLog, SnapshotId};
 use crate::voters::VoterSet;
 

@@ -26,16 +26,17 @@
 #![forbid(unsafe_code)]
 
 mod convert;
-mod rollback;
 mod membership;
 mod old_cluster;
 mod properties;
+mod rollback;
 
 pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
-pub use rollback::roll_back_dirs;
 pub use membership::{
-    Addresses, Member, MembershipError, NextSync, NodeStorage, NodeListener, Registration, RunningNode,
-    cluster_id, format_manually, preview, record_rollback, running_brokers, write_final_metadata,
+    Addresses, Member, MembershipError, NextSync, NodeListener, NodeStorage, Registration,
+    RunningNode, cluster_id, format_manually, preview, record_rollback, running_brokers,
+    write_final_metadata,
 };
 pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};
 pub use properties::{ADD_SCRAM, NodeSettings, ZooKeeperStart, listeners_of_old_keys};
+pub use rollback::roll_back_dirs;

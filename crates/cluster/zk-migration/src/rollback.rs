@@ -21,7 +21,11 @@ const KRAFT_FILES: [&str; 3] = [BOOTSTRAP_FILE, "zookeeper.properties", OLD_META
 ///
 /// # Errors
 /// The directories do not belong to any node, or the disk fails.
-pub fn roll_back_dirs(disk: &dyn Disk, ensemble: &Ensemble, metadata_dir: &Path) -> Result<(), Fault> {
+pub fn roll_back_dirs(
+    disk: &dyn Disk,
+    ensemble: &Ensemble,
+    metadata_dir: &Path,
+) -> Result<(), Fault> {
     let partitions = ensemble.partitions(disk, DirectoryKind::Current)?;
     let undo = || -> io::Result<()> {
         let old = old_meta(disk, ensemble)?;

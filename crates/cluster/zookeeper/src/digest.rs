@@ -120,7 +120,10 @@ mod tests {
                 .contains("response=cb3e0d8a5540d09e0b7e565de0d5a878"),
             "{proof:?}"
         );
-        assert_eq!(proof.expected_reply, "rspauth=bfcc75f5ba66583591181b3c8599c255");
+        assert_eq!(
+            proof.expected_reply,
+            "rspauth=bfcc75f5ba66583591181b3c8599c255"
+        );
         assert!(!proof.message.contains("secret"));
         assert!(prove(b"nonce=\"abc", "a", "b", "c").is_none(), "no end");
         assert!(prove(b"nonce=a,qop=\"auth-conf\"", "a", "b", "c").is_none());

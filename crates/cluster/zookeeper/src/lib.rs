@@ -17,6 +17,6 @@ mod tree;
 
 pub use address::{Address, BadAddress};
 pub use code::Code;
-pub use message::{ANY_VERSION, Response, Change, Mode, Request, Stat};
+pub use message::{ANY_VERSION, Change, Mode, Request, Response, Stat};
 pub use session::{Action, Session};
 pub use tree::Tree;

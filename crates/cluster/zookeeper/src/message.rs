@@ -149,7 +149,8 @@ impl Request {
                 data,
                 version,
             } => {
-                writer.string(&full_path(path))
+                writer
+                    .string(&full_path(path))
                     .buffer(data.as_deref())
                     .int(*version);
             }
@@ -225,7 +226,11 @@ impl Request {
 fn write_acl(path: &str, owned: bool, writer: &mut Writer) {
     // Old consumers write their offsets directly to ZooKeeper.
     if !owned || path.starts_with(CONSUMERS) {
-        writer.int(1).int(ALL_PERMISSIONS).string("world").string("anyone");
+        writer
+            .int(1)
+            .int(ALL_PERMISSIONS)
+            .string("world")
+            .string("anyone");
         return;
     }
     let is_secret = SECRET.iter().any(|secret| path.starts_with(secret));
@@ -282,7 +287,10 @@ impl Response {
     }
 
     /// If one operation fails, all fail. The result is that operation's error code.
-    fn read_multi(chroot: &str, reader: &mut Reader<'_>) -> Result<Result<Response, Code>, Malformed> {
+    fn read_multi(
+        chroot: &str,
+        reader: &mut Reader<'_>,
+    ) -> Result<Result<Response, Code>, Malformed> {
         let mut responses = Vec::new();
         let mut failure = None;
         loop {

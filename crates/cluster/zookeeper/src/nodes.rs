@@ -84,7 +84,9 @@ impl State {
     }
 
     fn from_name(name: &str) -> Option<State> {
-        let entry = State::ALL.iter().find(|(_, state_name)| *state_name == name);
+        let entry = State::ALL
+            .iter()
+            .find(|(_, state_name)| *state_name == name);
         entry.map(|(state, _)| *state)
     }
 }
@@ -197,7 +199,9 @@ pub fn address(data: &[u8]) -> Option<String> {
         (Some(host), Some(port)) => Some(format!("{host}:{port}")),
         _ => {
             let endpoint = value["endpoints"][0].as_str()?;
-            endpoint.split_once("://").map(|(_, address)| address.to_owned())
+            endpoint
+                .split_once("://")
+                .map(|(_, address)| address.to_owned())
         }
     }
 }

@@ -19,7 +19,7 @@ use milena_base::Instant;
 use crate::address::Address;
 use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer, next_frame};
-use crate::message::{Response, CLOSE, Change, PING, Request, SASL, strip_chroot};
+use crate::message::{CLOSE, Change, PING, Request, Response, SASL, strip_chroot};
 
 /// The Java client's limit (`jute.maxbuffer`).
 const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -229,7 +229,11 @@ impl Session {
         }
         self.server_index = self.server_index.wrapping_add(1);
         let all_tried = self.server_index.is_multiple_of(self.address.servers.len());
-        let pause = if all_tried { RECONNECT_BACKOFF } else { Duration::ZERO };
+        let pause = if all_tried {
+            RECONNECT_BACKOFF
+        } else {
+            Duration::ZERO
+        };
         self.state = State::Disconnected { until: now + pause };
         for sent in std::mem::take(&mut self.in_flight) {
             let lost = Action::Response(sent.tag, Err(Code::ConnectionLoss));
@@ -326,7 +330,8 @@ impl Session {
             return Err(Malformed("authentication failed"));
         }
         let challenge = reader.buffer()?.unwrap_or_default();
-        self.out.push_back(self.authenticate_action(Some(challenge)));
+        self.out
+            .push_back(self.authenticate_action(Some(challenge)));
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! A blocking interface to ZooKeeper, backed by a real session or a simulated one.
 
 use crate::code::Code;
-use crate::message::{Response, Mode, Request, Stat};
+use crate::message::{Mode, Request, Response, Stat};
 
 /// A blocking ZooKeeper client.
 pub trait Tree {

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
+use crate::context::Output;
 use crate::event::{Effect, Event, LargeResponse};
 use crate::handoff::{Content, Handoff};
+use crate::operation::{Outcome, Response, ShardOperation, final_result};
 use crate::partitioning::{Owner, owner_of, partition_for};
-use crate::operation::{Outcome, ShardOperation, Response, final_result};
 use crate::runtime::Runtime;
 use crate::shard::{Marker, Shard};
-use crate::context::Output;
 
 type Convert = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
 type Compose = Box<dyn FnOnce(Vec<Outcome>) -> Box<dyn Response> + Send>;
@@ -143,7 +143,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
         convert: impl FnOnce(Q::Output) -> A + Send + 'static,
         now: Now,
     ) {
-        let convert = |outcome| Box::new(convert(*final_result::<S, Q>(outcome))) as Box<dyn Response>;
+        let convert =
+            |outcome| Box::new(convert(*final_result::<S, Q>(outcome))) as Box<dyn Response>;
         let route = ResponseRoute::Single(to, Box::new(convert));
         self.route(Some(route), shard, operation, now);
     }
@@ -224,9 +225,10 @@ impl<S: Shard, To> Dispatcher<S, To> {
         }
         self.pending.insert(ticket, ResponseRoute::Marker(to));
         let outputs = &mut self.outputs;
-        self.runtime.with_slot(shard, now, outputs, |slot, context| {
-            slot.end_transaction(marker, ticket, context)
-        });
+        self.runtime
+            .with_slot(shard, now, outputs, |slot, context| {
+                slot.end_transaction(marker, ticket, context)
+            });
         self.deliver();
     }
 
@@ -254,9 +256,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
         }
         let outputs = &mut self.outputs;
         match self.runtime.availability(shard) {
-            Ok(()) => self.runtime.with_slot(shard, now, outputs, |slot, context| {
-                slot.submit(ticket, operation, context)
-            }),
+            Ok(()) => self
+                .runtime
+                .with_slot(shard, now, outputs, |slot, context| {
+                    slot.submit(ticket, operation, context)
+                }),
             Err(error) => {
                 let rejection = (ticket, Box::new(operation.reject(error)) as _);
                 outputs.push(Output::Response(rejection, Ok(())));
@@ -301,11 +305,16 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 };
                 let outputs = &mut self.outputs;
                 match available {
-                    Ok(()) => self.runtime.with_slot(shard, now, outputs, |slot, context| {
-                        operation.submit(slot, ticket, context)
-                    }),
+                    Ok(()) => self
+                        .runtime
+                        .with_slot(shard, now, outputs, |slot, context| {
+                            operation.submit(slot, ticket, context)
+                        }),
                     Err(error) => {
-                        outputs.push(Output::Response((ticket, operation.reject_boxed(error)), Ok(())));
+                        outputs.push(Output::Response(
+                            (ticket, operation.reject_boxed(error)),
+                            Ok(()),
+                        ));
                     }
                 }
                 self.deliver();
@@ -335,7 +344,9 @@ impl<S: Shard, To> Dispatcher<S, To> {
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             let effect = match output {
-                Output::Response((ticket, response), result) => self.complete(ticket, (response, result)),
+                Output::Response((ticket, response), result) => {
+                    self.complete(ticket, (response, result))
+                }
                 Output::Task(task) => Some(Effect::Task(task)),
                 Output::Load(shard, epoch) => Some(Effect::Load { shard, epoch }),
                 Output::Append(shard, epoch, batch) => Some(Effect::Append {

@@ -91,7 +91,10 @@ impl FakeLogs {
     pub fn release(&mut self) -> Vec<Event> {
         self.hold_high_watermark = false;
         let shards: Vec<i32> = self.records.keys().copied().collect();
-        shards.into_iter().map(|shard| self.advance_high_watermark(shard)).collect()
+        shards
+            .into_iter()
+            .map(|shard| self.advance_high_watermark(shard))
+            .collect()
     }
 
     /// Advances the high watermark to the end of one log.

@@ -36,7 +36,9 @@ impl<S: Shard> fmt::Debug for Handoff<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (to, ticket) = (self.to, self.ticket);
         match &self.content {
-            Content::Operation { shard, .. } => write!(f, "question {ticket} for partition {shard}"),
+            Content::Operation { shard, .. } => {
+                write!(f, "question {ticket} for partition {shard}")
+            }
             Content::Result(_) => write!(f, "result {ticket} for front {to}"),
         }
     }

@@ -21,29 +21,29 @@
 #![forbid(unsafe_code)]
 
 mod batch;
+mod context;
+mod dispatcher;
 mod event;
 mod fake_logs;
-mod dispatcher;
 mod handoff;
 mod load;
-mod partitioning;
 mod operation;
+mod partitioning;
 mod runtime;
 mod shard;
 mod slot;
 mod timers;
-mod context;
 
 pub use batch::{build_batch, build_marker, build_transactional_batch};
+pub use context::{ShardContext, ShardContextOf, Write, WriteOf};
+pub use dispatcher::Dispatcher;
 pub use event::{Batch, Effect, Event, LargeResponse, LoadedRecord, LogEnd, Payload};
 pub use fake_logs::FakeLogs;
-pub use dispatcher::Dispatcher;
 pub use handoff::Handoff;
 pub use load::{PREFIX_BYTES, read_batches};
-pub use partitioning::{Owner, owner_of, partition_for};
 pub use operation::{
-    ShardOperation, Request, RequestContext, Response, Ticket, TopicAuthorizer, append_error,
+    Request, RequestContext, Response, ShardOperation, Ticket, TopicAuthorizer, append_error,
 };
+pub use partitioning::{Owner, owner_of, partition_for};
 pub use runtime::{Options, Runtime};
 pub use shard::{KeyValue, Marker, Producer, Shard};
-pub use context::{ShardContext, ShardContextOf, Write, WriteOf};

@@ -7,7 +7,8 @@
 use bytes::Bytes;
 use milena_base::Offset;
 use milena_records::{
-    Batch, Compression, ControlType, Field, Limits, RecordOutline, Piece, RecordError, Scan, batches,
+    Batch, Compression, ControlType, Field, Limits, Piece, RecordError, RecordOutline, Scan,
+    batches,
 };
 
 use crate::{KeyValue, LoadedRecord, Payload};

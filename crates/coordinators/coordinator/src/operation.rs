@@ -7,11 +7,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
-use milena_protocol::{Failable, EncodeError, Message, Str, Writer};
+use milena_protocol::{EncodeError, Failable, Message, Str, Writer};
 
+use crate::context::{ShardContextOf, WriteOf};
 use crate::dispatcher::Dispatcher;
 use crate::shard::Shard;
-use crate::context::{ShardContextOf, WriteOf};
 
 /// Decides which topics a client may see among those that its request does not name.
 pub trait TopicAuthorizer: Debug + Send + Sync {
@@ -55,7 +55,13 @@ pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
     }
 
     /// Validates the request and routes it to its shards. Exactly one response is sent to `to`.
-    fn dispatch<To>(self, dispatcher: &mut Dispatcher<S, To>, to: To, context: RequestContext, now: Now);
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut Dispatcher<S, To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    );
 }
 
 /// An operation on one shard.
@@ -155,7 +161,9 @@ impl<M: Message + Send> Response for M {
 pub(crate) type Outcome = (Box<dyn Any + Send>, Result<(), ErrorCode>);
 
 /// The final result of an operation, after its records were committed or have failed.
-pub(crate) fn final_result<S: Shard, Q: ShardOperation<S>>((response, result): Outcome) -> Box<Q::Output> {
+pub(crate) fn final_result<S: Shard, Q: ShardOperation<S>>(
+    (response, result): Outcome,
+) -> Box<Q::Output> {
     let response = response.downcast::<Q::Output>();
     let response = response.expect("a ticket is answered with its own type");
     match result {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 
+use crate::context::Output;
 use crate::event::{Batch, Event, LoadedRecord, LogEnd};
 use crate::shard::Shard;
 use crate::slot::{RuntimeContext, Slot};
-use crate::context::Output;
 
 /// Options of the runtime.
 #[derive(Clone, Copy, Debug)]
@@ -182,7 +182,8 @@ impl<S: Shard> Runtime<S> {
         now: Now,
         outputs: &mut Vec<Output<S::Task>>,
     ) {
-        let stale = |partition: &LeaderPartition<S>| epoch.is_some_and(|epoch| epoch <= partition.epoch);
+        let stale =
+            |partition: &LeaderPartition<S>| epoch.is_some_and(|epoch| epoch <= partition.epoch);
         if self.shards.get(&shard).is_none_or(stale) {
             return;
         }

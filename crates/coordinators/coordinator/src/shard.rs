@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Offset};
 
-use crate::runtime::Options;
 use crate::context::{ShardContextOf, WriteOf};
+use crate::runtime::Options;
 
 /// The producer of a transactional batch or a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,11 @@ pub trait Shard: Sized + 'static {
     fn options(shared: &Self::Shared) -> Options;
 
     /// Handles an expired timer.
-    fn on_timer(&mut self, timer: Self::Timer, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
+    fn on_timer(
+        &mut self,
+        timer: Self::Timer,
+        context: &mut ShardContextOf<'_, Self>,
+    ) -> Option<WriteOf<Self>>;
 
     /// A write was committed or has failed. After `REQUEST_TIMED_OUT` its records may still be committed later. This is not called when the
     /// shard is unloaded.

@@ -20,12 +20,12 @@ use std::collections::VecDeque;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng, reached};
 
+use crate::context::{Output, PendingResponse, ShardContext, ShardContextOf, WriteOf};
 use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
-use crate::operation::{ShardOperation, Ticket, QueuedOperation};
+use crate::operation::{QueuedOperation, ShardOperation, Ticket};
 use crate::runtime::Options;
 use crate::shard::{KeyValue, Marker, Producer, Shard};
 use crate::timers::Timers;
-use crate::context::{Output, PendingResponse, ShardContext, ShardContextOf, WriteOf};
 
 /// The maximum size of a record's overhead beyond its key and value.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
@@ -186,7 +186,9 @@ impl<S: Shard> Slot<S> {
             let state = self.shard.snapshot();
             self.snapshots.push_back((self.written, state));
         }
-        let write = self.with_context(context, |shard, shard_context| shard.on_loaded(shard_context));
+        let write = self.with_context(context, |shard, shard_context| {
+            shard.on_loaded(shard_context)
+        });
         self.begin_or_queue(write, context)
             .or_else(|| self.drive(context))
     }
@@ -288,10 +290,14 @@ impl<S: Shard> Slot<S> {
                     context.outputs.push(Output::Response(rejection, Ok(())));
                 }
                 Work::Write(write) => context.outputs.extend(write.response.map(failed)),
-                Work::EndTransaction(_, ticket) => context.outputs.push(failed(marker_response(ticket))),
+                Work::EndTransaction(_, ticket) => {
+                    context.outputs.push(failed(marker_response(ticket)))
+                }
             }
         }
-        self.with_context(context, |shard, shard_context| shard.on_unloaded(shard_context));
+        self.with_context(context, |shard, shard_context| {
+            shard.on_unloaded(shard_context)
+        });
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -310,23 +316,28 @@ impl<S: Shard> Slot<S> {
     fn drive(&mut self, context: &mut RuntimeContextOf<'_, S>) -> Option<Batch> {
         while self.appending.is_none() {
             if let Some((follow_up, result)) = self.follow_ups.pop_front() {
-                let write = self.with_context(context, |shard, shard_context| shard.on_write_complete(follow_up, result, shard_context));
+                let write = self.with_context(context, |shard, shard_context| {
+                    shard.on_write_complete(follow_up, result, shard_context)
+                });
                 match self.begin_or_queue(write, context) {
                     Some(batch) => return Some(batch),
                     None => continue,
                 }
             }
             let write = match self.queue.pop_front() {
-                Some(Work::Operation(ticket, operation)) => self.with_context(context, |shard, shard_context| {
-                    operation.decide_boxed(shard, ticket, shard_context)
-                }),
+                Some(Work::Operation(ticket, operation)) => self
+                    .with_context(context, |shard, shard_context| {
+                        operation.decide_boxed(shard, ticket, shard_context)
+                    }),
                 Some(Work::Write(write)) => Some(write),
                 Some(Work::EndTransaction(marker, ticket)) => {
                     return Some(self.begin_marker(marker, ticket));
                 }
                 None => {
                     let timer = self.timers.pop_due(context.now.mono)?;
-                    self.with_context(context, |shard, shard_context| shard.on_timer(timer, shard_context))
+                    self.with_context(context, |shard, shard_context| {
+                        shard.on_timer(timer, shard_context)
+                    })
                 }
             };
             if let Some(batch) = self.begin_or_queue(write, context) {
@@ -496,7 +507,8 @@ impl<S: Shard> Slot<S> {
     ) {
         let output = response.map(|pending| Output::Response(pending, result));
         context.outputs.extend(output);
-        self.follow_ups.extend(follow_up.map(|follow_up| (follow_up, result)));
+        self.follow_ups
+            .extend(follow_up.map(|follow_up| (follow_up, result)));
     }
 }
 

@@ -12,6 +12,7 @@ pub mod assignor;
 pub mod classic;
 mod config;
 pub mod consumer;
+mod context;
 mod join;
 mod kind;
 mod offsets;
@@ -20,13 +21,15 @@ mod shard;
 pub mod share;
 pub mod streams;
 mod topics;
-mod context;
 
-pub use api::{GroupCoordinator, StateTaskResults, TopicsChanged, TopicsDeleted, join_error_response};
+pub use api::{
+    GroupCoordinator, StateTaskResults, TopicsChanged, TopicsDeleted, join_error_response,
+};
 pub use config::{
     ConsumerGroupConfig, ConsumerGroupSettings, GroupConfig, MigrationPolicy, ShareGroupConfig,
     StreamsGroupConfig, StreamsGroupSettings,
 };
+pub use context::{StateOperation, StateTask, StateTaskId};
 /// The types that the owner of a [`GroupCoordinator`] uses.
 pub use milena_coordinator::{
     Batch, Effect, Event, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer, Request,
@@ -34,11 +37,10 @@ pub use milena_coordinator::{
 };
 pub use offsets::{CommittedOffset, OffsetTable};
 pub use record::{
-    ConsumerRecord, GroupRecord, MemberTasks, OffsetKey, ResolvedRegex, ShareGroupRecord, StreamsRecord,
-    TargetTasks, Task,
+    ConsumerRecord, GroupRecord, MemberTasks, OffsetKey, ResolvedRegex, ShareGroupRecord,
+    StreamsRecord, TargetTasks, Task,
 };
 pub use shard::{CommittedState, Group, GroupShard, GroupShared, GroupSummary};
 pub use share::ShareProgress;
 pub use streams::StreamsHeartbeatResult;
 pub use topics::{DeletedTopic, Topics};
-pub use context::{StateOperation, StateTask, StateTaskId};

@@ -218,7 +218,11 @@ mod tests {
             let start = number(OFFSETS) - 1;
             let merged = Batches::new(written.iter().copied(), start);
             let parts: Vec<StateBatch> = merged.iter().copied().collect();
-            assert_eq!(per_record(&parts, -1), per_record(&written, start), "{written:?}");
+            assert_eq!(
+                per_record(&parts, -1),
+                per_record(&written, start),
+                "{written:?}"
+            );
             for pair in parts.windows(2) {
                 assert!(pair[0].last < pair[1].first && !pair[0].merges_with(&pair[1]));
             }

@@ -20,7 +20,7 @@ use milena_protocol::Str;
 pub use batches::{Batches, DeliveryState, StateBatch};
 pub use partition::{
     Acknowledgement, AcquireRequest, Acquired, Acquisition, Backlog, DeadLetter, Deliveries,
-    DeliveryRules, LogBatch, StateWrite, RecordCount, acknowledge_type,
+    DeliveryRules, LogBatch, RecordCount, StateWrite, acknowledge_type,
 };
 pub use store::{
     Cluster, Prune, ShareConfig, ShareCoordinator, ShareRecord, ShareShard, ShareShared,
@@ -97,7 +97,10 @@ mod tests {
             ":AAAAAAAAAAAAAAAAAAAAAQ:0",
             "g:AAAAAAAAAAAAAAAAAAAAAQ:x",
         ] {
-            assert_eq!(invalid.parse::<SharePartition>(), Err(InvalidSharePartition));
+            assert_eq!(
+                invalid.parse::<SharePartition>(),
+                Err(InvalidSharePartition)
+            );
         }
     }
 }

@@ -9,7 +9,13 @@ use crate::shard::TxnShard;
 use crate::{PRODUCER_FENCED_MIN_VERSION, error_for_version};
 
 impl Request<TxnShard> for AddOffsetsToTxnRequest {
-    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut Dispatcher<TxnShard, To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         if self.transactional_id.is_empty() {
             return dispatcher.respond(to, self.error_response(ErrorCode::InvalidRequest));
         }
@@ -19,7 +25,12 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
                 id: self.producer_id,
                 epoch: self.producer_epoch,
             },
-            partitions: vec![dispatcher.shared().cluster.offsets_partition(&self.group_id)],
+            partitions: vec![
+                dispatcher
+                    .shared()
+                    .cluster
+                    .offsets_partition(&self.group_id),
+            ],
             client_version: 0,
             verify_only: false,
         };
@@ -27,7 +38,12 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
         let to_response = move |result: Result<_, ErrorCode>| {
             let error = result.err().unwrap_or(ErrorCode::None);
             AddOffsetsToTxnResponse {
-                error_code: error_for_version(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
+                error_code: error_for_version(
+                    error,
+                    context.api_version,
+                    PRODUCER_FENCED_MIN_VERSION,
+                )
+                .code(),
                 ..Default::default()
             }
         };

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now, TopicPartition};
-use milena_coordinator::{Dispatcher, Producer, ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -17,18 +17,31 @@ use crate::init_producer_id::producer_of;
 use crate::shard::{Cluster, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, error_for_version};
+use crate::{
+    EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, error_for_version,
+};
 
 /// The first version with several transactions.
 const BATCHED_MIN_VERSION: i16 = 4;
 
 impl Request<TxnShard> for AddPartitionsToTxnRequest {
-    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut Dispatcher<TxnShard, To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         let version = context.api_version;
         let (mut results, mut dispatched, mut operations) = (Vec::new(), Vec::new(), Vec::new());
         for (index, transaction) in transactions(self, version).into_iter().enumerate() {
             let partitions = partitions_of(&transaction.topics);
-            let rejection = validate(&transaction, &partitions, &*dispatcher.shared().cluster, version);
+            let rejection = validate(
+                &transaction,
+                &partitions,
+                &*dispatcher.shared().cluster,
+                version,
+            );
             if rejection.is_none() {
                 let operation = AddPartitions::new(&transaction, partitions, version);
                 operations.push((dispatcher.shard_of(&operation.id), operation));
@@ -38,7 +51,8 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
         }
         let compose = move |outcome: Vec<_>| {
             for ((index, transaction), outcome) in dispatched.into_iter().zip(outcome) {
-                results[index] = transaction_result(&transaction, version, |p| partition_error(&outcome, p));
+                results[index] =
+                    transaction_result(&transaction, version, |p| partition_error(&outcome, p));
             }
             build_response(results, version)
         };
@@ -80,7 +94,9 @@ fn validate(
     version: i16,
 ) -> Option<AddPartitionsToTxnResult> {
     if transaction.transactional_id.is_empty() {
-        return Some(transaction_result(transaction, version, |_| ErrorCode::InvalidRequest));
+        return Some(transaction_result(transaction, version, |_| {
+            ErrorCode::InvalidRequest
+        }));
     }
     let exists = |p: &TopicPartition| cluster.has_partition(p.topic.as_str(), p.partition);
     if partitions.iter().all(exists) {
@@ -107,7 +123,12 @@ fn transaction_result(
             let error = error_of(&TopicPartition::new(topic.name.as_str(), index));
             AddPartitionsToTxnPartitionResult {
                 partition_index: index,
-                partition_error_code: error_for_version(error, version, PRODUCER_FENCED_MIN_VERSION).code(),
+                partition_error_code: error_for_version(
+                    error,
+                    version,
+                    PRODUCER_FENCED_MIN_VERSION,
+                )
+                .code(),
             }
         };
         AddPartitionsToTxnTopicResult {
@@ -129,7 +150,10 @@ fn partition_error(missing: &MissingPartitions, partition: &TopicPartition) -> E
     }
 }
 
-fn build_response(mut results: Vec<AddPartitionsToTxnResult>, version: i16) -> AddPartitionsToTxnResponse {
+fn build_response(
+    mut results: Vec<AddPartitionsToTxnResult>,
+    version: i16,
+) -> AddPartitionsToTxnResponse {
     let mut response = AddPartitionsToTxnResponse::default();
     if version >= BATCHED_MIN_VERSION {
         response.results_by_transaction = results;
@@ -209,7 +233,8 @@ impl ShardOperation<TxnShard> for AddPartitions {
             let missing = found.and_then(|transaction| self.missing_partitions(transaction));
             return Some(Write::new(Vec::new()).respond(ticket, missing));
         }
-        let admitted = found.and_then(|transaction| self.validate_add(transaction).map(|()| transaction));
+        let admitted =
+            found.and_then(|transaction| self.validate_add(transaction).map(|()| transaction));
         let transaction = match admitted {
             Ok(transaction) => transaction,
             Err(error) => {

@@ -1,15 +1,21 @@
 //! DescribeTransactions (KIP-664).
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::describe_transactions_response::{TopicData, TransactionState as Described};
-use milena_protocol::{Failable, DescribeTransactionsRequest, DescribeTransactionsResponse, Str};
+use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse, Failable, Str};
 
 use crate::shard::{Transactions, TxnShard};
 use crate::{ShardContext, Write};
 
 impl Request<TxnShard> for DescribeTransactionsRequest {
-    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut Dispatcher<TxnShard, To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         let describe = |id: Str| (dispatcher.shard_of(&id), Describe(id.detached()));
         let operations = self.transactional_ids.into_iter().map(describe).collect();
         let compose = |transaction_states| DescribeTransactionsResponse {

@@ -48,7 +48,8 @@ impl TxnShard {
             Ok(next) => {
                 reached("a producer that starts aborts what the one before left open");
                 let response = Err(ErrorCode::ConcurrentTransactions);
-                let write = Write::new(vec![self.record(id.clone(), next)]).respond(ticket, response);
+                let write =
+                    Write::new(vec![self.record(id.clone(), next)]).respond(ticket, response);
                 Some(write.follow_up(FollowUp::Prepared(vec![id])))
             }
             Err(error) => {
@@ -74,7 +75,11 @@ impl TxnShard {
                 ids.push(id.clone());
             }
         }
-        (!ids.is_empty()).then(|| Write::new(records).non_atomic().follow_up(FollowUp::Prepared(ids)))
+        (!ids.is_empty()).then(|| {
+            Write::new(records)
+                .non_atomic()
+                .follow_up(FollowUp::Prepared(ids))
+        })
     }
 
     /// Writes the completion record of a transaction.

@@ -1,20 +1,28 @@
 //! EndTxn: a producer commits or aborts its transaction. v2: PRODUCER_FENCED. v5: the response has the producer's next epoch (KIP-890).
 
 use milena_base::{ErrorCode, Now, Plant, planted, reached};
-use milena_coordinator::{Dispatcher, Producer, ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{EndTxnRequest, EndTxnResponse, ErrorResponse, Str};
 
 use crate::init_producer_id::producer_of;
 use crate::shard::{FollowUp, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, error_for_version};
+use crate::{
+    EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, error_for_version,
+};
 
 /// The first version that supports KIP-890 epoch bumps.
 const BUMP_REQUEST_MIN_VERSION: i16 = 5;
 
 impl Request<TxnShard> for EndTxnRequest {
-    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut Dispatcher<TxnShard, To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         if self.transactional_id.is_empty() {
             return dispatcher.respond(to, self.error_response(ErrorCode::InvalidRequest));
         }

@@ -2,7 +2,7 @@
 //! v6: two-phase commit.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, Producer, ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str};
 
 use crate::config::TxnConfig;
@@ -15,7 +15,13 @@ use crate::{ShardContext, Write, error_for_version};
 const PRODUCER_FENCED_MIN_VERSION: i16 = 4;
 
 impl Request<TxnShard> for InitProducerIdRequest {
-    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut Dispatcher<TxnShard, To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         let to_response = move |result: Result<Producer, ErrorCode>| match result {
             Ok(producer) => InitProducerIdResponse {
                 producer_id: producer.id,
@@ -23,7 +29,12 @@ impl Request<TxnShard> for InitProducerIdRequest {
                 ..Default::default()
             },
             Err(error) => InitProducerIdResponse {
-                error_code: error_for_version(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
+                error_code: error_for_version(
+                    error,
+                    context.api_version,
+                    PRODUCER_FENCED_MIN_VERSION,
+                )
+                .code(),
                 producer_epoch: NO_EPOCH,
                 ..Default::default()
             },
@@ -47,7 +58,10 @@ struct InitProducer {
 }
 
 impl InitProducer {
-    fn parse(request: InitProducerIdRequest, config: &TxnConfig) -> Result<InitProducer, ErrorCode> {
+    fn parse(
+        request: InitProducerIdRequest,
+        config: &TxnConfig,
+    ) -> Result<InitProducer, ErrorCode> {
         let id = request.transactional_id.unwrap_or_default();
         let has_id = request.producer_id != -1;
         if has_id != (request.producer_epoch != NO_EPOCH) || id.is_empty() {

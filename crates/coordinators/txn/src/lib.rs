@@ -58,7 +58,9 @@ const PRODUCER_FENCED_MIN_VERSION: i16 = 2;
 /// Older clients get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
 fn error_for_version(error: ErrorCode, version: i16, fenced_min_version: i16) -> ErrorCode {
     match error {
-        ErrorCode::ProducerFenced if version < fenced_min_version => ErrorCode::InvalidProducerEpoch,
+        ErrorCode::ProducerFenced if version < fenced_min_version => {
+            ErrorCode::InvalidProducerEpoch
+        }
         other => other,
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::list_transactions_response::TransactionState as Listed;
-use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse, ErrorResponse, Str};
+use milena_protocol::{ErrorResponse, ListTransactionsRequest, ListTransactionsResponse, Str};
 use regex_lite::Regex;
 
 use crate::shard::{Transactions, TxnShard};
@@ -15,13 +15,22 @@ use crate::transaction::Transaction;
 use crate::{ShardContext, Write};
 
 impl Request<TxnShard> for ListTransactionsRequest {
-    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut Dispatcher<TxnShard, To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         let (filter, unknown) = match Filter::parse(&self) {
             Ok(parsed) => parsed,
             Err(error) => return dispatcher.respond(to, self.error_response(error)),
         };
         let list = List(Arc::new(filter));
-        let operations = dispatcher.runtime().leader_partitions().map(|shard| (shard, list.clone()));
+        let operations = dispatcher
+            .runtime()
+            .leader_partitions()
+            .map(|shard| (shard, list.clone()));
         let operations = operations.collect();
         dispatcher.dispatch_each(to, operations, |parts| build_response(parts, unknown), now);
     }

@@ -28,7 +28,10 @@ impl TxnRecord {
         let key = TransactionCoordinatorKey::TransactionLog(TransactionLogKey {
             transactional_id: self.transactional_id.clone(),
         });
-        let value = self.transaction.as_ref().map(|t| to_log_value(t, self.version));
+        let value = self
+            .transaction
+            .as_ref()
+            .map(|t| to_log_value(t, self.version));
         let encode = |value| encode_versioned(&value, self.version);
         Ok(KeyValue {
             key: key.encode()?,

@@ -199,7 +199,8 @@ impl Transaction {
             _ => State::CompleteAbort,
         };
         let mut next = self.with_state(state, now_ms);
-        if self.client_version >= EPOCH_BUMP_MIN_VERSION && self.next_producer_id != NO_PRODUCER_ID {
+        if self.client_version >= EPOCH_BUMP_MIN_VERSION && self.next_producer_id != NO_PRODUCER_ID
+        {
             next.producer_id = self.next_producer_id;
             next.producer_epoch = 0;
         }

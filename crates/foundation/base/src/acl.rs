@@ -150,7 +150,11 @@ impl AddressRange {
         let address = parse_address(address).ok_or_else(parse_error)?;
         let bits_max = if address.is_ipv4() { 32 } else { 128 };
         let digits = (1..=3).contains(&bits.len()) && bits.bytes().all(|b| b.is_ascii_digit());
-        let bits = bits.parse().ok().filter(|_| digits).ok_or_else(parse_error)?;
+        let bits = bits
+            .parse()
+            .ok()
+            .filter(|_| digits)
+            .ok_or_else(parse_error)?;
         if bits <= bits_max {
             Ok(AddressRange {
                 first: address,

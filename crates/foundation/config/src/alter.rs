@@ -396,7 +396,11 @@ pub fn check_topic_name(name: &str) -> Result<(), AlterError> {
     const LENGTH_MAX: usize = 249;
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let reason = match name {
-        "" => return Err(AlterError::request("Default topic resources are not allowed.")),
+        "" => {
+            return Err(AlterError::request(
+                "Default topic resources are not allowed.",
+            ));
+        }
         "." | ".." => format!("'{name}' is not allowed"),
         _ if name.encode_utf16().count() > LENGTH_MAX => {
             format!("the length of '{name}' is longer than the max allowed length {LENGTH_MAX}")
@@ -427,14 +431,20 @@ fn check_broker_name(name: &str) -> Result<(), AlterError> {
 
 fn check_group_name(name: &str) -> Result<(), AlterError> {
     if name.is_empty() {
-        return Err(AlterError::request("Default group resources are not allowed."));
+        return Err(AlterError::request(
+            "Default group resources are not allowed.",
+        ));
     }
     Ok(())
 }
 
 /// Checks the new values of a topic: names, types and the rules between keys. Old values are not checked. They may come
 /// from an older version with other keys and other bounds, and must not prevent other changes.
-fn check_topic(config: &NodeConfig, old: &ConfigValues, new: &ConfigValues) -> Result<(), AlterError> {
+fn check_topic(
+    config: &NodeConfig,
+    old: &ConfigValues,
+    new: &ConfigValues,
+) -> Result<(), AlterError> {
     let changed = new
         .iter()
         .filter(|(key, value)| old.get(*key) != Some(*value));

@@ -132,7 +132,13 @@ impl Allowed {
             (Rule::NonEmpty, Value::String(text)) if text.is_empty() => {
                 reject("String must be non-empty".into())
             }
-            (Rule::List { allows_empty, allowed }, Value::List(items)) => check_list(name, items, *allows_empty, allowed),
+            (
+                Rule::List {
+                    allows_empty,
+                    allowed,
+                },
+                Value::List(items),
+            ) => check_list(name, items, *allows_empty, allowed),
             (Rule::ThrottledReplicas, Value::List(items)) => check_throttled(name, items),
             (Rule::OffsetReset, Value::String(text)) => check_offset_reset(name, text),
             (Rule::Voters, Value::List(items)) => match parse_voters(items) {
@@ -193,7 +199,12 @@ fn check_range(
     }
 }
 
-fn check_list(name: &str, items: &[String], allows_empty: bool, allowed: &[&str]) -> Result<(), Invalid> {
+fn check_list(
+    name: &str,
+    items: &[String],
+    allows_empty: bool,
+    allowed: &[&str],
+) -> Result<(), Invalid> {
     if items.is_empty() && !allows_empty {
         let valid = if allowed.is_empty() {
             "any non-empty value".into()

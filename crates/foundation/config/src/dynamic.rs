@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::alter::{self, AlterOp, ConfigChanges, ConfigValues, AlterError, ResourceType};
+use crate::alter::{self, AlterError, AlterOp, ConfigChanges, ConfigValues, ResourceType};
 use crate::describe::{Layers, listener_base, synonym_names};
 use crate::dynamic_address::{ADVERTISED, DYNAMIC_ADDRESS};
 use crate::java;
@@ -105,8 +105,8 @@ impl Layers {
         } else {
             [&new, &self.dynamic_broker]
         };
-        let config =
-            overlay(&self.fixed, &layers).map_err(|error| AlterError::request(error.to_string()))?;
+        let config = overlay(&self.fixed, &layers)
+            .map_err(|error| AlterError::request(error.to_string()))?;
         if new.contains_key(ADVERTISED) {
             self.check_dynamic_address(&config)?;
         }
@@ -153,7 +153,8 @@ impl Layers {
             let Some(key) = keys(Scope::Broker).get(base) else {
                 continue;
             };
-            let is_supported = key.support != Support::NotYet && !FIXED_WHILE_RUNNING.contains(&base);
+            let is_supported =
+                key.support != Support::NotYet && !FIXED_WHILE_RUNNING.contains(&base);
             let same = self.current.value(base).map(Value::to_text) == Some(value.clone());
             if !is_supported && !same {
                 return Err(AlterError::request(format!(
@@ -189,7 +190,9 @@ impl Layers {
             new.int("log.cleaner.threads"),
         );
         match new {
-            _ if new < 1 => Err(AlterError::request("Log cleaner threads should be at least 1")),
+            _ if new < 1 => Err(AlterError::request(
+                "Log cleaner threads should be at least 1",
+            )),
             _ if new < old / 2 => Err(AlterError::request(format!(
                 "Log cleaner threads cannot be reduced to less than half the current value {old}"
             ))),
@@ -246,7 +249,9 @@ fn usable(
         }
         match reason {
             None => drop(usable.insert(name.clone(), value.clone())),
-            Some(reason) => warnings.push(Warning(format!("dynamic config {name} ignored: {reason}"))),
+            Some(reason) => {
+                warnings.push(Warning(format!("dynamic config {name} ignored: {reason}")))
+            }
         }
     }
     usable

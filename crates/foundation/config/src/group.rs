@@ -262,8 +262,9 @@ fn check_session(
     if session.is_none() && heartbeat.is_none() {
         return Ok(());
     }
-    let effective =
-        |group_value: Option<i64>, key: &str| group_value.unwrap_or_else(|| config.long(&format!("group.{key}")));
+    let effective = |group_value: Option<i64>, key: &str| {
+        group_value.unwrap_or_else(|| config.long(&format!("group.{key}")))
+    };
     if effective(session, &session_key) <= effective(heartbeat, &heartbeat_key) {
         return Err(AlterError::config(format!(
             "{session_key} must be greater than {heartbeat_key}"

@@ -538,7 +538,9 @@ fn check_support(
                     format!("not supported yet: only the default, {default:?}, is allowed")
                 }
                 None => match ALTERNATIVES.iter().find(|(name, _)| *name == key.name) {
-                    Some((_, alternative)) => format!("Java classes cannot be loaded: {alternative}"),
+                    Some((_, alternative)) => {
+                        format!("Java classes cannot be loaded: {alternative}")
+                    }
                     None => "not supported yet: remove it".into(),
                 },
             };

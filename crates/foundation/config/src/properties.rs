@@ -49,7 +49,9 @@ impl Properties {
             while ends_in_odd_backslashes(&logical) {
                 logical.pop();
                 match lines.next() {
-                    Some((_, continuation)) => logical.push_str(continuation.trim_start_matches(is_blank)),
+                    Some((_, continuation)) => {
+                        logical.push_str(continuation.trim_start_matches(is_blank))
+                    }
                     None => break,
                 }
             }
@@ -219,7 +221,10 @@ mod tests {
     #[test]
     fn comments_are_skipped_and_continued_lines_joined() {
         assert_eq!(parse("# a=b\n! c=d\n\n   \n").len(), 0);
-        assert_eq!(single("a=b,\\\r\n   c,\\\n\td"), ("a".into(), "b,c,d".into()));
+        assert_eq!(
+            single("a=b,\\\r\n   c,\\\n\td"),
+            ("a".into(), "b,c,d".into())
+        );
         assert_eq!(single("a=b\\\\\n#x"), ("a".into(), "b\\".into()));
         assert_eq!(
             parse("a=1\ra=2\r\nb=3"),

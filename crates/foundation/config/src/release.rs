@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::extension_keys::{
-    DELAY, DELAY_MAX, MULTIPLIER, NOT_BEFORE_MAX, ExtensionKey, Owner, millis, number,
+    DELAY, DELAY_MAX, ExtensionKey, MULTIPLIER, NOT_BEFORE_MAX, Owner, millis, number,
 };
 
 /// How long a share group delays the redelivery of released records.

@@ -1,7 +1,7 @@
 //! Names that Kafka's rules accept as dynamic configs, but that a node reads only from its properties file. Storing
 //! such a value would report a change that never happens.
 
-use crate::alter::{ConfigValues, AlterError};
+use crate::alter::{AlterError, ConfigValues};
 use crate::key::{Scope, keys};
 use crate::node::NodeConfig;
 

@@ -108,7 +108,9 @@ impl TopicSettings {
         config: &NodeConfig,
         overrides: &BTreeMap<String, String>,
     ) -> Result<TopicSettings, Invalid> {
-        Ok(TopicSettings::from_values(&resolve_values(config, overrides)?))
+        Ok(TopicSettings::from_values(&resolve_values(
+            config, overrides,
+        )?))
     }
 
     /// Like [`TopicSettings::resolve`], but ignores invalid values. The messages name them.
@@ -164,7 +166,8 @@ impl TopicSettings {
             flush_ms: reader.long("flush.ms"),
             follower_replication_throttled_replicas: reader
                 .list("follower.replication.throttled.replicas"),
-            leader_replication_throttled_replicas: reader.list("leader.replication.throttled.replicas"),
+            leader_replication_throttled_replicas: reader
+                .list("leader.replication.throttled.replicas"),
             index_interval_bytes: reader.int("index.interval.bytes"),
             internal_segment_bytes: reader.int_option("internal.segment.bytes"),
             local_retention_bytes: reader.long("local.retention.bytes"),
@@ -192,7 +195,8 @@ impl TopicSettings {
             segment_jitter_ms: reader.long("segment.jitter.ms"),
             segment_ms: reader.long("segment.ms"),
             unclean_leader_election_enable: reader.boolean("unclean.leader.election.enable"),
-            errors_deadletterqueue_group_enable: reader.boolean("errors.deadletterqueue.group.enable"),
+            errors_deadletterqueue_group_enable: reader
+                .boolean("errors.deadletterqueue.group.enable"),
             remote_copy_lag_bytes: reader.long("remote.copy.lag.bytes"),
             remote_copy_lag_ms: reader.long("remote.copy.lag.ms"),
         }
@@ -314,7 +318,10 @@ fn broker_value(config: &NodeConfig, key: &Key) -> Option<Value> {
 
 /// The values for DescribeConfigs. The topic's own values are shown as they are, even if only an older version allowed
 /// them.
-pub(crate) fn described_values(config: &NodeConfig, overrides: &BTreeMap<String, String>) -> TopicValues {
+pub(crate) fn described_values(
+    config: &NodeConfig,
+    overrides: &BTreeMap<String, String>,
+) -> TopicValues {
     let mut values = broker_values(config);
     for (name, text) in overrides {
         if let Some(key) = keys(Scope::Topic).get(name) {
@@ -414,7 +421,12 @@ fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), AlterErr
         }
         _ => return Ok(()),
     };
-    Err(Invalid::value(&format!("local.retention.{unit}"), &local.to_string(), &reason).into())
+    Err(Invalid::value(
+        &format!("local.retention.{unit}"),
+        &local.to_string(),
+        &reason,
+    )
+    .into())
 }
 
 fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
@@ -430,7 +442,12 @@ fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
     }
     let reason =
         format!("Value must not exceed local.retention.{unit} (effective value: {effective})");
-    Err(Invalid::value(&format!("remote.copy.lag.{unit}"), &lag.to_string(), &reason).into())
+    Err(Invalid::value(
+        &format!("remote.copy.lag.{unit}"),
+        &lag.to_string(),
+        &reason,
+    )
+    .into())
 }
 
 fn check_copy_disabled(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {

@@ -120,7 +120,11 @@ fn check_read_and_write(disk: &dyn Disk, root: &Path) {
     }
     file.sync_data().unwrap();
     file.sync_all().unwrap();
-    assert_eq!(contents(&*file), bytes, "syncing and advising change nothing");
+    assert_eq!(
+        contents(&*file),
+        bytes,
+        "syncing and advising change nothing"
+    );
 }
 
 fn check_lengths(disk: &dyn Disk, root: &Path) {
@@ -183,7 +187,11 @@ fn check_directories(disk: &dyn Disk, root: &Path) {
         .iter()
         .map(|e| (e.name.as_str(), e.is_dir, e.len))
         .collect();
-    assert_eq!(summary, [("c", false, 5), ("z", false, 0)], "sorted by name");
+    assert_eq!(
+        summary,
+        [("c", false, 5), ("z", false, 0)],
+        "sorted by name"
+    );
     let top = disk.list(&root.join("tree")).unwrap();
     assert_eq!(
         (top[0].name.as_str(), top[0].is_dir, top[0].len),

@@ -177,11 +177,15 @@ mod tests {
 
     #[test]
     fn running_out_of_files_or_memory_is_not_a_disk_failure() {
-        let exhausted = |op, errno: Errno| is_exhausted(&DiskError::wrap(op, Path::new("/f"), errno));
+        let exhausted =
+            |op, errno: Errno| is_exhausted(&DiskError::wrap(op, Path::new("/f"), errno));
         for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN] {
             assert!(exhausted(Op::Open, errno), "{errno}");
         }
-        assert!(exhausted(Op::SyncDir, Errno::MFILE), "it was not even opened");
+        assert!(
+            exhausted(Op::SyncDir, Errno::MFILE),
+            "it was not even opened"
+        );
         assert!(!exhausted(Op::Sync, Errno::NOMEM), "the pages may be gone");
         assert!(!exhausted(Op::Open, Errno::IO) && !exhausted(Op::Write, Errno::NOSPC));
     }

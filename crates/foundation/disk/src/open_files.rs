@@ -146,7 +146,9 @@ struct State {
 impl State {
     fn check(&self) -> io::Result<()> {
         match &self.failure {
-            Some(reason) => Err(io::Error::other(format!("an earlier sync failed: {reason}"))),
+            Some(reason) => Err(io::Error::other(format!(
+                "an earlier sync failed: {reason}"
+            ))),
             None => Ok(()),
         }
     }

@@ -59,7 +59,9 @@ impl Disk for OsDisk {
         }
         let file = options.open(path).map_err(with_context(Op::Open, path))?;
         if let Some(private) = private {
-            private.restrict(&file).map_err(with_context(Op::Open, path))?;
+            private
+                .restrict(&file)
+                .map_err(with_context(Op::Open, path))?;
         }
         let path = path.to_path_buf();
         Ok(Arc::new(OsFile { file, path }))
@@ -264,7 +266,9 @@ impl File for OsFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len).map_err(with_context(Op::SetLen, &self.path))
+        self.file
+            .set_len(len)
+            .map_err(with_context(Op::SetLen, &self.path))
     }
 
     fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
@@ -274,7 +278,10 @@ impl File for OsFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        let metadata = self.file.metadata().map_err(with_context(Op::Len, &self.path))?;
+        let metadata = self
+            .file
+            .metadata()
+            .map_err(with_context(Op::Len, &self.path))?;
         Ok(metadata.len())
     }
 

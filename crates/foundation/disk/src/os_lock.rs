@@ -34,7 +34,9 @@ impl DirLock for OsLock {}
 pub(crate) fn lock(path: &Path) -> io::Result<OsLock> {
     let mut locked = locked();
     match fs::metadata(path) {
-        Ok(metadata) if locked.contains(&id(&metadata)) => return Err(already_locked("this process")),
+        Ok(metadata) if locked.contains(&id(&metadata)) => {
+            return Err(already_locked("this process"));
+        }
         Ok(_) => {}
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         Err(e) => return Err(e),

@@ -203,7 +203,8 @@ mod tests {
     #[test]
     fn a_query_is_a_name_or_a_pattern() {
         let name = "kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec,topic=\"a,b\"";
-        let matches = |query: &str| BeanQuery::parse(query).is_some_and(|query| query.matches(name));
+        let matches =
+            |query: &str| BeanQuery::parse(query).is_some_and(|query| query.matches(name));
         for query in [
             "*:*",
             "kafka.*:*,type=Broker*",

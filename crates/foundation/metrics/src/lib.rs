@@ -6,22 +6,22 @@
 #![forbid(unsafe_code)]
 
 mod beans;
-mod filter;
 mod count;
 mod distribution;
+mod filter;
+mod hidden_names;
 mod histogram;
 mod recent;
 mod text;
-mod hidden_names;
 
 pub use beans::{BeanQuery, Beans};
-pub use filter::{FamilyFilter, FilteredSink};
 pub use count::{Counter, Gauge, SingleWriterCounter};
 pub use distribution::Distribution;
+pub use filter::{FamilyFilter, FilteredSink};
+pub use hidden_names::AnonymousSink;
 pub use histogram::{Histogram, QUANTILES};
 pub use recent::WindowedStat;
 pub use text::Text;
-pub use hidden_names::AnonymousSink;
 
 /// One metric with all its series. This node's families are statics; client metrics are named at run time.
 #[derive(Debug, PartialEq, Eq)]
@@ -98,7 +98,11 @@ impl Family<'static> {
     }
 
     /// A metric that is specific to Milena or has no MBean.
-    pub const fn without_bean(kind: Kind, name: &'static str, help: &'static str) -> Family<'static> {
+    pub const fn without_bean(
+        kind: Kind,
+        name: &'static str,
+        help: &'static str,
+    ) -> Family<'static> {
         Family {
             name,
             kind,

@@ -134,7 +134,8 @@ mod tests {
         bean: None,
     };
 
-    static EMPTY: Family<'static> = Family::without_bean(Kind::Gauge, "kafka_nothing", "Has no series.");
+    static EMPTY: Family<'static> =
+        Family::without_bean(Kind::Gauge, "kafka_nothing", "Has no series.");
 
     #[test]
     fn a_page_names_a_family_once_and_escapes_labels() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_quota::{Allowance, Bucket, Rate, ExpiringMap, Windows};
+use milena_quota::{Allowance, Bucket, ExpiringMap, Rate, Windows};
 use proptest::prelude::*;
 
 const KAFKA_WINDOWS: Windows = Windows {
@@ -32,11 +32,17 @@ fn greedy(amount: f64, pause: u64, until: u64) -> Vec<u64> {
 fn the_first_burst_is_ten_seconds_worth() {
     let mut rate = Rate::default();
     rate.record(10_000.0, KAFKA_WINDOWS, ms(0));
-    assert_eq!(rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(0)), Duration::ZERO);
+    assert_eq!(
+        rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(0)),
+        Duration::ZERO
+    );
     rate.record(2_500.0, KAFKA_WINDOWS, ms(0));
     let wait = rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(0));
     assert_eq!(wait, Duration::from_millis(2_500));
-    assert_eq!(rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(11_000)), Duration::ZERO);
+    assert_eq!(
+        rate.throttle_time(QUOTA, KAFKA_WINDOWS, ms(11_000)),
+        Duration::ZERO
+    );
     rate.record(1_000.0, KAFKA_WINDOWS, ms(20_000));
     let refused = rate.take(9_002.0, QUOTA, KAFKA_WINDOWS, ms(20_000));
     assert_eq!(refused, Err(Duration::from_millis(2)));
@@ -57,7 +63,10 @@ fn an_amount_above_all_windows_is_accepted_when_they_are_empty() {
 fn a_tiny_quota_saturates_the_throttle_time() {
     let mut rate = Rate::default();
     rate.record(1e9, KAFKA_WINDOWS, ms(0));
-    assert_eq!(rate.throttle_time(f64::MIN_POSITIVE, KAFKA_WINDOWS, ms(0)), Duration::MAX);
+    assert_eq!(
+        rate.throttle_time(f64::MIN_POSITIVE, KAFKA_WINDOWS, ms(0)),
+        Duration::MAX
+    );
 }
 
 proptest! {
@@ -96,7 +105,11 @@ fn a_bucket_may_be_overdrawn_once_and_fills_again() {
     assert_eq!(old.throttle_time().as_millis(), 501);
     let mut late = draw(old.into_bucket(), true, 4_500);
     assert!(late.take(100.0));
-    assert_eq!(late.throttle_time(), Duration::ZERO, "it was given what it wanted");
+    assert_eq!(
+        late.throttle_time(),
+        Duration::ZERO,
+        "it was given what it wanted"
+    );
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use milena_testkit::check;
 
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 
 struct Shell {
     node_dir: NodeDir,

@@ -7,7 +7,7 @@ use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_testkit::free_ports;
 
 use crate::cluster::{node_dir, static_voters, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::wire::Wire;
 
 /// Requests a topic's metadata until it exists. Returns its partition count and replication factor.

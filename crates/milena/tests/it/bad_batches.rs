@@ -5,7 +5,7 @@ use milena_base::{ErrorCode, Prng};
 use milena_records::{BatchHeader, Codec, Compression, HEADER_BYTES};
 
 use crate::node::NodeDir;
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, batch, produce};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, batch, produce};
 
 const LENGTH: usize = 8;
 const MAGIC: usize = 16;
@@ -62,8 +62,16 @@ fn bad_frames() -> Vec<Case> {
         ("magic 3", patched(valid_batch(), MAGIC, &[3]), EITHER),
         ("magic -1", patched(valid_batch(), MAGIC, &[0xff]), EITHER),
         ("length 0", patched(valid_batch(), LENGTH, &[0; 4]), EITHER),
-        ("length -1", patched(valid_batch(), LENGTH, &[0xff; 4]), EITHER),
-        ("length 2 GiB", patched(valid_batch(), LENGTH, &two_gib), EITHER),
+        (
+            "length -1",
+            patched(valid_batch(), LENGTH, &[0xff; 4]),
+            EITHER,
+        ),
+        (
+            "length 2 GiB",
+            patched(valid_batch(), LENGTH, &two_gib),
+            EITHER,
+        ),
     ]
 }
 
@@ -80,7 +88,11 @@ fn bad_contents() -> Vec<Case> {
     let with_codec = |codec| patched(valid_batch(), ATTRIBUTES, &[0, codec]);
     let with_count = |count: &[u8; 4]| patched(valid_batch(), COUNT, count);
     vec![
-        ("control", patched(valid_batch(), ATTRIBUTES, &[0, 0x20]), INVALID),
+        (
+            "control",
+            patched(valid_batch(), ATTRIBUTES, &[0, 0x20]),
+            INVALID,
+        ),
         ("gzip that is none", with_codec(1), EITHER),
         ("snappy that is none", with_codec(2), EITHER),
         ("lz4 that is none", with_codec(3), EITHER),
@@ -121,7 +133,10 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("strict", 1, &[]);
-    assert_eq!(wire.produce("strict", valid_batch().into(), -1).error_code, 0);
+    assert_eq!(
+        wire.produce("strict", valid_batch().into(), -1).error_code,
+        0
+    );
     let all = [bad_frames(), bad_contents()].concat();
     for (case, bytes, codes) in &all {
         let response = wire.produce("strict", bytes.clone(), 1);

@@ -12,8 +12,8 @@ use milena_protocol::{
     Writer,
 };
 
-use crate::node::{NodeDir, Node};
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions};
+use crate::node::{Node, NodeDir};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, api_versions};
 
 /// How long to wait for a request that may legitimately block, such as a JoinGroup.
 const SHORT_WAIT: Duration = Duration::from_millis(30);
@@ -36,7 +36,9 @@ fn request(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
         client_id: Some("raw".into()),
     };
     let header_version = api.request_header_version(version);
-    header.encode(&mut writer, header_version).expect("a header");
+    header
+        .encode(&mut writer, header_version)
+        .expect("a header");
     writer.raw(body);
     frame(&writer.into_bytes().expect("bytes"))
 }
@@ -252,7 +254,8 @@ fn random_requests_break_nothing() {
                 let at = prng.below(body.len() as u64) as usize;
                 body[at] ^= 1 << prng.below(8);
             }
-            let outcome = send_on_new_connection(address, &request(api, version, &body), SHORT_WAIT);
+            let outcome =
+                send_on_new_connection(address, &request(api, version, &body), SHORT_WAIT);
             responded += usize::from(matches!(outcome, Outcome::Response(_)));
             cases += 1;
         }
@@ -269,7 +272,8 @@ fn frames_beyond_the_limit_are_not_waited_for() {
     let small = vec![0_u8; 64 * 1024];
     // Frames just above and far above the limit close the connection as soon as the length is read.
     for length in [1_048_577_i32, 100 << 20, i32::MAX] {
-        let outcome = send_on_new_connection(&node.address, &length.to_be_bytes(), RESPONSE_TIMEOUT);
+        let outcome =
+            send_on_new_connection(&node.address, &length.to_be_bytes(), RESPONSE_TIMEOUT);
         assert_eq!(outcome, Outcome::Closed, "{length}");
     }
     // Unfinished frames within the limit use only as much memory as was sent.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{self, static_voters, until};
 use crate::console::request;
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::secure::secured;
 use crate::tools::tool;
 
@@ -107,7 +107,9 @@ fn a_new_broker_is_filled_and_decommissioned() {
     let operator_throttle = "leader.replication.throttled.replicas=0:1";
     run(
         first,
-        &format!("kafka-topics --create --topic t --replica-assignment 1:2,1:2,1:2 --config {operator_throttle}"),
+        &format!(
+            "kafka-topics --create --topic t --replica-assignment 1:2,1:2,1:2 --config {operator_throttle}"
+        ),
     );
     fill(first, "t", 1);
     let offsets = run(first, "kafka-get-offsets --topic t");

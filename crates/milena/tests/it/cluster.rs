@@ -12,7 +12,7 @@ use milena_protocol::describe_quorum_response::PartitionData as Described;
 use milena_protocol::{CreateTopicsRequest, DescribeQuorumRequest};
 use milena_testkit::free_ports;
 
-use crate::node::{NodeDir, Node, TIMEOUT};
+use crate::node::{Node, NodeDir, TIMEOUT};
 use crate::wire::Wire;
 
 const NOT_CONTROLLER: i16 = 41;
@@ -144,7 +144,8 @@ fn quorum_tool(args: &[&str]) {
 }
 
 fn directory_id(node_dir: &NodeDir) -> String {
-    let text = std::fs::read_to_string(node_dir.data().join("meta.properties")).expect("it is there");
+    let text =
+        std::fs::read_to_string(node_dir.data().join("meta.properties")).expect("it is there");
     let line = text.lines().find_map(|l| l.strip_prefix("directory.id="));
     line.expect("it has an id").to_owned()
 }

@@ -8,9 +8,9 @@ use milena_protocol::create_topics_request::{CreatableReplicaAssignment, Creatab
 use milena_protocol::{CreateTopicsRequest, FindCoordinatorRequest, Str};
 
 use crate::cluster::{node_dir, static_voters, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::transactional::{
-    TV2, TV1, Producer, committed, wait_for_state, last_stable, offset_of_group, read,
+    Producer, TV1, TV2, committed, last_stable, offset_of_group, read, wait_for_state,
 };
 use crate::wire::Wire;
 
@@ -30,7 +30,12 @@ fn coordinator_of(wire: &mut Wire, key_type: i8, key: &str) -> Option<i32> {
 }
 
 /// Returns one of the keys that the given broker coordinates.
-fn key_coordinated_by(wire: &mut Wire, key_type: i8, keys: &[&'static str], broker: i32) -> &'static str {
+fn key_coordinated_by(
+    wire: &mut Wire,
+    key_type: i8,
+    keys: &[&'static str],
+    broker: i32,
+) -> &'static str {
     let at = |wire: &mut Wire, key: &str| {
         until("a coordinator", || coordinator_of(wire, key_type, key)) == broker
     };
@@ -122,7 +127,12 @@ fn a_transaction_spans_brokers_and_survives_its_coordinator() {
         }
     }
     let committed_value = |name: &str| format!("{name} true");
-    let mut all = vec![committed_value(old), committed_value(old), committed_value(new), committed_value(new)];
+    let mut all = vec![
+        committed_value(old),
+        committed_value(old),
+        committed_value(new),
+        committed_value(new),
+    ];
     assert_eq!(committed(&mut third, "t"), all);
     assert_eq!(read(&mut third, "t", 0).len(), 6);
     // The coordinator is killed during a transaction, which its successor completes.

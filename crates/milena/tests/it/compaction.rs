@@ -15,8 +15,8 @@ use milena_protocol::{
 };
 use milena_records::{BatchBuilder, Compression, Limits, NewRecord, batches};
 
-use crate::node::{NodeDir, Node};
-use crate::transactional::{TV2, Producer, state};
+use crate::node::{Node, NodeDir};
+use crate::transactional::{Producer, TV2, state};
 use crate::wire::Wire;
 
 const TOPIC: i8 = 2;
@@ -254,9 +254,11 @@ fn broker_configs_control_the_cleaner() {
         "log.cleaner.io.max.bytes.per.second",
         "1000000000",
     );
-    node_dir.wait_until(EFFECT_TIMEOUT, "log.cleaner.io.max.bytes.per.second", || {
-        is_clean(&mut wire, "ruled", 20, 2)
-    });
+    node_dir.wait_until(
+        EFFECT_TIMEOUT,
+        "log.cleaner.io.max.bytes.per.second",
+        || is_clean(&mut wire, "ruled", 20, 2),
+    );
     // 43,690 slots of 24 bytes at a load factor of 0.0001 hold four keys.
     let has_logged = |keys: u64| node_dir.log().contains(&format!(" keys={keys} "));
     assert!(has_logged(4) && !has_logged(8));
@@ -493,7 +495,8 @@ fn topic_size(node_dir: &NodeDir, topic: &str) -> u64 {
     let partitions = dirs.filter_map(Result::ok).filter(|dir| {
         let name = dir.file_name();
         let name = name.to_string_lossy();
-        name.rsplit_once('-').is_some_and(|(prefix, _)| prefix == topic)
+        name.rsplit_once('-')
+            .is_some_and(|(prefix, _)| prefix == topic)
     });
     let files = partitions.flat_map(|dir| std::fs::read_dir(dir.path()).expect("a directory"));
     let logs = files.filter_map(Result::ok).filter(|file| {

@@ -273,7 +273,10 @@ fn duplicate_keys_and_null_values_are_rejected() {
             let result = &response.responses[0];
             let message = result.error_message.as_deref().unwrap_or_default();
             assert_eq!(
-                (result.error_code, message.strip_suffix(key).unwrap_or(message)),
+                (
+                    result.error_code,
+                    message.strip_suffix(key).unwrap_or(message)
+                ),
                 (invalid, expected)
             );
             let config = |(_, value): &(i8, Option<&str>)| alter_configs_request::AlterableConfig {

@@ -12,12 +12,13 @@ use milena_testkit::free_ports;
 use crate::cluster::{self, static_voters, until};
 use crate::node::{NodeDir, TIMEOUT};
 use crate::tools::tool;
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, api_versions};
 
 const BROWSER: &str = "192.0.2.7";
 
 fn with_console(node_dir: NodeDir, port: u16) -> NodeDir {
-    node_dir.with("console.listener", &format!("127.0.0.1:{port}"))
+    node_dir
+        .with("console.listener", &format!("127.0.0.1:{port}"))
         .with("console.proxies", "127.0.0.1")
 }
 
@@ -77,7 +78,11 @@ fn only_a_wrong_password_is_logged_and_with_the_browsers_address() {
         request(port, "POST /login", "", &form).starts_with("HTTP/1.0 303 ")
     };
     assert!(log_in("plain-pw") && log_in("scram-pw"));
-    assert!(!node_dir.log().contains("login refused"), "{}", node_dir.log());
+    assert!(
+        !node_dir.log().contains("login refused"),
+        "{}",
+        node_dir.log()
+    );
     assert!(!log_in("wrong"));
     node_dir.wait_for_log("login refused");
     assert!(

@@ -97,7 +97,10 @@ impl Group {
             if actual == expected {
                 return;
             }
-            assert!(Instant::now() < deadline, "{actual:?} instead of {expected:?}");
+            assert!(
+                Instant::now() < deadline,
+                "{actual:?} instead of {expected:?}"
+            );
             thread::sleep(Duration::from_millis(20));
         }
     }

@@ -17,7 +17,7 @@ use milena_protocol::{
 };
 
 use crate::cluster::{all_caught_up, describe, node_dir, static_voters, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::wire::Wire;
 
 /// The number of alternating kills and pauses of the active controller.
@@ -131,7 +131,10 @@ fn metadata_outlives_its_controllers() {
     assert!(acked.len() > ROUNDS, "metadata went on: {}", acked.len());
     until("every acknowledged topic is there", || {
         let existing = topics(&broker);
-        acked.iter().all(|name| existing.contains(name)).then_some(())
+        acked
+            .iter()
+            .all(|name| existing.contains(name))
+            .then_some(())
     });
     println!(
         "{} topics acknowledged, none lost; {ROUNDS} faults, epoch {}; slowest succession {slowest:?}, longest wait of a client {longest:?}",

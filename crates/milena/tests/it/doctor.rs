@@ -8,11 +8,11 @@ use milena_records::Codec;
 use milena_testkit::free_ports;
 
 use crate::cluster::{self, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::tools::tool;
-use crate::transactional::{TV1, Producer, batch_at, now_ms};
+use crate::transactional::{Producer, TV1, batch_at, now_ms};
 use crate::wire::{Wire, batch};
 
 #[derive(Debug)]
@@ -46,8 +46,8 @@ pub fn doctor(args: &[&str]) -> (Vec<Finding>, i32) {
         .args(args)
         .output()
         .unwrap();
-    let json: serde_json::Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    let json: serde_json::Value = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {output:?}"));
     let findings = json["findings"]
         .as_array()
         .unwrap()
@@ -109,12 +109,17 @@ pub fn single_node() -> NodeDir {
 
 /// Test nodes default to one replica for internal topics, which the doctor reports in a cluster.
 fn replicated(node_dir: NodeDir) -> NodeDir {
-    node_dir.with("offsets.topic.replication.factor", "3")
+    node_dir
+        .with("offsets.topic.replication.factor", "3")
         .with("transaction.state.log.replication.factor", "3")
 }
 
 fn properties_file(node_dir: &NodeDir) -> String {
-    node_dir.path().join("server.properties").display().to_string()
+    node_dir
+        .path()
+        .join("server.properties")
+        .display()
+        .to_string()
 }
 
 #[test]
@@ -365,7 +370,8 @@ fn a_throttled_reassignment_is_no_problem_until_its_target_stops() {
         "problem Controller 3 is offline",
         "advice A replication throttle",
     );
-    expect(&server, &[offline, "problem Broker 3 is fenced", throttle])[1].apply(&cluster.node_dirs[0]);
+    expect(&server, &[offline, "problem Broker 3 is fenced", throttle])[1]
+        .apply(&cluster.node_dirs[0]);
     expect(
         &server,
         &[offline, "problem A replication factor exceeds", throttle],

@@ -159,7 +159,10 @@ fn an_offline_log_directory_is_found_until_its_disk_is_replaced() {
         let records = batch(&[&[0; 600_000]], 1, Codec::NONE);
         let request = crate::replication::records::produce("t", partition, &records, 1);
         Wire::connect(&second.address).try_call(&request, 9);
-        node_dirs[1].log().contains("second is offline").then_some(())
+        node_dirs[1]
+            .log()
+            .contains("second is offline")
+            .then_some(())
     });
     expect_among(
         &first.address,

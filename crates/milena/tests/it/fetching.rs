@@ -14,7 +14,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 
 use crate::node::NodeDir;
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions, batch, produce};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, api_versions, batch, produce};
 
 const NOW: i64 = 1_700_000_000_000;
 
@@ -179,7 +179,10 @@ fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
     fetch.topics[0].partitions[0].partition_max_bytes = 10 << 20;
     let warm = bytes(only_partition(&wire.call(&fetch, 18)));
     assert_eq!(warm.len(), sent.iter().sum::<usize>());
-    let log = OsDisk.open(&node_dir.partition_file("cold", ".log"), OpenMode::ReadWrite);
+    let log = OsDisk.open(
+        &node_dir.partition_file("cold", ".log"),
+        OpenMode::ReadWrite,
+    );
     let log = log.expect("the log");
     for _ in 0..3 {
         log.sync_all().expect("written out");
@@ -188,7 +191,10 @@ fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
         wire.send(&fetch, 18);
         wire.send(&topic.fetch(&[(0, 5)]), 18);
         wire.rewind_correlation_id(1);
-        assert_eq!(bytes(only_partition(&wire.receive::<FetchRequest>(18))), warm);
+        assert_eq!(
+            bytes(only_partition(&wire.receive::<FetchRequest>(18))),
+            warm
+        );
         wire.rewind_correlation_id(-1);
         let second = wire.receive::<FetchRequest>(18);
         assert!(bytes(only_partition(&second)).is_empty());
@@ -239,7 +245,10 @@ fn every_version_reads_the_same_records() {
         id: Uuid([3; 16]),
     };
     let by_id = wire.call(&unknown_topic.fetch(&[(0, 0)]), 18);
-    assert_eq!(only_partition(&by_id).error_code, ErrorCode::UnknownTopicId.code());
+    assert_eq!(
+        only_partition(&by_id).error_code,
+        ErrorCode::UnknownTopicId.code()
+    );
     let by_name = wire.call(&unknown_topic.fetch(&[(0, 0)]), 12);
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!(only_partition(&by_name).error_code, unknown);
@@ -422,7 +431,10 @@ fn sequences_survive_a_kill() {
         ..InitProducerIdRequest::default()
     };
     let init_response = wire.call(&without_transactions, 5);
-    assert_eq!((init_response.error_code, init_response.producer_epoch), (0, 0));
+    assert_eq!(
+        (init_response.error_code, init_response.producer_epoch),
+        (0, 0)
+    );
     let id = init_response.producer_id;
     assert_ne!(wire.call(&without_transactions, 5).producer_id, id);
     let send = |wire: &mut Wire, epoch, sequence| {

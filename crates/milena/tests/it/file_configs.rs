@@ -71,7 +71,9 @@ fn checkpoints_are_written_at_the_configured_intervals() {
         timeout_ms: 10_000,
     };
     assert_eq!(wire.call(&request, 2).topics[0].partitions[0].error_code, 0);
-    node_dir.wait_until(WAIT_TIMEOUT, "the start", || checkpointed(&node_dir, LOG_STARTS, "t") == 3);
+    node_dir.wait_until(WAIT_TIMEOUT, "the start", || {
+        checkpointed(&node_dir, LOG_STARTS, "t") == 3
+    });
 }
 
 /// By default, snapshots are taken every hour and retained for a week.

@@ -185,7 +185,11 @@ fn the_ready_line_names_a_client_listener() {
         "listeners",
         "CONTROLLER://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
     );
-    let (status, _, errors) = tool(&node_dir.start(), "kafka-topics", &["--create", "--topic", "t"]);
+    let (status, _, errors) = tool(
+        &node_dir.start(),
+        "kafka-topics",
+        &["--create", "--topic", "t"],
+    );
     assert_eq!(status, 0, "{errors}");
 }
 

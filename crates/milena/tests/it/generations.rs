@@ -12,11 +12,11 @@ use milena_testkit::free_ports;
 
 use crate::cluster::{node_dir, until};
 use crate::lost_metadata::copy;
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::restore::{
-    commit, empty_node, files, filled_node, read, assert_restore_fails, restore, restore_ok, row, run, wait_for_backup,
-    with_backups, write,
+    assert_restore_fails, commit, empty_node, files, filled_node, read, restore, restore_ok, row,
+    run, wait_for_backup, with_backups, write,
 };
 use crate::schema_registry::{register, with_registry};
 use crate::transactional::offset_of_group;
@@ -196,7 +196,11 @@ fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
     let disable = "--add-config remote.storage.backup.interval.ms=-1";
     run(&node, "kafka-configs", &format!("{alter} {disable}"));
     let delete_generation = "--delete-config remote.storage.backup.generation";
-    run(&node, "kafka-configs", &format!("{alter} {delete_generation}"));
+    run(
+        &node,
+        "kafka-configs",
+        &format!("{alter} {delete_generation}"),
+    );
     node.stop();
 
     // The objects of both formats have the same contents.

@@ -20,7 +20,7 @@ use milena_protocol::{
 use milena_records::{Codec, Compression};
 
 use crate::cluster::{node_dir, static_voters, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::transactional::now_ms;
 use crate::wire::{Outcome, Wire, batch, produce};
 
@@ -103,7 +103,8 @@ fn requests_and_responses_have_size_limits() {
     wire.create_topic("bounded", 3, &[]);
     for _ in 0..3 {
         assert_eq!(
-            wire.produce("bounded", kilobyte_batch(now_ms()), -1).error_code,
+            wire.produce("bounded", kilobyte_batch(now_ms()), -1)
+                .error_code,
             0
         );
     }
@@ -211,7 +212,10 @@ fn connections_per_ip_are_limited() {
         more = is_accepted.then_some(wire);
         is_accepted
     });
-    assert_eq!(Wire::connect(&node.address).outcome(WAIT_TIMEOUT), Outcome::Closed);
+    assert_eq!(
+        Wire::connect(&node.address).outcome(WAIT_TIMEOUT),
+        Outcome::Closed
+    );
     drop(more);
     node_dir.wait_until(WAIT_TIMEOUT, "a place is given back", || {
         let mut wire = Wire::connect(&node.address);
@@ -281,7 +285,10 @@ fn queued_requests_are_limited_to_queued_max_request_bytes() {
     );
     assert!(matches!(small.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
     drop(silent);
-    assert!(matches!(waiting.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
+    assert!(matches!(
+        waiting.outcome(WAIT_TIMEOUT),
+        Outcome::Response(_)
+    ));
     node.stop();
 }
 
@@ -332,7 +339,10 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
     // A full index rolls its segment. 83 bytes hold six time index entries, and the last is reserved for the roll.
     for (topic, segments) in [("brokers", 4..=8), ("own", 1..=1)] {
         for _ in 0..24 {
-            assert_eq!(wire.produce(topic, kilobyte_batch(now_ms()), -1).error_code, 0);
+            assert_eq!(
+                wire.produce(topic, kilobyte_batch(now_ms()), -1).error_code,
+                0
+            );
         }
         let more = sizes(topic, ".log").len();
         assert!(segments.contains(&more), "{topic}: {more} segments");
@@ -400,7 +410,9 @@ fn segments_roll_by_record_timestamps() {
 /// Removes a key from the properties.
 pub fn without(mut node_dir: NodeDir, key: &str) -> NodeDir {
     let retained = node_dir.properties.iter().filter(|(name, _)| *name != key);
-    let retained: Vec<(String, String)> = retained.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
+    let retained: Vec<(String, String)> = retained
+        .map(|(k, v)| (k.to_owned(), v.to_owned()))
+        .collect();
     node_dir.properties = retained.into_iter().collect::<Properties>();
     node_dir
 }
@@ -463,7 +475,10 @@ fn files_of_deleted_segments_stay_for_a_while() {
         ];
         wire.create_topic(topic, 1, &configs);
         for _ in 0..3 {
-            assert_eq!(wire.produce(topic, kilobyte_batch(now_ms()), -1).error_code, 0);
+            assert_eq!(
+                wire.produce(topic, kilobyte_batch(now_ms()), -1).error_code,
+                0
+            );
         }
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
@@ -616,7 +631,10 @@ fn a_broker_requests_controlled_shutdown_only_if_enabled() {
         let records = metadata_records(&node_dir);
         assert!(records.contains("REGISTER_BROKER_RECORD"), "{records}");
         let is_fenced = records.contains("\"fenced\":1");
-        assert_eq!(is_fenced, expected, "controlled.shutdown.enable={value}\n{records}");
+        assert_eq!(
+            is_fenced, expected,
+            "controlled.shutdown.enable={value}\n{records}"
+        );
     }
 }
 

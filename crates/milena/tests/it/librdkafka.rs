@@ -9,7 +9,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::{Header, Headers, Message, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::wire::Wire;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -155,7 +155,9 @@ fn transactions_are_seen_whole_or_not_at_all_and_a_zombie_is_fenced() {
     newer
         .init_transactions(TIMEOUT)
         .expect("it has a newer epoch");
-    writer.commit_transaction(TIMEOUT).expect_err("it is fenced");
+    writer
+        .commit_transaction(TIMEOUT)
+        .expect_err("it is fenced");
     newer.begin_transaction().expect("it begins");
     send(&newer, "ledger", 70);
     newer.commit_transaction(TIMEOUT).expect("committed");

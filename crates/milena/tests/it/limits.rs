@@ -4,7 +4,7 @@ use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, A
 use milena_protocol::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
 
 use crate::node::NodeDir;
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire};
 
 #[test]
 fn lowering_max_connections_closes_the_longest_idle_connections() {

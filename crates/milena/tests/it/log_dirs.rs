@@ -20,7 +20,7 @@ use milena_protocol::{
 use milena_records::Codec;
 
 use crate::cluster::{node_dir, static_voters, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::replication::cluster::Client;
 use crate::replication::records::{Writer, numbers};
 use crate::wire::{Wire, batch, produce};
@@ -332,7 +332,10 @@ fn directories_are_chosen_and_refused() {
     assert_eq!(alter(address, "a", 0, &first), INVALID_REPLICA_ASSIGNMENT);
     for topic in ["e", "f", "g"] {
         Wire::connect(address).create_topic(topic, 1, &[]);
-        assert!(current_replica_in(address, topic, &second).is_some(), "{topic}");
+        assert!(
+            current_replica_in(address, topic, &second).is_some(),
+            "{topic}"
+        );
     }
     cordon("*");
     until("both are cordoned", || (is_cordoned() == 2).then_some(()));

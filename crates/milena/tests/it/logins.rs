@@ -11,8 +11,8 @@ use milena_protocol::{
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use crate::node::{NodeDir, Node};
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire};
+use crate::node::{Node, NodeDir};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire};
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node \
                      password=node-pw user_node=node-pw user_alice=alice-pw;";
@@ -176,12 +176,14 @@ fn the_log_warns_of_unsigned_tokens_and_names_what_was_denied() {
 fn only_owner_and_group_may_read_the_metadata_log() {
     let node_dir = NodeDir::new();
     node_dir.start().stop();
-    let files = std::fs::read_dir(node_dir.data().join("__cluster_metadata-0")).expect("it is there");
+    let files =
+        std::fs::read_dir(node_dir.data().join("__cluster_metadata-0")).expect("it is there");
     let files = files.flatten().filter(|file| {
         let name = file.file_name().to_string_lossy().into_owned();
         name.ends_with(".log") || name.ends_with(".checkpoint")
     });
-    let other_permissions = |file: std::fs::DirEntry| file.metadata().expect("a file").mode() & 0o007;
+    let other_permissions =
+        |file: std::fs::DirEntry| file.metadata().expect("a file").mode() & 0o007;
     let modes: Vec<u32> = files.map(other_permissions).collect();
     assert!(
         !modes.is_empty() && modes.iter().all(|mode| *mode == 0),

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::tools::tool;
 
 /// The batch size limit. Batches of 200-byte records exceed it.
@@ -100,7 +100,10 @@ fn a_lost_record_makes_a_tool_exit_with_1() {
     let large = [&["--topic", "t", "--throughput", "-1"], &large[..]].concat();
     let (status, _, stderr) = tool(&node, "kafka-producer-perf-test", &large);
     assert_eq!(status, 1, "{stderr}");
-    assert!(stderr.ends_with("\n3 records were not written\n"), "{stderr}");
+    assert!(
+        stderr.ends_with("\n3 records were not written\n"),
+        "{stderr}"
+    );
     let invalid_topic = ["--topic", "not/a/name", "--max-messages", "2"];
     let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &invalid_topic);
     assert_eq!(status, 1, "{printed}{stderr}");

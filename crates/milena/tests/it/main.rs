@@ -2,12 +2,10 @@
 //! loopback, ephemeral ports and temporary directories, and every wait has a timeout.
 
 mod admin;
-mod responses;
 mod auto_creation;
 mod bad_batches;
 mod bad_input;
 mod balance;
-mod foreign_files;
 mod cluster;
 mod cluster_transactions;
 mod command_line;
@@ -20,7 +18,9 @@ mod controllers;
 mod doctor;
 mod doctor_remedies;
 mod fetching;
+mod file_configs;
 mod first_run;
+mod foreign_files;
 mod generations;
 mod history;
 mod keys;
@@ -42,6 +42,7 @@ mod recreated;
 mod refusals;
 mod remote_reads;
 mod replication;
+mod responses;
 mod restore;
 mod schema_registry;
 mod secure;
@@ -58,5 +59,4 @@ mod tools;
 mod transactional;
 mod transactions;
 mod wire;
-mod file_configs;
 mod zookeeper;

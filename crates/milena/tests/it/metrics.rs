@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use crate::node::{NodeDir, Node, TIMEOUT};
+use crate::node::{Node, NodeDir, TIMEOUT};
 use crate::tools::tool;
 
 /// The metrics address from the node's log.
@@ -22,7 +22,9 @@ pub fn get(address: &str, path: &str, headers: &str) -> (u16, String) {
     let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("it is sent");
     let mut response = String::new();
-    stream.read_to_string(&mut response).expect("it is answered");
+    stream
+        .read_to_string(&mut response)
+        .expect("it is answered");
     let (head, body) = response.split_once("\r\n\r\n").expect("a head");
     let status = head.split(' ').nth(1).expect("a status");
     (status.parse().expect("a number"), body.to_owned())

@@ -225,7 +225,12 @@ impl NodeDir {
     }
 
     /// Polls a condition. On timeout, it fails with the node's whole log.
-    pub fn wait_until(&self, timeout: Duration, description: &str, mut condition: impl FnMut() -> bool) {
+    pub fn wait_until(
+        &self,
+        timeout: Duration,
+        description: &str,
+        mut condition: impl FnMut() -> bool,
+    ) {
         let deadline = Instant::now() + timeout;
         while !condition() {
             assert!(

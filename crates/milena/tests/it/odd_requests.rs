@@ -19,7 +19,7 @@ use milena_records::Codec;
 use milena_testkit::free_ports;
 
 use crate::node::NodeDir;
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, batch, produce};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, batch, produce};
 
 /// INVALID_REQUEST.
 const INVALID: i16 = 42;
@@ -153,7 +153,10 @@ fn a_duplicate_resource_in_alter_configs_is_rejected() {
         .collect();
     results.sort();
     let expected = [("t", INVALID), ("t", INVALID), ("u", 0)];
-    assert_eq!(results, expected.map(|(name, code)| (name.to_owned(), code)));
+    assert_eq!(
+        results,
+        expected.map(|(name, code)| (name.to_owned(), code))
+    );
 }
 
 #[test]
@@ -173,7 +176,11 @@ fn an_invalid_cursor_fails_every_topic() {
             }),
         };
         let response = wire.call(&request, 0);
-        let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
+        let codes: Vec<i16> = response
+            .topics
+            .iter()
+            .map(|topic| topic.error_code)
+            .collect();
         assert_eq!(codes, [INVALID; 2], "{topic_name}-{partition_index}");
     }
 }

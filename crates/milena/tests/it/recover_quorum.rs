@@ -15,7 +15,7 @@ use milena_testkit::free_ports;
 use crate::balance;
 use crate::cluster::{all_caught_up, create, describe, node_dir, static_voters, until};
 use crate::lost_metadata::copy;
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::tools::tool;
 use crate::wire::{Wire, batch};
 
@@ -35,7 +35,10 @@ pub fn milena(args: &[&str]) -> (bool, String) {
 
 /// Writes the node's current properties to a file, and returns its path.
 pub fn properties_file(node_dir: &NodeDir) -> String {
-    let lines = node_dir.properties.iter().map(|(k, v)| format!("{k}={v}\n"));
+    let lines = node_dir
+        .properties
+        .iter()
+        .map(|(k, v)| format!("{k}={v}\n"));
     let path = node_dir.path().join("current.properties");
     fs::write(&path, lines.collect::<Vec<_>>().concat()).unwrap();
     path.display().to_string()
@@ -78,7 +81,8 @@ fn member(id: usize, roles: &str, ports: &[u16]) -> NodeDir {
 fn use_controller(node_dir: &mut NodeDir, port: u16) {
     node_dir.properties.set("controller.quorum.voters", "");
     let address = format!("127.0.0.1:{port}");
-    node_dir.properties
+    node_dir
+        .properties
         .set("controller.quorum.bootstrap.servers", address);
 }
 
@@ -348,13 +352,18 @@ fn the_only_controller_reports_a_missing_metadata_log() {
     let ports = free_ports::<1>();
     let mut node_dir = member(1, "broker,controller", &ports);
     let address = format!("127.0.0.1:{}", ports[0]);
-    node_dir.properties
+    node_dir
+        .properties
         .set("controller.quorum.bootstrap.servers", address);
     node_dir.start().stop();
     fs::remove_dir_all(node_dir.data().join(LOG)).unwrap();
     let with_static_quorum = node_dir.start_expecting_failure();
     use_controller(&mut node_dir, ports[0]);
-    for printed in [with_static_quorum, node_dir.start_expecting_failure(), recover(&node_dir, &[]).1] {
+    for printed in [
+        with_static_quorum,
+        node_dir.start_expecting_failure(),
+        recover(&node_dir, &[]).1,
+    ] {
         assert!(printed.contains("is missing or empty"), "{printed}");
     }
 }

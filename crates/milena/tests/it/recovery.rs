@@ -114,7 +114,10 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
                 }
             }
             let response = wire.produce(topics[index], batch(&[b"x"], NOW, Codec::NONE), -1);
-            assert_eq!((response.error_code, response.base_offset), (0, end_offsets[index]));
+            assert_eq!(
+                (response.error_code, response.base_offset),
+                (0, end_offsets[index])
+            );
             end_offsets[index] += 1;
             if waits {
                 let is_open = || node_dir.log()[logged..].contains("all logs are open");

@@ -76,7 +76,10 @@ fn foreign_directories_are_named_in_the_error() {
     let no_dir = file.path().join("file");
     fs::write(&no_dir, b"").unwrap();
     let file = file.with("log.dirs", &no_dir.display().to_string());
-    assert_contains(&file.start_expecting_failure(), &[&no_dir.display().to_string()]);
+    assert_contains(
+        &file.start_expecting_failure(),
+        &[&no_dir.display().to_string()],
+    );
     println!("refusals: 5 directories");
 }
 

@@ -11,11 +11,11 @@ use milena_protocol::{DeleteRecordsRequest, DescribeProducersRequest, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 
 use crate::cluster::until;
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::tools::tool;
-use crate::transactional::{TV2, Producer, READ_COMMITTED, fetch_request, now_ms, read, values};
+use crate::transactional::{Producer, READ_COMMITTED, TV2, fetch_request, now_ms, read, values};
 use crate::wire::{Wire, batch};
 use crate::{log_dirs, metrics};
 
@@ -32,7 +32,8 @@ const TIERED: [(&str, &str); 4] = [
 
 fn with_store(node_dir: NodeDir, store: &Path) -> NodeDir {
     fs::create_dir_all(store).expect("a directory");
-    node_dir.with("remote.storage.url", &format!("file://{}", store.display()))
+    node_dir
+        .with("remote.storage.url", &format!("file://{}", store.display()))
         .with("remote.log.manager.task.interval.ms", "50")
         .with("rlmm.config.remote.log.metadata.topic.num.partitions", "1")
         .with("log.retention.check.interval.ms", "50")
@@ -145,7 +146,8 @@ fn a_consumer_reads_from_the_start_after_local_deletion_and_restarts() {
     let node = node_dir.start();
     assert_eq!(consume(&mut Wire::connect(&node.address), 0), written);
     node.stop();
-    let checkpoint = fs::read_to_string(node_dir.data().join("log-start-offset-checkpoint")).unwrap();
+    let checkpoint =
+        fs::read_to_string(node_dir.data().join("log-start-offset-checkpoint")).unwrap();
     assert!(checkpoint.contains("tiered 0 0\n"), "{checkpoint}");
 }
 

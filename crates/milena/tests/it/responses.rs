@@ -66,7 +66,10 @@ fn disabled_security_features_return_errors() {
     let mut wire = Wire::connect(&node.address);
     let disabled = ErrorCode::SecurityDisabled.code();
     let response = wire.call(&DescribeAclsRequest::default(), 3);
-    assert_eq!((response.error_code, response.resources.len()), (disabled, 0));
+    assert_eq!(
+        (response.error_code, response.resources.len()),
+        (disabled, 0)
+    );
     let creations = vec![AclCreation::default(); 2];
     let response = wire.call(&CreateAclsRequest { creations }, 3);
     let codes: Vec<i16> = response.results.iter().map(|r| r.error_code).collect();

@@ -16,13 +16,13 @@ use milena_records::{BatchBuilder, Codec, Limits, NewRecord, batches};
 use milena_testkit::free_ports;
 
 use crate::cluster::{node_dir, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::replication::cluster::{Client, Cluster};
 use crate::replication::network::Network;
 use crate::tools::tool;
 use crate::transactional::{
-    TV2, Producer, READ_COMMITTED, fetch_request, last_stable, now_ms, offset_of_group, values,
+    Producer, READ_COMMITTED, TV2, fetch_request, last_stable, now_ms, offset_of_group, values,
 };
 use crate::wire::Wire;
 
@@ -35,18 +35,19 @@ const COMPACTED: [(&str, &str); 1] = [("cleanup.policy", "compact")];
 const LATEST_TIERED: i64 = -5;
 
 pub fn with_backups(node_dir: NodeDir, bucket: &Path) -> NodeDir {
-    node_dir.with(
-        "remote.storage.url",
-        &format!("file://{}", bucket.display()),
-    )
-    .with("remote.storage.backup.interval.ms", "250")
-    .with("remote.log.manager.task.interval.ms", "100")
-    .with("rlmm.config.remote.log.metadata.topic.num.partitions", "2")
-    .with("offsets.topic.num.partitions", "1")
-    .with("log.retention.check.interval.ms", "100")
-    .with("share.coordinator.state.topic.replication.factor", "1")
-    .with("share.coordinator.state.topic.min.isr", "1")
-    .with("share.coordinator.state.topic.num.partitions", "1")
+    node_dir
+        .with(
+            "remote.storage.url",
+            &format!("file://{}", bucket.display()),
+        )
+        .with("remote.storage.backup.interval.ms", "250")
+        .with("remote.log.manager.task.interval.ms", "100")
+        .with("rlmm.config.remote.log.metadata.topic.num.partitions", "2")
+        .with("offsets.topic.num.partitions", "1")
+        .with("log.retention.check.interval.ms", "100")
+        .with("share.coordinator.state.topic.replication.factor", "1")
+        .with("share.coordinator.state.topic.min.isr", "1")
+        .with("share.coordinator.state.topic.num.partitions", "1")
 }
 
 /// The only voter of a restored cluster needs a fixed port.
@@ -530,8 +531,9 @@ fn load(client: &Client, is_stopped: &AtomicBool) -> BTreeMap<(&'static str, i64
 #[test]
 fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
     let bucket = tempfile::tempdir().unwrap();
-    let mut cluster =
-        Cluster::start_each(Network::Loopback, |node_dir| with_backups(node_dir, bucket.path()));
+    let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
+        with_backups(node_dir, bucket.path())
+    });
     let client = cluster.client();
     // Node 1 receives the restored logs, although it is no replica of the tiered topic.
     client.create_topic("tiered", &[&[2, 3]], 1);

@@ -16,7 +16,7 @@ use milena_testkit::free_ports;
 use serde_json::{Value, json};
 
 use crate::cluster::{self, static_voters, until};
-use crate::node::{NodeDir, Node, TIMEOUT};
+use crate::node::{Node, NodeDir, TIMEOUT};
 use crate::tools::tool;
 use crate::wire::Wire;
 
@@ -346,8 +346,8 @@ fn produce(node: &Node, url: &str, flags: &[&str], lines: &str) -> (bool, String
 #[test]
 fn the_tools_and_the_console_convert_records() {
     let [port, console] = free_ports();
-    let node_dir =
-        with_registry(NodeDir::new(), port).with("console.listener", &format!("127.0.0.1:{console}"));
+    let node_dir = with_registry(NodeDir::new(), port)
+        .with("console.listener", &format!("127.0.0.1:{console}"));
     let node = node_dir.start();
     run(
         &node,
@@ -437,8 +437,8 @@ fn the_tools_convert_logical_types_on_request() {
 #[test]
 fn it_exports_metrics_and_lists_unparsable_versions_at_startup() {
     let [port, metrics] = free_ports();
-    let node_dir =
-        with_registry(NodeDir::new(), port).with("metrics.listener", &format!("127.0.0.1:{metrics}"));
+    let node_dir = with_registry(NodeDir::new(), port)
+        .with("metrics.listener", &format!("127.0.0.1:{metrics}"));
     let node = node_dir.start();
     assert_eq!(register(port, "s", "", "a")["id"], 1);
     assert_eq!(register(port, "s", "", "b")["id"], 2);
@@ -467,7 +467,11 @@ fn it_exports_metrics_and_lists_unparsable_versions_at_startup() {
     node.kill();
     let _node = node_dir.start();
     node_dir.wait_for_log("cannot parse version 1 of subject old (id 9)");
-    assert!(!node_dir.log().contains("of subject s "), "{}", node_dir.log());
+    assert!(
+        !node_dir.log().contains("of subject s "),
+        "{}",
+        node_dir.log()
+    );
 }
 
 /// Kills a process on drop.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use milena_base::ErrorCode;
 use milena_protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::tools::tool;
 use crate::wire::Wire;
 
@@ -101,7 +101,9 @@ fn broker_configs_limit_share_groups_and_group_configs_override_them() {
 
 #[test]
 fn the_tools_drive_a_share_group_as_a_queue() {
-    let node = node_dir().with("group.share.delivery.count.limit", "2").start();
+    let node = node_dir()
+        .with("group.share.delivery.count.limit", "2")
+        .start();
     run(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
     let jobs = ["--topic", "jobs", "--max-messages", "20"];
     run(&node, "kafka-verifiable-producer", &jobs);

@@ -175,7 +175,10 @@ fn kafka_jmx_prints_the_numbers_under_their_old_names() {
         .with("metrics.password", "open sesame");
     let node = node_dir.start();
     produce(&node, "100");
-    let url = format!("service:jmx:rmi:///jndi/rmi://{}/jmxrmi", address(&node_dir));
+    let url = format!(
+        "service:jmx:rmi:///jndi/rmi://{}/jmxrmi",
+        address(&node_dir)
+    );
     let run = |password: &str, flags: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_milena"))
             .args(["kafka-jmx", "--jmx-url", &url, "--one-time"])
@@ -215,5 +218,8 @@ fn kafka_jmx_prints_the_numbers_under_their_old_names() {
     );
     let (status, _, stderr) = run("wrong", &[]);
     assert_eq!(status, Some(1));
-    assert!(stderr.contains("--jmx-auth-prop username=password"), "{stderr}");
+    assert!(
+        stderr.contains("--jmx-auth-prop username=password"),
+        "{stderr}"
+    );
 }

@@ -129,13 +129,19 @@ fn a_closed_output_pipe_causes_no_panic() {
     for line in lines {
         let command = || {
             let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
-            command.args(line).stdin(Stdio::null()).stdout(closed_pipe());
+            command
+                .args(line)
+                .stdin(Stdio::null())
+                .stdout(closed_pipe());
             command
         };
         let output = command().output().expect("the tool runs");
         let output = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!output.contains("panicked"), "{line:?}: {output}");
-        let silent = command().stderr(closed_pipe()).status().expect("the tool runs");
+        let silent = command()
+            .stderr(closed_pipe())
+            .status()
+            .expect("the tool runs");
         assert_ne!(silent.code(), Some(PANICKED), "{line:?}");
     }
 }
@@ -182,6 +188,9 @@ done"#;
     drop(stdin);
     let output = child.wait_with_output().expect("it is our child");
     let completed = String::from_utf8(output.stdout).expect("text");
-    let expected: Vec<&str> = COMPLETIONS.iter().map(|(_, completions)| *completions).collect();
+    let expected: Vec<&str> = COMPLETIONS
+        .iter()
+        .map(|(_, completions)| *completions)
+        .collect();
     assert_eq!(completed.lines().collect::<Vec<_>>(), expected);
 }

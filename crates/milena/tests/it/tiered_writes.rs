@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 use crate::cluster::until;
 use crate::metrics;
-use crate::node::{NodeDir, Node, TIMEOUT};
+use crate::node::{Node, NodeDir, TIMEOUT};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::wire::{Wire, batch};
@@ -55,7 +55,8 @@ impl Bucket {
 
     fn configure(&self, node_dir: NodeDir) -> NodeDir {
         let url = format!("file://{}", self.root().display());
-        node_dir.with("remote.storage.url", &url)
+        node_dir
+            .with("remote.storage.url", &url)
             .with(METADATA_PARTITIONS, "3")
             .with("remote.log.manager.task.interval.ms", "100")
             .with("remote.log.manager.task.retry.backoff.ms", "50")
@@ -301,7 +302,8 @@ fn local_retention_of_the_broker_or_the_topic_deletes_only_local_copies() {
 #[test]
 fn the_copy_lag_of_the_broker_or_the_topic_delays_uploads() {
     let (bucket, node_dir, node) = without_local_retention(|node_dir| {
-        node_dir.with("log.remote.copy.lag.ms", "3600000")
+        node_dir
+            .with("log.remote.copy.lag.ms", "3600000")
             .with("log.remote.copy.lag.bytes", "3000")
     });
     produce(&node.address, 5);
@@ -335,7 +337,8 @@ fn a_topic_uploads_nothing_while_copying_is_disabled() {
 #[test]
 fn a_segment_with_too_much_custom_metadata_is_not_recorded() {
     let (_bucket, node_dir, node) = without_local_retention(|node_dir| {
-        node_dir.with("rsm.config.custom.metadata.fields.include", "REMOTE_SIZE")
+        node_dir
+            .with("rsm.config.custom.metadata.fields.include", "REMOTE_SIZE")
             .with("remote.log.metadata.custom.metadata.max.bytes", "1")
     });
     produce(&node.address, 2);
@@ -346,7 +349,8 @@ fn a_segment_with_too_much_custom_metadata_is_not_recorded() {
 #[test]
 fn the_metadata_topic_is_configured_under_the_managers_prefix() {
     let (bucket, node_dir, node) = without_local_retention(|node_dir| {
-        node_dir.with("remote.log.metadata.manager.impl.prefix", "own.")
+        node_dir
+            .with("remote.log.metadata.manager.impl.prefix", "own.")
             .with("own.remote.log.metadata.topic.num.partitions", "1")
     });
     produce(&node.address, 2);
@@ -357,7 +361,8 @@ fn the_metadata_topic_is_configured_under_the_managers_prefix() {
 
 #[test]
 fn dump_log_prints_the_metadata_records_as_kafka_does() {
-    let (_bucket, node_dir, node) = node_with_uploads(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
+    let (_bucket, node_dir, node) =
+        node_with_uploads(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
     let id = Wire::connect(&node.address).topic_id(TOPIC);
     let output = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-dump-log", "--remote-log-metadata-decoder", "--files"])
@@ -508,9 +513,12 @@ fn a_read_only_cluster_neither_uploads_nor_deletes() {
 
 #[test]
 fn segments_of_an_unknown_topic_are_kept() {
-    let (bucket, other, node) = node_with_uploads(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
+    let (bucket, other, node) =
+        node_with_uploads(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
     node.stop();
-    let node_dir = bucket.configure(NodeDir::new()).with(METADATA_PARTITIONS, "1");
+    let node_dir = bucket
+        .configure(NodeDir::new())
+        .with(METADATA_PARTITIONS, "1");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic(METADATA, 1, &[]);
@@ -572,7 +580,8 @@ fn disabling_does_not_delete_what_another_broker_uploads_later() {
     /// The position of the segment id in a record of this topic.
     const SEGMENT_ID: usize = 31;
     let (_bucket, node_dir, node) = node_with_uploads(|node_dir| {
-        node_dir.with(METADATA_PARTITIONS, "1")
+        node_dir
+            .with(METADATA_PARTITIONS, "1")
             .with("remote.storage.deletion.enable", "false")
     });
     disable_with_deletion(&node.address);
@@ -592,8 +601,9 @@ fn disabling_does_not_delete_what_another_broker_uploads_later() {
 #[test]
 fn the_copy_quota_delays_uploads_until_it_is_raised() {
     let key = "remote.log.manager.copy.max.bytes.per.second";
-    let (bucket, node_dir, node) =
-        node_with_uploads(|node_dir| node_dir.with("remote.log.manager.copy.quota.window.num", "600"));
+    let (bucket, node_dir, node) = node_with_uploads(|node_dir| {
+        node_dir.with("remote.log.manager.copy.quota.window.num", "600")
+    });
     alter(&node.address, BROKER_CONFIG, key, "1");
     let is_throttled = || !metrics_page(&node_dir).contains("remote_copy_throttle_time_max 0\n");
     node_dir.wait_until(TIMEOUT, "a throttle time", is_throttled);
@@ -614,7 +624,8 @@ fn secured(node_dir: NodeDir) -> NodeDir {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"broker\" \
         password=\"secret\" user_broker=\"secret\";";
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    node_dir.with("listeners", &listeners)
+    node_dir
+        .with("listeners", &listeners)
         .with("listener.security.protocol.map", protocols)
         .with("inter.broker.listener.name", "INTERNAL")
         .with("sasl.enabled.mechanisms", "PLAIN")

@@ -16,7 +16,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use crate::fetching::{Topic, bytes, only_partition};
 use crate::node::{NodeDir, TIMEOUT};
-use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions, batch, produce};
+use crate::wire::{Outcome, RESPONSE_TIMEOUT, Wire, api_versions, batch, produce};
 
 /// `ResourceType.BROKER`.
 const BROKER: i8 = 4;
@@ -32,7 +32,9 @@ impl Authority {
     fn new() -> Authority {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, "Authority");
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "Authority");
         let key = KeyPair::generate().expect("a key");
         let pem = params.self_signed(&key).expect("signed").pem();
         let issuer = Issuer::new(params, key);
@@ -195,7 +197,8 @@ fn configs_restrict_tls_protocols_ciphers_and_hosts() {
     node.stop();
     let node_dir = node_dir.with("ssl.endpoint.identification.algorithm", "ldap");
     assert!(
-        node_dir.start_expecting_failure()
+        node_dir
+            .start_expecting_failure()
             .contains("ssl.endpoint.identification.algorithm=ldap")
     );
     let store = stores.join("trust.p12").display().to_string();
@@ -259,11 +262,15 @@ fn a_certificate_is_reloaded_after_a_config_or_file_change() {
     let second = authority.sign(&file("second.pem"), "node1");
     let (code, reason) = wire.alter_config(BROKER, "1", KEYSTORE, Some(&second));
     assert_eq!(code, 0, "{reason:?}");
-    node_dir.wait_until(TIMEOUT, "a certificate by its key", || served_certificate() != first);
+    node_dir.wait_until(TIMEOUT, "a certificate by its key", || {
+        served_certificate() != first
+    });
     let by_key = served_certificate();
 
     authority.sign(&file("second.pem"), "node1");
-    node_dir.wait_until(TIMEOUT, "a certificate by its file", || served_certificate() != by_key);
+    node_dir.wait_until(TIMEOUT, "a certificate by its file", || {
+        served_certificate() != by_key
+    });
     let by_file = served_certificate();
     node_dir.wait_for_log("new certificate of CN=node1, valid until");
 
@@ -404,8 +411,17 @@ fn beside_client_certificates_an_anonymous_listener_is_used_only_if_it_is_named(
     let node = node_dir.start();
     assert_eq!(served(), [false; 2]);
     let reason = "listener SSL authenticates its clients";
-    assert_eq!(node_dir.log().matches(reason).count(), 2, "{}", node_dir.log());
-    let file = node_dir.path().join("server.properties").display().to_string();
+    assert_eq!(
+        node_dir.log().matches(reason).count(),
+        2,
+        "{}",
+        node_dir.log()
+    );
+    let file = node_dir
+        .path()
+        .join("server.properties")
+        .display()
+        .to_string();
     for args in [
         &["--bootstrap-server", &node.address][..],
         &[&file, "--bootstrap-server", &node.address],

@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_testkit::Process;
 use tempfile::NamedTempFile;
 
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::tools::tool;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

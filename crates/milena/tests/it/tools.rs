@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 
 /// Runs a tool against the node and returns its exit status and output.
 pub fn tool(node: &Node, name: &str, args: &[&str]) -> (i32, String, String) {
@@ -154,9 +154,10 @@ fn an_advertised_address_that_cannot_be_reached_is_named() {
     let [port, controller, unused_port] = milena_testkit::free_ports();
     let unreachable = format!("127.0.0.1:{unused_port}");
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
-    let node_dir = NodeDir::new()
-        .with("listeners", &listeners)
-        .with("advertised.listeners", &format!("PLAINTEXT://{unreachable}"));
+    let node_dir = NodeDir::new().with("listeners", &listeners).with(
+        "advertised.listeners",
+        &format!("PLAINTEXT://{unreachable}"),
+    );
     let mut node = node_dir.start();
     // The startup message shows the advertised address.
     node.address = format!("127.0.0.1:{port}");
@@ -208,7 +209,9 @@ fn server_stop(node_dir: &NodeDir, pid: u32, args: &[&str]) -> Output {
         "milena kafka-server-start {}/server.properties",
         node_dir.path().display()
     );
-    let text = format!("#!/bin/sh\ncase $1 in ax) echo {pid} {command_line} ;; *) echo {command_line} ;; esac\n");
+    let text = format!(
+        "#!/bin/sh\ncase $1 in ax) echo {pid} {command_line} ;; *) echo {command_line} ;; esac\n"
+    );
     let ps = bin.join("ps");
     fs::write(&ps, text).expect("it is written");
     fs::set_permissions(&ps, Permissions::from_mode(0o755)).expect("it is ours");
@@ -255,7 +258,11 @@ fn the_stop_script_stops_only_the_selected_node() {
     let stopped = server_stop(&node_dir, pid, &[&file.display().to_string()]);
     assert!(stopped.status.success(), "{stopped:?}");
     assert!(node.exited_cleanly(), "{}", node_dir.log());
-    assert!(node_dir.log().contains("stopping: SIGTERM"), "{}", node_dir.log());
+    assert!(
+        node_dir.log().contains("stopping: SIGTERM"),
+        "{}",
+        node_dir.log()
+    );
 }
 
 /// Produces 3000 records twice with `kafka-producer-perf-test`.

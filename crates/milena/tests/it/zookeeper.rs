@@ -52,7 +52,9 @@ impl Server {
                 }
                 let (tree, stop_flag) = (tree.clone(), stop_flag.clone());
                 let stream = stream.expect("a connection");
-                connections.push(thread::spawn(move || serve_connection(stream, &tree, &stop_flag)));
+                connections.push(thread::spawn(move || {
+                    serve_connection(stream, &tree, &stop_flag)
+                }));
             }
             connections
                 .into_iter()
@@ -77,7 +79,9 @@ impl Drop for Server {
 }
 
 fn serve_connection(mut stream: TcpStream, tree: &Tree, stop_flag: &AtomicBool) {
-    stream.set_read_timeout(Some(POLL_INTERVAL)).expect("a time-out");
+    stream
+        .set_read_timeout(Some(POLL_INTERVAL))
+        .expect("a time-out");
     let (mut connection, mut bytes) = (Connection::default(), [0; 4096]);
     while !stop_flag.load(Ordering::Relaxed) {
         let read = match stream.read(&mut bytes) {
@@ -253,7 +257,8 @@ fn a_controller_keeps_its_stored_port() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
     let [broker, stored] = milena_testkit::free_ports();
-    let node_dir = node_dir(zookeeper.port).with("listeners", &format!("PLAINTEXT://127.0.0.1:{broker}"));
+    let node_dir =
+        node_dir(zookeeper.port).with("listeners", &format!("PLAINTEXT://127.0.0.1:{broker}"));
     let identity = format!("identity=264ArAIOSASfhPoEOzGEVA\ncontroller.port={stored}\n");
     std::fs::write(node_dir.data().join("zookeeper.properties"), identity).expect("it is written");
     let _node = node_dir.start();
@@ -317,7 +322,9 @@ fn nodes_form_a_cluster_over_ipv6() {
     assert_eq!(create(&nodes[1].address, "t"), 0);
     until("each knows the topic", || {
         let mut nodes = nodes.iter();
-        nodes.all(|node| has_leader(&node.address, "t")).then_some(())
+        nodes
+            .all(|node| has_leader(&node.address, "t"))
+            .then_some(())
     });
 }
 
@@ -399,7 +406,10 @@ fn an_old_broker_with_a_wrong_path_changes_nothing() {
 
 /// Returns the port in a node's properties file.
 fn port_of(node_dir: &NodeDir) -> u16 {
-    let connect = node_dir.properties.get("zookeeper.connect").expect("it is set");
+    let connect = node_dir
+        .properties
+        .get("zookeeper.connect")
+        .expect("it is set");
     let port = connect.split([':', '/']).nth(1);
     port.and_then(|port| port.parse().ok()).expect("a port")
 }
@@ -416,7 +426,10 @@ fn containers_may_all_advertise_the_same_address() {
     let zookeeper = Server::start_on(&host_address, &tree, 0);
     let container = |id| {
         let node_dir = node_dir(0)
-            .with("zookeeper.connect", &format!("{host_address}:{}", zookeeper.port))
+            .with(
+                "zookeeper.connect",
+                &format!("{host_address}:{}", zookeeper.port),
+            )
             .with("listeners", "PLAINTEXT://:9092,CONTAINERS://:0")
             .with(
                 "advertised.listeners",
@@ -439,7 +452,11 @@ fn containers_may_all_advertise_the_same_address() {
     // From outside, the address refers to the node that receives the request.
     let hosts = brokers().into_iter().map(|broker| broker.host.to_string());
     let hosts: BTreeSet<String> = hosts.collect();
-    let expected = ["127.0.0.1".to_owned(), namespaces.address(1), namespaces.address(3)];
+    let expected = [
+        "127.0.0.1".to_owned(),
+        namespaces.address(1),
+        namespaces.address(3),
+    ];
     assert_eq!(hosts, BTreeSet::from(expected));
     // All partitions are reachable from inside each container.
     let run = |node_dir: &NodeDir, line: &str, input: &str| {

@@ -397,7 +397,8 @@ mod tests {
         let file = JaasFile::parse(file).unwrap();
         let listener_key_name = "listener.name.clients.plain.sasl.jaas.config";
         let listeners = "CLIENTS://:9092,INTERNAL://:9093";
-        let mut properties = Properties::from_iter([("listeners", listeners), (listener_key_name, "own")]);
+        let mut properties =
+            Properties::from_iter([("listeners", listeners), (listener_key_name, "own")]);
         file.complete(&mut properties);
         let line = |key: &str| properties.get(key).unwrap().trim().to_owned();
         assert_eq!(line(listener_key_name), "own");

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod acl;
+mod authorizer;
 mod bearer;
 mod client;
 mod error;
@@ -15,7 +16,6 @@ mod kerberos;
 mod nonces;
 pub mod oauth;
 mod principal;
-mod authorizer;
 mod scram;
 mod secret;
 mod server;
@@ -29,12 +29,12 @@ pub const GSSAPI: &str = "GSSAPI";
 const MECHANISMS: [&str; 5] = [PLAIN, "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER, GSSAPI];
 
 pub use acl::{AuthorizerOptions, StandardAuthorizer, pattern_warning};
+pub use authorizer::{AccessRequest, Authorizer, Operation, Resource};
 pub use client::{Logins, ZooKeeperLoginError, ZooKeeperLogins};
 pub use error::SaslConfigError;
 pub use forwarding::{ForwardedClient, ForwardingKey, InvalidClaim, LocalBroker};
 pub use kerberos::{Context, Identity, Kerberos, KerberosError, NoKerberos};
 pub use principal::Principal;
-pub use authorizer::{AccessRequest, Authorizer, Operation, Resource};
 pub use scram::scram_name_warning;
 pub use secret::Secret;
 pub use server::{ServerLogins, listener_key};

@@ -13,7 +13,7 @@ use milena_connection::ExpectedFrame;
 use milena_metadata::Security;
 use milena_protocol::ApiKey;
 
-use crate::server::{Exchange, Failure, ExchangeContext, Authenticated, ServerLogins, Step};
+use crate::server::{Authenticated, Exchange, ExchangeContext, Failure, ServerLogins, Step};
 use crate::{ForwardedClient, GSSAPI, Principal};
 
 /// The minimum time between two re-authentications.
@@ -152,7 +152,8 @@ impl Session {
             return self.principal().name() == client.user && self.forwarded.set(client).is_ok();
         };
         let (mut state, address) = (login.state(), client.address);
-        let is_set = matches!(state.stage, Stage::AwaitingHandshake) && self.forwarded.set(client).is_ok();
+        let is_set =
+            matches!(state.stage, Stage::AwaitingHandshake) && self.forwarded.set(client).is_ok();
         if is_set {
             state.peer = address;
         }
@@ -197,7 +198,9 @@ impl Session {
         let state = login.state();
         match &state.stage {
             Stage::Authenticated => ExpectedFrame::Request,
-            Stage::InProgress { .. } | Stage::Processing if state.raw => ExpectedFrame::Token { bytes_max },
+            Stage::InProgress { .. } | Stage::Processing if state.raw => {
+                ExpectedFrame::Token { bytes_max }
+            }
             _ => ExpectedFrame::Login { bytes_max },
         }
     }
@@ -285,7 +288,10 @@ impl Session {
         }
         let result = match step {
             Ok(Step::Send(response) | Step::Rejecting(response, _)) => {
-                state.stage = Stage::InProgress { exchange, is_reauth };
+                state.stage = Stage::InProgress {
+                    exchange,
+                    is_reauth,
+                };
                 return AuthResult::Next(response, 0);
             }
             Ok(Step::Done(response, identity)) => {
@@ -342,7 +348,9 @@ impl Login {
     fn accepts(&self, api: ApiKey, now: Instant) -> bool {
         let mut state = self.state();
         let reason = match &state.stage {
-            Stage::AwaitingHandshake if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
+            Stage::AwaitingHandshake
+                if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) =>
+            {
                 return true;
             }
             Stage::AwaitingHandshake => format!("{api} came before the login"),
@@ -351,7 +359,11 @@ impl Login {
                 format!("{api} came in the middle of the login")
             }
             Stage::Authenticated if now < self.expires_at() => return true,
-            Stage::Authenticated if api == ApiKey::SaslHandshake && state.may_reauthenticate(now) => return true,
+            Stage::Authenticated
+                if api == ApiKey::SaslHandshake && state.may_reauthenticate(now) =>
+            {
+                return true;
+            }
             Stage::Authenticated => {
                 // An expired session is not a failed login.
                 state.stage = Stage::Refused;
@@ -396,7 +408,10 @@ impl Login {
         state.raw = version == 0;
         state.mechanism = mechanism.to_owned();
         state.reauthenticated_at = is_reauth.then_some(now);
-        state.stage = Stage::InProgress { exchange, is_reauth };
+        state.stage = Stage::InProgress {
+            exchange,
+            is_reauth,
+        };
         Handshake::Begun
     }
 
@@ -406,7 +421,10 @@ impl Login {
             .expires_at
             .map(|until| until.0.saturating_sub(now.wall.0).max(0) as u64);
         let credential_lifetime = credential_lifetime.map(Duration::from_millis);
-        let limits = [credential_lifetime, self.logins.session_max(&state.mechanism)];
+        let limits = [
+            credential_lifetime,
+            self.logins.session_max(&state.mechanism),
+        ];
         let lifetime = limits.into_iter().flatten().min();
         let expires_at = lifetime.map_or(Instant::NEVER, |lifetime| now.mono + lifetime);
         state.stage = Stage::Authenticated;
@@ -452,7 +470,10 @@ struct OtherMechanism {
 
 impl Exchange for OtherMechanism {
     fn step(&mut self, _: &[u8], _: &ExchangeContext<'_>) -> Result<Step, Failure> {
-        let OtherMechanism { requested, previous } = self;
+        let OtherMechanism {
+            requested,
+            previous,
+        } = self;
         Err(Failure::with_message(format!(
             "SASL mechanism '{requested}' requested by client is not supported for re-authentication of mechanism '{previous}'"
         )))

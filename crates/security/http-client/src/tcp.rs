@@ -34,7 +34,11 @@ async fn connect_first(addresses: Vec<SocketAddr>, limit: Duration) -> io::Resul
             attempts.spawn(async move { timeout(limit, TcpStream::connect(address)).await });
         }
         // After the last address, only the timeouts of the attempts apply.
-        let delay = if is_last { Duration::MAX } else { ATTEMPT_DELAY };
+        let delay = if is_last {
+            Duration::MAX
+        } else {
+            ATTEMPT_DELAY
+        };
         match timeout(delay, attempts.join_next()).await {
             Ok(Some(Ok(Ok(Ok(stream))))) => return Ok(stream),
             Ok(Some(Ok(Ok(Err(error))))) => failure = error,

@@ -35,7 +35,10 @@ impl Drop for SecurityContext {
 }
 
 impl SecurityContext {
-    pub fn new(credential: Credential, target: Option<Name>) -> Result<SecurityContext, KerberosError> {
+    pub fn new(
+        credential: Credential,
+        target: Option<Name>,
+    ) -> Result<SecurityContext, KerberosError> {
         Ok(SecurityContext {
             library: functions()?,
             credential,

@@ -112,7 +112,8 @@ impl Credential {
         Credential::acquire(identity, Usage::Connect, &store, None).map_err(|reason| {
             // If the keytab lacks the key, the library misleadingly reports that there are no tickets.
             let no_key = Credential::for_accept(identity).err();
-            no_key.unwrap_or_else(|| KerberosError::Failed(format!("the keytab {keytab}: {reason}")))
+            no_key
+                .unwrap_or_else(|| KerberosError::Failed(format!("the keytab {keytab}: {reason}")))
         })
     }
 
@@ -124,7 +125,11 @@ impl Credential {
         seconds: Option<&mut u32>,
     ) -> Result<Credential, KerberosError> {
         let library = functions()?;
-        let name = identity.principal.as_deref().map(Name::principal).transpose()?;
+        let name = identity
+            .principal
+            .as_deref()
+            .map(Name::principal)
+            .transpose()?;
         let texts = store
             .iter()
             .map(|(key, value)| Ok((c_string(key)?, c_string(value)?)));

@@ -80,7 +80,10 @@ impl Settings {
     /// default realm.
     pub fn service(&self, service: &str, host: &str) -> Result<String, KerberosError> {
         let host = host.to_lowercase();
-        let canonical = self.canonical_name(&host).unwrap_or_default().to_lowercase();
+        let canonical = self
+            .canonical_name(&host)
+            .unwrap_or_default()
+            .to_lowercase();
         let is_longer = canonical
             .strip_prefix(&host)
             .is_some_and(|rest| rest.starts_with('.'));

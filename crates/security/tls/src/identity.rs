@@ -101,7 +101,9 @@ impl ResolvesClientCert for KeyStore {
         let issuers = issuers
             .iter()
             .filter_map(|der| X509Name::from_der(der).ok());
-        let issuers: Vec<_> = issuers.map(|(_, name)| CanonicalName::from_x509(&name)).collect();
+        let issuers: Vec<_> = issuers
+            .map(|(_, name)| CanonicalName::from_x509(&name))
+            .collect();
         self.choose(schemes, &issuers, Purpose::Client)
     }
 

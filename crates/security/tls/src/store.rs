@@ -215,7 +215,10 @@ fn read_pkcs12(file: &[u8], password: &str) -> Result<Store, OpenError> {
             .keys
             .iter()
             .filter_map(|bag| bag.local_key_id.as_ref());
-        id.is_some() && ids.map(|id| &id.0).any(|key_id| Some(key_id) == id.as_ref())
+        id.is_some()
+            && ids
+                .map(|id| &id.0)
+                .any(|key_id| Some(key_id) == id.as_ref())
     };
     let trusted = archive.certs.iter();
     let trusted =

@@ -47,7 +47,9 @@ impl TrustStore {
             store
                 .subjects
                 .push(certificate.subject().as_raw().to_vec().into());
-            store.certificates.push(Certificate::from_x509(&certificate));
+            store
+                .certificates
+                .push(Certificate::from_x509(&certificate));
             store.anchors.push(Anchor { der, subject });
         }
         if authorities > 0 && store.unsupported.len() == authorities {

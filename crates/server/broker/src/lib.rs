@@ -12,6 +12,7 @@ mod coordinators;
 mod counts;
 mod events;
 mod mailboxes;
+mod maintenance;
 mod metadata;
 pub mod metrics;
 mod partitions;
@@ -23,7 +24,6 @@ mod stripes;
 pub mod survey;
 mod telemetry;
 mod tiering;
-mod maintenance;
 mod view;
 mod waiting;
 
@@ -35,30 +35,36 @@ pub use coordinators::surveyor::LagSampler;
 pub use coordinators::transactions::Transactions;
 pub use counts::Counts;
 pub use counts::certificates::ListenerCertificate;
-pub use counts::machine::{ListenerTraffic, SystemStats, Process};
+pub use counts::machine::{ListenerTraffic, Process, SystemStats};
 pub use counts::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
-pub use events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest, ControllerCallback};
 pub use events::caller::{
-    ResponseFilters, Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource,
+    Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
+};
+pub use events::controller_call::{
+    Client, ControllerCall, ControllerCallback, QuorumRequest, RequiredAcls,
 };
 pub use events::coordinators::{
     CoordinatorEvent, Deferred, GroupsKind, LargeReply, MarkerCallback, TxnKind,
 };
-pub use events::mailbox::{Mailbox, Action};
+pub use events::mailbox::{Action, Mailbox};
+pub use events::maintenance::{CleanerEvent, HousekeepingTask, MovesEvent};
 pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
 };
 pub use events::peers::{
-    RawResponse, ReturnAddress, Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
+    CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
+    Requester, ReturnAddress,
 };
-pub use events::replication::{CatchUpEvent, FollowersEvent, FollowerAssignment, InSyncEvent};
+pub use events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent, InSyncEvent};
 pub use events::reply::{ConnectionId, EnvelopeHeader, Outbox, Reply, ReplyTo};
 pub use events::shards::{HasShards, Router, Sharded};
 pub use events::share_state::ShareStateKind;
 pub use events::survey::SurveyEvent;
 pub use events::task::RemoteTask;
 pub use events::tiering::TieringEvent;
-pub use events::maintenance::{HousekeepingTask, CleanerEvent, MovesEvent};
+pub use maintenance::cleaner::Cleaner;
+pub use maintenance::housekeeping::Housekeeper;
+pub use maintenance::moves::Moves;
 pub use metadata::lifecycle::{Lifecycle, LifecycleState, Registration};
 pub use metadata::publisher::Publisher;
 pub use metadata::quorum::{Quorum, QuorumParts};
@@ -76,13 +82,10 @@ pub use stripes::{StripedArc, Stripes};
 pub use telemetry::Telemetry;
 pub use tiering::Tiering;
 pub use tiering::backup::{BACKUP_INTERVAL, start_backups};
-pub use maintenance::cleaner::Cleaner;
-pub use maintenance::housekeeping::Housekeeper;
-pub use maintenance::moves::Moves;
 pub use view::View;
 pub use view::log_targets::translate_targets;
 pub use view::loggers::Loggers;
-pub use view::quotas::{Quotas, ClientQuota};
+pub use view::quotas::{ClientQuota, Quotas};
 pub use view::settings::{ListenerKind, ListenerSettings, Settings};
 pub use view::threads::Threads;
 pub use view::topic_rules::TopicRules;

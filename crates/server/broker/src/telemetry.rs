@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use milena_auth::Session;
-use milena_base::{LogLimit, WhenFull, Prng};
+use milena_base::{LogLimit, Prng, WhenFull};
 use milena_config::NodeConfig;
 use milena_metadata::{ConfigResource, Configs, Image};
 use milena_telemetry::{Client, ClientMetrics};

@@ -88,7 +88,8 @@ impl Root {
             return Ok(());
         }
         let mut directories = path.ancestors().skip(1);
-        let first_nonempty = directories.find(|it| *it == self.path || std::fs::remove_dir(it).is_err());
+        let first_nonempty =
+            directories.find(|it| *it == self.path || std::fs::remove_dir(it).is_err());
         self.if_found(OsDisk.sync_dir(first_nonempty.unwrap_or(&self.path)))
             .map(drop)
     }

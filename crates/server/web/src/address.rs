@@ -29,7 +29,8 @@ impl FromStr for Address {
                 return Err(format!("{scheme}:// is neither http:// nor https://"));
             }
         };
-        let invalid = || format!("{text:?} is not host:port, http://host:port or https://host:port");
+        let invalid =
+            || format!("{text:?} is not host:port, http://host:port or https://host:port");
         let (host, port) = rest
             .trim_end_matches('/')
             .rsplit_once(':')

@@ -54,7 +54,9 @@ impl Body {
     /// A body written by a blocking thread, at most a few chunks ahead. Writes fail once the client has disconnected.
     /// If `write` fails, the connection is closed, so that the client does not mistake a partial body for a complete
     /// one.
-    pub fn from_writer(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Body {
+    pub fn from_writer(
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> Body {
         let (sender, receiver) = channel(CHUNKS_AHEAD);
         spawn_blocking(move || {
             let mut out = ChunkWriter {
@@ -156,7 +158,9 @@ impl HttpBody for Body {
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let receiver = match &mut self.0 {
-            Content::Complete(bytes) => return Poll::Ready(bytes.take().map(|b| Ok(Frame::data(b)))),
+            Content::Complete(bytes) => {
+                return Poll::Ready(bytes.take().map(|b| Ok(Frame::data(b))));
+            }
             Content::Chunked { receiver, .. } => receiver,
         };
         receiver.poll_recv(context).map(|chunk| match chunk {

@@ -21,7 +21,7 @@ use tokio_rustls::rustls::server::Acceptor;
 
 use crate::slots::Slot;
 use crate::write_timeout::WriteTimeout;
-use crate::{CurrentTls, Options, Request, Response, Handler, hosts};
+use crate::{CurrentTls, Handler, Options, Request, Response, hosts};
 
 /// The timeout for the handshake, for request headers, and between requests.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
@@ -109,7 +109,10 @@ async fn serve_requests(
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
-        .serve_connection(TokioIo::new(WriteTimeout::new(stream, WRITE_TIMEOUT)), service);
+        .serve_connection(
+            TokioIo::new(WriteTimeout::new(stream, WRITE_TIMEOUT)),
+            service,
+        );
     let mut connection = pin!(connection);
     let mut stopped = state.stopped.clone();
     // Errors are ignored because clients cause them, by disconnecting or by sending invalid HTTP.
@@ -122,7 +125,11 @@ async fn serve_requests(
 }
 
 /// The response for a request that is rejected before it reaches a page.
-fn reject(request: &hyper::Request<Incoming>, transport: Transport, options: &Options) -> Option<Response> {
+fn reject(
+    request: &hyper::Request<Incoming>,
+    transport: Transport,
+    options: &Options,
+) -> Option<Response> {
     let uri = request.uri();
     let header = request.headers().get(HOST);
     let host = match (uri.authority(), header) {

@@ -50,5 +50,5 @@ pub use paths::path;
 pub use reload::reloading_tls;
 pub use request::{Pairs, Request};
 pub use response::Response;
-pub use server::{ResponseFuture, CurrentTls, Options, Server, Handler};
+pub use server::{CurrentTls, Handler, Options, ResponseFuture, Server};
 pub use sockets::{Acceptor, Sockets, resolve};

@@ -55,7 +55,11 @@ impl Slots {
             let victim = (0..open.len()).min_by_key(|&index| {
                 let other = &open[index];
                 let connections = Reverse(counts[&other.client]);
-                (connections, other.requests.get() > 0, other.last_active_at.get())
+                (
+                    connections,
+                    other.requests.get() > 0,
+                    other.last_active_at.get(),
+                )
             });
             if let Some(index) = victim {
                 open.remove(index).eviction.notify_one();

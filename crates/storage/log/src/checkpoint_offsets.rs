@@ -66,7 +66,10 @@ impl CheckpointOffsets {
     /// Compares the lines with the directories that exist, once all files were read.
     pub fn mark_missing(&mut self, existing: &BTreeSet<TopicPartition>) {
         let all = self.unopened.keys();
-        let stale: Vec<_> = all.filter(|name| !existing.contains(name)).cloned().collect();
+        let stale: Vec<_> = all
+            .filter(|name| !existing.contains(name))
+            .cloned()
+            .collect();
         for partition in stale {
             reached("a checkpoint names a partition whose directory is gone");
             self.partition_removed(&partition);
@@ -79,7 +82,10 @@ impl CheckpointOffsets {
     }
 
     /// The offsets of one file for logs that were not opened yet.
-    pub fn unopened(&self, checkpoint: Checkpoint) -> impl Iterator<Item = (&TopicPartition, Offset)> {
+    pub fn unopened(
+        &self,
+        checkpoint: Checkpoint,
+    ) -> impl Iterator<Item = (&TopicPartition, Offset)> {
         let all = self.unopened.iter();
         all.filter_map(move |(name, offsets)| Some((name, offsets[checkpoint as usize]?)))
     }

@@ -38,8 +38,8 @@ pub use cleaner::{CleanError, CleanStats, CleanStep, Cleanable, CleanerOptions, 
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, Fault, Malformed, ReadError};
 pub use log::{
-    Closed, ClosedSegment, Dropped, Flush, TopicIdStep, Log, LogAppended, OpenHints, Opened,
-    RemoteState, RetentionResult, SegmentSummary, Unsynced,
+    Closed, ClosedSegment, Dropped, Flush, Log, LogAppended, OpenHints, Opened, RemoteState,
+    RetentionResult, SegmentSummary, TopicIdStep, Unsynced,
 };
 pub use log_dir::{LogDir, PartitionDir};
 pub use options::{Cleanup, LogOptions, Tiering};

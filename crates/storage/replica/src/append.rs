@@ -125,7 +125,10 @@ impl Partition {
                 self.name
             );
             reject(ErrorCode::NotEnoughReplicas);
-            return Err(AppendFailure::Rejected(ErrorCode::NotEnoughReplicas, reason));
+            return Err(AppendFailure::Rejected(
+                ErrorCode::NotEnoughReplicas,
+                reason,
+            ));
         }
         verify::check(log, verifying, &header, &txn_check)?;
         let info = log.append_as_leader(batch, leader.epoch, origin, now);
@@ -237,7 +240,9 @@ impl Partition {
         let inner = self.lock();
         let local = self.reader().log_start();
         match &inner.role {
-            Role::Leader(leader) => leader.low_watermark(alive).map_or(local, |low| low.min(local)),
+            Role::Leader(leader) => leader
+                .low_watermark(alive)
+                .map_or(local, |low| low.min(local)),
             Role::Follower(_) | Role::Offline => local,
         }
     }

@@ -188,7 +188,9 @@ impl Partition {
         offset: Offset,
         now: Now,
     ) -> Result<(), AppendFailure> {
-        let offset = self.unchanged_log(inner, position)?.truncation_target(offset);
+        let offset = self
+            .unchanged_log(inner, position)?
+            .truncation_target(offset);
         self.lower_high_watermark(inner, offset);
         let high_watermark = self.high_watermark();
         let log = self.follower_log(inner, position.leader_epoch)?;

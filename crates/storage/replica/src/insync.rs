@@ -57,7 +57,11 @@ impl Partition {
     ///
     /// Errors: UNKNOWN_LEADER_EPOCH if the replica is not known to this leader yet, and NOT_LEADER_OR_FOLLOWER if the
     /// fetch has a stale broker epoch.
-    pub fn on_fetch(&self, fetch: &FollowerFetch, now: Now) -> Result<FollowerFetchResult, ErrorCode> {
+    pub fn on_fetch(
+        &self,
+        fetch: &FollowerFetch,
+        now: Now,
+    ) -> Result<FollowerFetchResult, ErrorCode> {
         self.on_fetch_in(self.role().leader_epoch, fetch, now)
     }
 

@@ -219,7 +219,12 @@ fn read_local(
     bound: Offset,
     result: &mut ReadResult,
 ) -> Result<(), ReadError> {
-    let slice = reader.read(request.offset, request.bytes_max, bound, request.at_least_one)?;
+    let slice = reader.read(
+        request.offset,
+        request.bytes_max,
+        bound,
+        request.at_least_one,
+    )?;
     if result.aborted.is_some() && !slice.is_empty() {
         let aborted = reader.aborted_in_slice(request.offset, &slice)?;
         let pairs = aborted

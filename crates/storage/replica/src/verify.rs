@@ -119,7 +119,9 @@ impl PendingVerifications {
             AppendOrigin::Marker { transaction_version } if transaction_version >= EPOCH_BUMP_FROM
         );
         let stored = self.entries.get(&producer_id).map(|(epoch, _)| *epoch);
-        if stored.is_some_and(|stored_epoch| stored_epoch < epoch || (stored_epoch == epoch && !ends_previous_txn)) {
+        if stored.is_some_and(|stored_epoch| {
+            stored_epoch < epoch || (stored_epoch == epoch && !ends_previous_txn)
+        }) {
             self.entries.remove(&producer_id);
         }
     }
@@ -238,7 +240,8 @@ mod tests {
     fn verifications_beyond_the_limit_are_rejected() {
         let mut verifications = PendingVerifications::default();
         let begin = |id| verifications.begin(id, 0);
-        let all: Option<Vec<VerificationGuard>> = (0..VERIFICATIONS_MAX as i64).map(begin).collect();
+        let all: Option<Vec<VerificationGuard>> =
+            (0..VERIFICATIONS_MAX as i64).map(begin).collect();
         let mut all = all.unwrap();
         assert!(verifications.begin(-1, 0).is_none());
         assert!(verifications.begin(7, 0).is_some(), "it shares a guard");

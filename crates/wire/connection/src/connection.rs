@@ -168,7 +168,10 @@ impl Connection {
         let until = mute.until.max(now + mute.throttle_time);
         if until > now {
             let throttle_time = Duration::ZERO;
-            self.mute = Some(Mute { until, throttle_time });
+            self.mute = Some(Mute {
+                until,
+                throttle_time,
+            });
         }
         until.since(now)
     }
@@ -224,7 +227,8 @@ impl Connection {
         };
         match next.and_then(|frame| frame.map(parse).transpose()) {
             Ok(incoming) => {
-                let is_pipelined = matches!(incoming.as_ref()?.api, ApiKey::Produce | ApiKey::Fetch);
+                let is_pipelined =
+                    matches!(incoming.as_ref()?.api, ApiKey::Produce | ApiKey::Fetch);
                 self.blocked += usize::from(!is_pipelined);
                 self.slots.push_back(Slot::Waiting { is_pipelined });
                 incoming
@@ -261,7 +265,9 @@ impl Connection {
 
     /// Blocks later requests until this one is complete.
     fn hold(&mut self, sequence: u64) {
-        let index = sequence.checked_sub(self.first_sequence).map(|index| index as usize);
+        let index = sequence
+            .checked_sub(self.first_sequence)
+            .map(|index| index as usize);
         let slot = index.and_then(|index| self.slots.get_mut(index));
         if let Some(Slot::Waiting { is_pipelined }) = slot {
             self.blocked += usize::from(std::mem::replace(is_pipelined, false));
@@ -282,8 +288,13 @@ impl Connection {
         };
         self.blocked -= usize::from(!is_pipelined);
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
-        let throttle_time = response.as_ref().map_or(Duration::ZERO, |frame| frame.throttle_time);
-        if response.as_ref().is_some_and(|response| response.closes_connection) {
+        let throttle_time = response
+            .as_ref()
+            .map_or(Duration::ZERO, |frame| frame.throttle_time);
+        if response
+            .as_ref()
+            .is_some_and(|response| response.closes_connection)
+        {
             let reason = "its last answer says why";
             self.close_reason = Some(ProtocolError::Request(reason.into()));
         }

@@ -29,13 +29,18 @@ pub enum ProtocolError {
 impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ProtocolError::FrameLength { announced: declared, max } => {
+            ProtocolError::FrameLength {
+                announced: declared,
+                max,
+            } => {
                 write!(
                     f,
                     "invalid frame size of {declared} bytes; the allowed range is 0 to {max}"
                 )
             }
-            ProtocolError::Header(reason) => write!(f, "the request header can't be read: {reason}"),
+            ProtocolError::Header(reason) => {
+                write!(f, "the request header can't be read: {reason}")
+            }
             ProtocolError::Api { key, version } => {
                 write!(
                     f,

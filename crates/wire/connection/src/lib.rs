@@ -17,8 +17,8 @@ mod versions;
 
 pub use connection::{Connection, ExpectedFrame, Incoming, Limits, Next, Reply};
 pub use frame::{Frame, Part};
-pub use input::{Input, READ_AHEAD_BYTES, ProtocolError};
+pub use input::{Input, ProtocolError, READ_AHEAD_BYTES};
 pub use link::{Action, Call, Closed, Link, LinkOptions, SendError};
 pub use login::{Login, LoginStep, LoginWork};
-pub use request::{RawResponse, PeerRequest, CallError};
+pub use request::{CallError, PeerRequest, RawResponse};
 pub use versions::Versions;

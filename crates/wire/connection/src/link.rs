@@ -39,7 +39,7 @@ use milena_protocol::{
 
 use crate::login::{NextStep, Session};
 use crate::{
-    RawResponse, Input, Login, LoginStep, LoginWork, PeerRequest, READ_AHEAD_BYTES, CallError,
+    CallError, Input, Login, LoginStep, LoginWork, PeerRequest, READ_AHEAD_BYTES, RawResponse,
     Versions, call,
 };
 
@@ -353,11 +353,18 @@ impl<W> Link<W> {
         let state = match &self.state {
             State::Closed { until } if !self.queued.is_empty() => *until,
             State::Connecting { until } => *until,
-            State::Open(_) => self.session.as_ref().map_or(Instant::NEVER, Session::deadline),
+            State::Open(_) => self
+                .session
+                .as_ref()
+                .map_or(Instant::NEVER, Session::deadline),
             State::Closed { .. } | State::Connected => Instant::NEVER,
         };
         let others = [state, self.idle_deadline()];
-        queued.chain(in_flight).chain(others).min().expect("two others")
+        queued
+            .chain(in_flight)
+            .chain(others)
+            .min()
+            .expect("two others")
     }
 
     fn idle_deadline(&self) -> Instant {
@@ -423,10 +430,13 @@ impl<W> Link<W> {
 
     /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
     fn fail_all(&mut self, reason: CallError, now: Instant) {
-        let in_flight = self.in_flight.drain(..).map(|in_flight| match in_flight.recipient {
-            Some(Recipient::Caller(waiter)) => (Some(waiter), in_flight.deadline),
-            _ => (None, in_flight.deadline),
-        });
+        let in_flight = self
+            .in_flight
+            .drain(..)
+            .map(|in_flight| match in_flight.recipient {
+                Some(Recipient::Caller(waiter)) => (Some(waiter), in_flight.deadline),
+                _ => (None, in_flight.deadline),
+            });
         let queued = self.queued.drain(..);
         let queued = queued.map(|call| (call.waiter, call.deadline));
         self.actions
@@ -541,10 +551,18 @@ impl<W> Link<W> {
     }
 
     /// Queues the link's own request ahead of all unsent calls.
-    fn send_setup_request(&mut self, request: &dyn PeerRequest, version: i16, recipient: Recipient<W>, now: Instant) {
+    fn send_setup_request(
+        &mut self,
+        request: &dyn PeerRequest,
+        version: i16,
+        recipient: Recipient<W>,
+        now: Instant,
+    ) {
         let deadline = now + self.options.setup_timeout;
         let framed = self.enqueue(self.transmitted, request, version, deadline);
-        framed.expect("a step has a form in every version").recipient = Some(recipient);
+        framed
+            .expect("a step has a form in every version")
+            .recipient = Some(recipient);
     }
 
     fn request_versions(&mut self, version: i16, now: Instant) {

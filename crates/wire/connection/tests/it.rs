@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use milena_base::Instant;
-use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part, ProtocolError, Reply, call};
+use milena_connection::{
+    Connection, Frame, Incoming, Limits, Next, Part, ProtocolError, Reply, call,
+};
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, MetadataRequest,
     MetadataResponse, ProduceRequest, Request,
@@ -70,7 +72,10 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
         Frame::response(ApiKey::Heartbeat, 4, incoming.correlation_id, &body, vec![]).ok()
     };
     connection.complete(heartbeat.sequence, response(&heartbeat));
-    assert!(next_sent(&mut connection).is_none(), "the fetch comes first");
+    assert!(
+        next_sent(&mut connection).is_none(),
+        "the fetch comes first"
+    );
     let last = next_request(&mut connection).unwrap();
     connection.complete(last.sequence, None);
     connection.complete(fetch.sequence, response(&fetch));
@@ -105,7 +110,10 @@ fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does
         bytes.extend([0, 0, 0, 1, 0xff, 0xff]);
         connection.read_buffer().put_slice(&bytes);
         assert!(next_request(&mut connection).is_none());
-        assert_eq!(connection.close_reason(), Some(&ProtocolError::Api { key, version }));
+        assert_eq!(
+            connection.close_reason(),
+            Some(&ProtocolError::Api { key, version })
+        );
     }
 }
 
@@ -132,9 +140,13 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
         send(&mut connection, &FetchRequest::default(), 12, id);
     }
     let [first, second] = [(); 2].map(|()| next_request(&mut connection).unwrap());
-    let response = |throttle_time| Some(heartbeat(1).with_throttle_time(Duration::from_millis(throttle_time)));
+    let response =
+        |throttle_time| Some(heartbeat(1).with_throttle_time(Duration::from_millis(throttle_time)));
     connection.complete(first.sequence, response(300));
-    assert!(next_sent(&mut connection).is_some(), "the answer leaves at once");
+    assert!(
+        next_sent(&mut connection).is_some(),
+        "the answer leaves at once"
+    );
     assert!(connection.is_muted() && !connection.accepts_input());
     assert!(next_request(&mut connection).is_none());
     let mut remaining = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
@@ -145,7 +157,10 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
     assert_eq!([remaining(1200), remaining(1300)], [100, 0]);
     let third = next_request(&mut connection).unwrap();
     connection.set_reply(third.sequence, Reply::Silent(Duration::from_secs(1)));
-    assert!(next_request(&mut connection).is_none(), "also without an answer");
+    assert!(
+        next_request(&mut connection).is_none(),
+        "also without an answer"
+    );
 }
 
 #[test]

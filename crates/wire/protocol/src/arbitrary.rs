@@ -5,8 +5,8 @@ use milena_base::{ErrorCode, Prng, Uuid};
 
 use crate::dynamic::Value;
 use crate::{
-    ApiKey, DecodeError, EncodeError, Field, Json, Message, Preset, ErrorResponse, Schema, Str, Type,
-    Writer,
+    ApiKey, DecodeError, EncodeError, ErrorResponse, Field, Json, Message, Preset, Schema, Str,
+    Type, Writer,
 };
 
 /// The kind of values in an instance.

@@ -29,7 +29,7 @@ pub use error::{DecodeError, EncodeError};
 pub use json::Json;
 pub use message::{Element, Message, Request, decode_versioned, encode_versioned};
 pub use reader::{DECODED_BYTES_PER_BYTE_MAX, Reader};
-pub use refusal::{Failable, ErrorResponse, authorization_message};
+pub use refusal::{ErrorResponse, Failable, authorization_message};
 pub use schema::{Field, Preset, Schema, Type};
 pub use str::Str;
 pub use writer::{Encoded, ErrorCounts, Hole, Records, Writer};

@@ -45,7 +45,7 @@ pub use header::{
 pub use old::{OldMessage, OldMessages, encode_messages};
 pub use record::{Header, Limits, Record, RecordError, Records};
 pub use retain::{emptied_batch, retain_records};
-pub use scan::{Field, RecordOutline, Piece, Scan};
+pub use scan::{Field, Piece, RecordOutline, Scan};
 pub use valid::{ValidBatch, check_replicated};
 pub use walk::RecordHead;
 

@@ -91,7 +91,9 @@ impl fmt::Display for RecordError {
                 write!(f, "the batch decompresses to more than {max} bytes")
             }
             RecordError::UnknownCodec(id) => write!(f, "unknown compression type {id}"),
-            RecordError::Undecodable(reason) => write!(f, "the records do not decompress: {reason}"),
+            RecordError::Undecodable(reason) => {
+                write!(f, "the records do not decompress: {reason}")
+            }
         }
     }
 }
@@ -138,12 +140,14 @@ impl<'a> Records<'a> {
         }
         let bodies = match header.compression() {
             Ok(Compression::None) => Bodies::Plain(crate::HEADER_BYTES),
-            Ok(codec) if remaining > 0 => match Decoder::new(codec, &batch[crate::HEADER_BYTES..]) {
-                Ok(decoder) => {
-                    Bodies::Stream(Box::new(StreamSource::new(decoder, limits.batch_bytes_max)))
+            Ok(codec) if remaining > 0 => {
+                match Decoder::new(codec, &batch[crate::HEADER_BYTES..]) {
+                    Ok(decoder) => {
+                        Bodies::Stream(Box::new(StreamSource::new(decoder, limits.batch_bytes_max)))
+                    }
+                    Err(error) => Bodies::Failed(Some(error.into())),
                 }
-                Err(error) => Bodies::Failed(Some(error.into())),
-            },
+            }
             Ok(_) => Bodies::Failed(None),
             Err(id) => Bodies::Failed(Some(RecordError::UnknownCodec(id))),
         };

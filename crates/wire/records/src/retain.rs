@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use milena_base::{Epoch, Timestamp};
 
-use crate::copy::{RecordCopier, CopyError};
+use crate::copy::{CopyError, RecordCopier};
 use crate::{
     Batch, BatchBuilder, BatchError, BatchHeader, BuildError, Codec, HEADER_BYTES, Limits,
     RecordError, TimestampType,

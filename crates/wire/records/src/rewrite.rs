@@ -2,7 +2,7 @@
 
 use milena_base::ErrorCode;
 
-use crate::copy::{RecordCopier, CopyError};
+use crate::copy::{CopyError, RecordCopier};
 use crate::{Batch, BatchBuilder, BuildError, CheckOptions, Codec, Rejected, ValidBatch};
 
 /// The same records with the codec `target`. The attributes of records are removed, as in Kafka. The new batch is

@@ -220,10 +220,7 @@ struct TestText<'a> {
 
 fn test_text(file: &TextFile) -> Option<TestText<'_>> {
     let path_in_crate = file.path_in_crate()?;
-    if IGNORED_TESTS
-        .iter()
-        .any(|path| file.path.starts_with(path))
-    {
+    if IGNORED_TESTS.iter().any(|path| file.path.starts_with(path)) {
         return None;
     }
     let is_test_file = path_in_crate.starts_with("tests/");

@@ -15,12 +15,12 @@ use milena_protocol::{Request, SaslAuthenticateRequest, SaslHandshakeRequest, St
 
 use super::java;
 use super::node_dir::{NodeDir, Quorum};
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 
 #[path = "../../../../crates/server/broker/tests/it/permission_table/mod.rs"]
 mod permission_table;
 
-use permission_table::{Node, Listener};
+use permission_table::{Listener, Node};
 
 const FILE: &str = "dev/interop/rights.txt";
 const PASSWORD: &str = "pw";
@@ -62,7 +62,9 @@ fn check_or_update(table: &str) -> Result<(), String> {
         .find(|(actual, stored)| actual != stored);
     match differing {
         _ if text == stored => Ok(()),
-        Some((actual, stored)) => Err(format!("{FILE} has {stored:?}, Apache Kafka says {actual:?}")),
+        Some((actual, stored)) => Err(format!(
+            "{FILE} has {stored:?}, Apache Kafka says {actual:?}"
+        )),
         None => Err(format!(
             "{FILE} has not as many lines as Apache Kafka's answers"
         )),
@@ -100,7 +102,13 @@ struct Logins {
 }
 
 impl Node for Logins {
-    fn request_as<R: Request>(&mut self, user: &str, on: Listener, version: i16, request: &R) -> R::Response {
+    fn request_as<R: Request>(
+        &mut self,
+        user: &str,
+        on: Listener,
+        version: i16,
+        request: &R,
+    ) -> R::Response {
         let address = &self.addresses[on as usize];
         let entry = self.connections.entry((user.to_owned(), on));
         let connection = entry.or_insert_with(|| Connection::log_in(address, user));

@@ -132,7 +132,11 @@ fn compare(pair: &[String; 2], row: &[&str]) -> Result<(), String> {
     } else {
         let sorted = |kinds: BTreeSet<&str>| Vec::from_iter(kinds).join(",");
         let actual = sorted(found.iter().map(|it| it.kind.as_str()).collect());
-        check_equal("compatibility", &actual, &sorted(row[2].split(',').collect()))?;
+        check_equal(
+            "compatibility",
+            &actual,
+            &sorted(row[2].split(',').collect()),
+        )?;
     }
     // Confluent's serializers frame a top-level `bytes` value differently from Avro itself.
     let is_bytes = writer.text() == "\"bytes\"" || writer.text().starts_with("{\"type\":\"bytes\"");

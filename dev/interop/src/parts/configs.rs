@@ -263,7 +263,10 @@ fn near_bounds(text: &str) -> Vec<String> {
 }
 
 fn node(overrides: &[(&str, &str)]) -> Result<NodeConfig, String> {
-    let all = NODE.iter().chain(overrides).map(|(key, value)| (*key, *value));
+    let all = NODE
+        .iter()
+        .chain(overrides)
+        .map(|(key, value)| (*key, *value));
     let properties: Properties = all.collect();
     match NodeConfig::from_properties(&properties) {
         Ok((config, _)) => Ok(config),

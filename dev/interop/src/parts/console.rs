@@ -12,7 +12,7 @@ use milena_protocol::CreateTopicsRequest;
 use milena_protocol::create_topics_request::CreatableTopic;
 
 use super::node_dir::NodeDir;
-use super::server::{self, End, Vendor, Server};
+use super::server::{self, End, Server, Vendor};
 use super::{examples, java, python};
 
 const TOPICS: usize = 10_000;

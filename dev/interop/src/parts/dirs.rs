@@ -66,7 +66,11 @@ pub fn run_older() -> Result<(), String> {
     Ok(())
 }
 
-fn run_scenario(node_dir: &NodeDir, runs: &[(Vendor, End)], tools: &mut ToolHost) -> Result<(), String> {
+fn run_scenario(
+    node_dir: &NodeDir,
+    runs: &[(Vendor, End)],
+    tools: &mut ToolHost,
+) -> Result<(), String> {
     let (quorum, release) = (node_dir.quorum, node_dir.release);
     let (first, _) = runs[0];
     println!("  {quorum:?}, formatted by {first:?}; Apache Kafka {release}");

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 use super::{java, python};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -98,7 +98,9 @@ impl Examples {
         for (name, expected) in patterns {
             let mut command = Command::new("timeout");
             command.args(["--kill-after=5", "120", "java", "-cp", &jars]);
-            command.arg(&source).args([name, &self.node_dir.bootstrap()]);
+            command
+                .arg(&source)
+                .args([name, &self.node_dir.bootstrap()]);
             let output = text(command.output().map_err(|e| e.to_string())?);
             if !output.contains(expected) {
                 return Err(format!(
@@ -221,7 +223,10 @@ impl Examples {
         let mut command = Command::new(super::server::milena()?);
         command.args(["kafka-topics", "--bootstrap-server", &bootstrap]);
         command.args(["--create", "--partitions", "1", "--topic", topic]);
-        let output = command.args(extra_args).output().map_err(|e| e.to_string())?;
+        let output = command
+            .args(extra_args)
+            .output()
+            .map_err(|e| e.to_string())?;
         if output.status.success() {
             Ok(())
         } else {
@@ -268,7 +273,8 @@ impl Background {
 
     fn expect_output(&self, expected: &str) -> Result<(), String> {
         let printed = || fs::read_to_string(&self.output_path).unwrap_or_default();
-        until(expected, || printed().contains(expected)).map_err(|reason| format!("{reason}:\n{}", printed()))
+        until(expected, || printed().contains(expected))
+            .map_err(|reason| format!("{reason}:\n{}", printed()))
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::java;
 use super::quorum::cluster::{Cluster, Roles, Voters, tool, tool_with_input};
-use super::server::{End, Vendor, Server, command_of};
+use super::server::{End, Server, Vendor, command_of};
 use super::tool_host::ToolHost;
 
 const OLD: &str = "1.0.2";
@@ -97,13 +97,19 @@ fn compare_dumps(old: &Path, kafka_tools: &mut ToolHost) -> Result<(), String> {
     let expected = kafka_tools.ok("kafka-dump-log", &args, "")?.out;
     let actual = tool("kafka-dump-log", &args)?;
     if let Some((actual, expected)) = actual.lines().zip(expected.lines()).find(|(a, b)| a != b) {
-        return Err(format!("kafka-dump-log: {actual}\nApache Kafka's: {expected}"));
+        return Err(format!(
+            "kafka-dump-log: {actual}\nApache Kafka's: {expected}"
+        ));
     }
     println!("  {} lines of kafka-dump-log", expected.lines().count());
     Ok(())
 }
 
-fn check_replication(cluster: &mut Cluster, old: &Path, kafka_tools: &mut ToolHost) -> Result<(), String> {
+fn check_replication(
+    cluster: &mut Cluster,
+    old: &Path,
+    kafka_tools: &mut ToolHost,
+) -> Result<(), String> {
     for topic in TOPICS {
         let config = ["--config", "segment.ms=1000", "--replica-assignment", "2"];
         topics(
@@ -171,7 +177,8 @@ fn replace_log(from: &Path, to: &Path) -> Result<(), String> {
 
 fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
     let replicas: Vec<u16> = replicas.split(',').flat_map(str::parse).collect();
-    let partition = |topic: &str| json!({"topic": name(topic), "partition": 0, "replicas": replicas});
+    let partition =
+        |topic: &str| json!({"topic": name(topic), "partition": 0, "replicas": replicas});
     let partitions: Vec<_> = TOPICS.into_iter().map(partition).collect();
     let file = cluster.properties(1).with_file_name("assignment.json");
     let text = json!({"version": 1, "partitions": partitions}).to_string();
@@ -254,7 +261,10 @@ fn compare_compaction(cluster: &Cluster) -> Result<(), String> {
             let (actual, expected) = (actual?, expected?);
             // 23 old keys, and two new ones.
             if actual != expected || actual.len() != 25 {
-                let first = actual.iter().zip(&expected).find(|(left, right)| left != right);
+                let first = actual
+                    .iter()
+                    .zip(&expected)
+                    .find(|(left, right)| left != right);
                 let (actual, expected) = (actual.len(), expected.len());
                 differ.push(format!("{dir}: {actual} and {expected} records, {first:?}"));
             }

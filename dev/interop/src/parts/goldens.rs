@@ -12,7 +12,7 @@ mod worlds;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cases::{Case, SETUP, Comparable};
+use cases::{Case, Comparable, SETUP};
 use masks::Masks;
 use worlds::{CaseOutput, Tools, World};
 
@@ -60,7 +60,12 @@ type Outputs = Vec<Option<CaseOutput>>;
 
 pub fn run() -> Result<(), String> {
     let cases = cases::read(&chosen())?;
-    let [kafka, milena, kafka_with_milena_tools, milena_with_milena_tools] = std::thread::scope(|scope| {
+    let [
+        kafka,
+        milena,
+        kafka_with_milena_tools,
+        milena_with_milena_tools,
+    ] = std::thread::scope(|scope| {
         let start = |tools, broker| scope.spawn(move || World::start(tools, broker));
         let started = [
             start(Tools::Kafka, Vendor::Kafka),
@@ -70,7 +75,10 @@ pub fn run() -> Result<(), String> {
         ];
         started.map(|world| world.join().unwrap_or_else(|_| Err("a thread died".into())))
     });
-    let (kafka_tools, milena_tools) = ([kafka?, milena?], [kafka_with_milena_tools?, milena_with_milena_tools?]);
+    let (kafka_tools, milena_tools) = (
+        [kafka?, milena?],
+        [kafka_with_milena_tools?, milena_with_milena_tools?],
+    );
     let (kafka_tools, milena_tools) = std::thread::scope(|scope| {
         let kafka_tools = scope.spawn(|| run_cases(kafka_tools, &cases));
         let milena_tools = scope.spawn(|| run_cases(milena_tools, &cases));
@@ -154,7 +162,9 @@ fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Vendor, Output
     let mut times: Vec<(Duration, String)> = Vec::new();
     for (tools, broker, outputs) in all {
         for (case, output) in cases.iter().zip(outputs) {
-            let elapsed = output.as_ref().map_or(Duration::ZERO, |output| output.elapsed);
+            let elapsed = output
+                .as_ref()
+                .map_or(Duration::ZERO, |output| output.elapsed);
             times.push((elapsed, label(case, (tools, broker))));
         }
     }
@@ -184,7 +194,13 @@ impl GoldenResults {
         *self.missing.entry(tool.to_owned()).or_default() += 1;
     }
 
-    fn compare(&mut self, case: &Case, world: (Tools, Vendor), expected: &Comparable, actual: &Comparable) {
+    fn compare(
+        &mut self,
+        case: &Case,
+        world: (Tools, Vendor),
+        expected: &Comparable,
+        actual: &Comparable,
+    ) {
         let (tools, broker) = world;
         let name = label(case, world);
         let intentional = case.differs(tools, broker);
@@ -214,14 +230,18 @@ impl GoldenResults {
         print("meant", &self.intentional);
         print("not yet", &self.pending);
         println!("  not yet: {}", NOT_COVERED.join(", "));
-        let (equal, intentional, pending) = (self.equal, self.intentional.len(), self.pending.len());
+        let (equal, intentional, pending) =
+            (self.equal, self.intentional.len(), self.pending.len());
         println!(
             "  {commands} commands; {equal} of {} answers are as Apache Kafka's by its own tools, {intentional} differ and are meant to, {pending} differ still",
             equal + intentional + pending + self.failures.len(),
         );
         match self.failures.len() {
             0 => Ok(()),
-            count => Err(format!("{count} differences:\n{}", self.failures.join("\n"))),
+            count => Err(format!(
+                "{count} differences:\n{}",
+                self.failures.join("\n")
+            )),
         }
     }
 }

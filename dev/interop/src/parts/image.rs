@@ -279,7 +279,9 @@ fn time_first_record(root: &Path) -> Result<(), String> {
     let output = run_container(root, "bash /timed-start", FIRST_RECORD, IMAGES[0].2)?;
     let elapsed = output.lines().find_map(|line| line.strip_prefix("took: "));
     let elapsed = elapsed.ok_or_else(|| format!("no first record: {output}"))?;
-    println!("  from the entry point on an empty volume to the first record that is read: {elapsed}");
+    println!(
+        "  from the entry point on an empty volume to the first record that is read: {elapsed}"
+    );
     Ok(())
 }
 
@@ -295,7 +297,9 @@ pub fn build_root(temp_dir: &Path) -> Result<PathBuf, String> {
         return Err(format!("docker/image: {built:?}"));
     }
     // Download it now, because a container has no network access.
-    run_checked(Command::new(files::root().join("dev/interop/zookeeper")).args(["3.4.13", "fetch"]))?;
+    run_checked(
+        Command::new(files::root().join("dev/interop/zookeeper")).args(["3.4.13", "fetch"]),
+    )?;
     let hosts = "127.0.0.1 localhost kafka zookeeper\n";
     let written = fs::write(root.join("etc/hosts"), hosts);
     written.map_err(|error| format!("etc/hosts: {error}"))?;
@@ -326,7 +330,12 @@ pub fn clear_data(root: &Path) -> Result<(), String> {
 }
 
 /// Runs a script in a container and returns the output. If ZooKeeper is used, its data is stored next to the root.
-pub fn run_container(root: &Path, start: &str, script: &str, variables: &[&str]) -> Result<String, String> {
+pub fn run_container(
+    root: &Path,
+    start: &str,
+    script: &str,
+    variables: &[&str],
+) -> Result<String, String> {
     let run = Command::new("timeout")
         .args([
             "400", "unshare", "--mount", "--pid", "--fork", "--net", "--uts",

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 use super::{java, python};
 
 const VERSION: &str = "3.0.12";
@@ -30,8 +30,13 @@ pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
 pub fn run() -> Result<(), String> {
     let (python, source) = installed()?;
     let node_dir = NodeDir::standalone()?;
-    let properties = fs::OpenOptions::new().append(true).open(node_dir.properties());
-    let advertised = format!("advertised.listeners=PLAINTEXT://{}\n", node_dir.bootstrap());
+    let properties = fs::OpenOptions::new()
+        .append(true)
+        .open(node_dir.properties());
+    let advertised = format!(
+        "advertised.listeners=PLAINTEXT://{}\n",
+        node_dir.bootstrap()
+    );
     let extra_properties = PROPERTIES.to_owned() + &advertised;
     let written = properties.and_then(|mut file| file.write_all(extra_properties.as_bytes()));
     written.map_err(|e| e.to_string())?;
@@ -106,7 +111,8 @@ fn source(python: &Path) -> Result<PathBuf, String> {
         )?;
         // Python has a built-in package `test`, which only a regular package can shadow.
         let written = fs::write(dir.join("test/__init__.py"), "");
-        written.and_then(|()| fs::copy(java::root().join("dev/interop/python/service.py"), service))
+        written
+            .and_then(|()| fs::copy(java::root().join("dev/interop/python/service.py"), service))
             .map_err(|e| e.to_string())?;
     }
     Ok(dir)

@@ -298,7 +298,8 @@ impl Run {
         let actual = self.milena.execute(&command, None)?;
         let (size, milena_txns) = actual.split_once(' ').unwrap_or((&actual, ""));
         let (kafka_size, kafka_txns) = expected.split_once(' ').unwrap_or((&expected, ""));
-        let is_in_kafka = |txn: &str| txn.is_empty() || kafka_txns.split(',').any(|other| txn == other);
+        let is_in_kafka =
+            |txn: &str| txn.is_empty() || kafka_txns.split(',').any(|other| txn == other);
         if size == kafka_size && milena_txns.split(',').all(is_in_kafka) {
             Ok(())
         } else {
@@ -513,7 +514,9 @@ fn compare(milena_dir: &Path, kafka_dir: &Path, end: i64) -> Result<usize, Strin
     for (name, bytes) in &milena_files {
         if *bytes != kafka_files[name] {
             let (milena_dir, kafka_dir) = (milena_dir.display(), kafka_dir.display());
-            return Err(format!("{name} differs between {milena_dir} and {kafka_dir}"));
+            return Err(format!(
+                "{name} differs between {milena_dir} and {kafka_dir}"
+            ));
         }
     }
     Ok(milena_files.len())

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server, command, milena, with_options};
+use super::server::{End, Server, Vendor, command, milena, with_options};
 
 const EXPORTER: &str = "io.prometheus.jmx:jmx_prometheus_javaagent:1.0.1";
 const RECORDS: &str = "500";
@@ -87,7 +87,9 @@ pub fn run() -> Result<(), String> {
         match milena_families.get(name) {
             None if !is_absent(name) => differences.push(format!("{name} is missing")),
             Some(actual) if actual != labels => {
-                differences.push(format!("{name} has the labels {actual:?} and not {labels:?}"));
+                differences.push(format!(
+                    "{name} has the labels {actual:?} and not {labels:?}"
+                ));
             }
             _ => {}
         }
@@ -117,7 +119,10 @@ pub fn run() -> Result<(), String> {
             differences.join("\n")
         ));
     }
-    println!("  {} names and {same} numbers are the same", milena_families.len());
+    println!(
+        "  {} names and {same} numbers are the same",
+        milena_families.len()
+    );
     Ok(())
 }
 
@@ -178,7 +183,8 @@ fn scrape(vendor: Vendor) -> Result<Page, String> {
     }
     let server = Server::spawn(vendor, started, node_dir.port, &log)?;
     let page = load(&node_dir.bootstrap()).and_then(|()| read(port));
-    let page = page.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
+    let page =
+        page.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(page)
 }

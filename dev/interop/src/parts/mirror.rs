@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::java;
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{tool, tool_with_input};
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 
 /// The newest release of Apache Kafka whose MirrorMaker is published.
 const TOOLS: &str = "4.3.1";
@@ -32,7 +32,8 @@ pub fn run() -> Result<(), String> {
     mirror.arg(new.write_mirror_properties(&old)?);
     let mirror = Server::launch(Vendor::Kafka, mirror, &log)?;
     let result = migrate(&old, new, orders, &returns);
-    let new = result.map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.log_tail()))?;
+    let new = result
+        .map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.log_tail()))?;
     mirror.end(End::Clean)?;
     old.server.end(End::Clean)?;
     new.server.end(End::Clean)

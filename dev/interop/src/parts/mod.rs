@@ -1,6 +1,6 @@
 //! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 17 and Maven.
 
-mod responses;
+mod acls;
 mod archive;
 mod avro;
 mod batches;
@@ -26,16 +26,17 @@ mod logs;
 mod metrics;
 mod mirror;
 mod moves;
+mod node_dir;
 mod oauth;
 mod operations;
 mod package;
-mod node_dir;
 mod python;
 mod quorum;
 mod quotas;
 mod registry;
 pub mod replace;
-mod acls;
+mod responses;
+mod rollback;
 mod runner;
 mod sasl;
 mod scaling;
@@ -56,7 +57,6 @@ mod tool_host;
 mod tools;
 mod txn;
 mod usage;
-mod rollback;
 mod zookeeper;
 mod zookeeper_login;
 

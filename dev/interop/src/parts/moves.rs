@@ -10,7 +10,7 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use super::java;
-use super::quorum::cluster::{Cluster, Roles, Voters, tool_output, tool};
+use super::quorum::cluster::{Cluster, Roles, Voters, tool, tool_output};
 use super::server::{End, Vendor, milena};
 use super::tool_host::ToolHost;
 
@@ -82,7 +82,9 @@ fn moves(cluster: &Cluster) -> Result<(), String> {
 
 fn other_dir(cluster: &Cluster, broker: u16, dir: &Path) -> PathBuf {
     let dirs = [cluster.data(broker), cluster.second_dir(broker)];
-    dirs.into_iter().find(|candidate| candidate != dir).expect("two differ")
+    dirs.into_iter()
+        .find(|candidate| candidate != dir)
+        .expect("two differ")
 }
 
 fn fill(cluster: &Cluster) -> Result<(), String> {
@@ -102,8 +104,12 @@ fn fill(cluster: &Cluster) -> Result<(), String> {
     let written = tool_output("kafka-producer-perf-test", &args, "")?;
     let args = ["--bootstrap-server", &to, "--topic", TOPIC];
     let end_offsets = tool("kafka-get-offsets", &args)?;
-    let end_offsets = end_offsets.lines().filter_map(|line| line.rsplit(':').next());
-    let total: usize = end_offsets.filter_map(|end| end.parse::<usize>().ok()).sum();
+    let end_offsets = end_offsets
+        .lines()
+        .filter_map(|line| line.rsplit(':').next());
+    let total: usize = end_offsets
+        .filter_map(|end| end.parse::<usize>().ok())
+        .sum();
     if total == OLD_RECORDS {
         Ok(())
     } else {

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use super::java;
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Vendor, Server, command, milena, with_options};
+use super::server::{End, Server, Vendor, command, milena, with_options};
 use super::tool_host::ToolHost;
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
@@ -154,10 +154,13 @@ impl Clients<'_> {
         let start = with_options(command(vendor, &path)?, &self.issuer.options());
         let server = Server::spawn(vendor, start, node_dir.port, &log)?;
         let result = self.login_results(&format!("127.0.0.1:{port}"));
-        let result = result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
+        let result = result
+            .map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
         if vendor == Vendor::Milena {
             let alice = self.file(&self.secret_properties("alice"))?;
-            let refused = !self.run_milena_tool(&format!("127.0.0.1:{moved}"), &alice)?.0;
+            let refused = !self
+                .run_milena_tool(&format!("127.0.0.1:{moved}"), &alice)?
+                .0;
             if !refused || !server.log_tail().contains("which is not allowed") {
                 return Err(format!(
                     "keys came from an address that is not allowed:\n{}",

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::server::{End, Vendor, Server, command, milena};
+use super::server::{End, Server, Vendor, command, milena};
 
 const SETUP: &str = include_str!("../../../../docs/operations/setup.md");
 const RESTART: &str = include_str!("../../../../docs/operations/rolling-restart.md");

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::node_dir::NodeDir;
-use super::server::{Vendor, Server};
+use super::server::{Server, Vendor};
 use super::{java, python};
 
 const NPM_PACKAGES: [&str; 2] = [
@@ -17,7 +17,8 @@ const NPM_PACKAGES: [&str; 2] = [
 
 /// Confluent's Python client, and the example that uses it.
 pub fn run() -> Result<(), String> {
-    let python = python::with_requirements("registry-venv", &file("requirements.txt"), "grpc_tools")?;
+    let python =
+        python::with_requirements("registry-venv", &file("requirements.txt"), "grpc_tools")?;
     with_registry(|bootstrap, url| {
         python::run(
             with_timeout(&python)

@@ -91,7 +91,11 @@ pub(super) struct Workload {
 type Progress = [u64; 3];
 
 impl Workload {
-    pub(super) fn start(cluster: &Cluster, brokers: &[u16], load: &Load) -> Result<Workload, String> {
+    pub(super) fn start(
+        cluster: &Cluster,
+        brokers: &[u16],
+        load: &Load,
+    ) -> Result<Workload, String> {
         let bootstrap: Vec<String> = brokers.iter().map(|id| cluster.broker(*id)).collect();
         let bootstrap = bootstrap.join(",");
         let rate = load.records_per_second.to_string();
@@ -140,7 +144,11 @@ impl Workload {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let now = self.progress()?;
-            if now.iter().zip(before).all(|(now, earlier)| *now >= earlier + count) {
+            if now
+                .iter()
+                .zip(before)
+                .all(|(now, earlier)| *now >= earlier + count)
+            {
                 return Ok(());
             }
             if Instant::now() > deadline {

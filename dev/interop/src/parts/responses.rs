@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 
 /// The files in execution order. Each uses the topics and groups that earlier files created.
 const FILES: &[&str] = &[

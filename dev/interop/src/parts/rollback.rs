@@ -31,14 +31,23 @@ fn migrate_and_roll_back(version: &'static str, brokers: i32) -> Result<(), Stri
     let at = nodes[0].address();
     let mut old_tools = ToolHost::start(tools)?;
     let replication_factor = brokers.to_string();
-    let server_args = ["--bootstrap-server", &*at, "--replication-factor", &replication_factor];
+    let server_args = [
+        "--bootstrap-server",
+        &*at,
+        "--replication-factor",
+        &replication_factor,
+    ];
     let mut old_server_args = server_args;
     if is_oldest {
         (old_server_args[0], old_server_args[1]) = ("--zookeeper", &connect);
     }
     for topic in ["plain", "paid"] {
         let create = ["--create", "--topic", topic, "--partitions", "2"];
-        old_tools.ok("kafka-topics", &[&create[..], &old_server_args].concat(), "")?;
+        old_tools.ok(
+            "kafka-topics",
+            &[&create[..], &old_server_args].concat(),
+            "",
+        )?;
     }
     produce(&at, "plain", 0..300)?;
     read_some(&at, "g")?;
@@ -70,7 +79,11 @@ fn migrate_and_roll_back(version: &'static str, brokers: i32) -> Result<(), Stri
     println!("  {version}: records, offsets and transactions of both times are there");
     // Brokers before 2.8 rewrite the topic's znode without the topic id.
     let alter = ["--alter", "--topic", "later", "--partitions", "2"];
-    old_tools.ok("kafka-topics", &[&alter[..], &old_server_args[..2]].concat(), "")?;
+    old_tools.ok(
+        "kafka-topics",
+        &[&alter[..], &old_server_args[..2]].concat(),
+        "",
+    )?;
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)?;
     migrate_again(&mut nodes)
 }
@@ -106,7 +119,16 @@ fn migrate_again(nodes: &mut [OldBroker]) -> Result<(), String> {
 fn read_some(at: &str, group: &str) -> Result<(), String> {
     let read = ["kafka-console-consumer", "--topic", "plain", "--group"];
     let limit_args = ["--from-beginning", "--max-messages", "100"];
-    tool(&[&read[..], &[group], &limit_args, &["--bootstrap-server", at]].concat()).map(drop)
+    tool(
+        &[
+            &read[..],
+            &[group],
+            &limit_args,
+            &["--bootstrap-server", at],
+        ]
+        .concat(),
+    )
+    .map(drop)
 }
 
 /// Writes one record in a transaction, always with the same producer. It uses a separate topic, because a marker takes
@@ -148,13 +170,20 @@ fn check(at: &str, old_tools: &mut ToolHost) -> Result<(), String> {
     for (topic, expected) in [("plain", 400), ("paid", 2), ("later", 10)] {
         let max_messages = expected.to_string();
         let args = ["--topic", topic, "--from-beginning", "--max-messages"];
-        let args = [&server_args[..], &args, &[&max_messages, "--timeout-ms", "60000"]].concat();
+        let args = [
+            &server_args[..],
+            &args,
+            &[&max_messages, "--timeout-ms", "60000"],
+        ]
+        .concat();
         let committed = ["--isolation-level", "read_committed"];
         let args = [&args[..], &committed].concat();
         let output = old_tools.run("kafka-console-consumer", &args, "")?.out;
         let count = output.lines().count();
         if count != expected {
-            return Err(format!("{count} of {expected} records of {topic}: {output}"));
+            return Err(format!(
+                "{count} of {expected} records of {topic}: {output}"
+            ));
         }
     }
     Ok(())

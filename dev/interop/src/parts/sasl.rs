@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 use super::tool_host::ToolHost;
 use super::{java, python};
 
@@ -69,12 +69,18 @@ fn results_on(vendor: Vendor, tools: &mut ToolHost, python: &Path) -> Result<Str
     let log = node_dir.root.path().join("log");
     let server = Server::start(vendor, &path, node_dir.port, &log)?;
     let result = login_results(&node_dir, port, tools, python);
-    let result = result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
+    let result =
+        result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(result)
 }
 
-fn login_results(node_dir: &NodeDir, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+fn login_results(
+    node_dir: &NodeDir,
+    port: u16,
+    tools: &mut ToolHost,
+    python: &Path,
+) -> Result<String, String> {
     let (plain, address) = (node_dir.bootstrap(), format!("127.0.0.1:{port}"));
     let credential = format!("{SCRAM}=[password=bob-pw]");
     let add = [

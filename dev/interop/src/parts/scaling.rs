@@ -2,7 +2,7 @@
 //! acknowledged record is lost or duplicated.
 
 use super::quorum::cluster::{Cluster, Roles, Voters, tool};
-use super::replace::{PROGRESS_RECORDS, TRANSACTIONAL, Load, PLAIN, PROPERTIES, Workload};
+use super::replace::{Load, PLAIN, PROGRESS_RECORDS, PROPERTIES, TRANSACTIONAL, Workload};
 use super::server::{End, Vendor};
 
 const FIRST: [u16; 3] = [1, 2, 3];
@@ -39,7 +39,13 @@ fn grow_and_shrink() -> Result<(), String> {
 
 /// Apache Kafka's controller and brokers carry out the moves, and store the marks in the throttle configs.
 fn replace_kafka() -> Result<(), String> {
-    let vendor = |id| if id <= 3 { Vendor::Kafka } else { Vendor::Milena };
+    let vendor = |id| {
+        if id <= 3 {
+            Vendor::Kafka
+        } else {
+            Vendor::Milena
+        }
+    };
     let nodes = [1, 2, 3, 4, 5, 6].map(|id| (id, vendor(id), Roles::Both));
     let mut cluster = Cluster::new(false, &nodes).with([PROPERTIES, TIMEOUTS].concat());
     for id in FIRST {
@@ -147,7 +153,12 @@ fn decommission(cluster: &mut Cluster, bootstrap: u16, id: u16) -> Result<(), St
     expect(&command(cluster, bootstrap, &line)?, "is unregistered")
 }
 
-fn finish(cluster: &Cluster, workload: &mut Workload, broker: u16, isr: &str) -> Result<(), String> {
+fn finish(
+    cluster: &Cluster,
+    workload: &mut Workload,
+    broker: u16,
+    isr: &str,
+) -> Result<(), String> {
     workload.wait_for_progress(PROGRESS_RECORDS)?;
     println!("    {}", workload.end()?);
     cluster.wait_for_leader(broker, PLAIN, "", isr)?;

@@ -53,12 +53,22 @@ pub struct Server {
 
 impl Server {
     /// Starts the server and waits until its metadata lists a broker.
-    pub fn start(vendor: Vendor, properties: &Path, port: u16, log: &Path) -> Result<Server, String> {
+    pub fn start(
+        vendor: Vendor,
+        properties: &Path,
+        port: u16,
+        log: &Path,
+    ) -> Result<Server, String> {
         Server::spawn(vendor, command(vendor, properties)?, port, log)
     }
 
     /// Like [`Server::start`], with a custom command.
-    pub fn spawn(vendor: Vendor, command: Command, port: u16, log: &Path) -> Result<Server, String> {
+    pub fn spawn(
+        vendor: Vendor,
+        command: Command,
+        port: u16,
+        log: &Path,
+    ) -> Result<Server, String> {
         let mut server = Server::launch(vendor, command, log)?;
         server.wait_until_it_serves(port)?;
         Ok(server)
@@ -93,7 +103,11 @@ impl Server {
                 ));
             }
             if Instant::now() > end {
-                return Err(format!("{:?} does not serve:\n{}", self.vendor, self.log_tail()));
+                return Err(format!(
+                    "{:?} does not serve:\n{}",
+                    self.vendor,
+                    self.log_tail()
+                ));
             }
             std::thread::sleep(PAUSE);
         }
@@ -139,7 +153,11 @@ impl Server {
                     ));
                 }
                 None if Instant::now() > deadline => {
-                    return Err(format!("{:?} does not stop:\n{}", self.vendor, self.log_tail()));
+                    return Err(format!(
+                        "{:?} does not stop:\n{}",
+                        self.vendor,
+                        self.log_tail()
+                    ));
                 }
                 None => std::thread::sleep(PAUSE),
             }

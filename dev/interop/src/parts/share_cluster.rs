@@ -97,7 +97,10 @@ impl Workload {
         if status.success() && output.trim() == expected {
             Ok(())
         } else {
-            Err(format!("{}: {status}, {output}, not {expected}", self.topic))
+            Err(format!(
+                "{}: {status}, {output}, not {expected}",
+                self.topic
+            ))
         }
     }
 }
@@ -105,12 +108,17 @@ impl Workload {
 /// Moves all leadership to Apache Kafka, to Milena, back to Apache Kafka, and finally to both.
 fn move_leaders(cluster: &mut Cluster, workloads: &mut [Workload]) -> Result<(), String> {
     for vendor in [Kafka, Milena, Kafka] {
-        let (remaining, stopped): (Vec<_>, Vec<_>) = BROKERS.iter().partition(|(_, broker_vendor)| *broker_vendor == vendor);
+        let (remaining, stopped): (Vec<_>, Vec<_>) = BROKERS
+            .iter()
+            .partition(|(_, broker_vendor)| *broker_vendor == vendor);
         for (id, _) in &stopped {
             cluster.end(*id, End::Clean)?;
         }
         let isr: Vec<String> = remaining.iter().map(|(id, _)| id.to_string()).collect();
-        let topics = workloads.iter().map(|workload| workload.topic).chain(INTERNAL);
+        let topics = workloads
+            .iter()
+            .map(|workload| workload.topic)
+            .chain(INTERNAL);
         let topics: Vec<&str> = topics.collect();
         for topic in &topics {
             cluster.wait_for_leader(remaining[0].0, topic, "", &isr.join(","))?;

@@ -7,7 +7,7 @@ use std::thread;
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server, milena};
+use super::server::{End, Server, Vendor, milena};
 
 const RECORDS: &str = "200";
 const OLDER_CLIENTS: &str = "4.3.1";

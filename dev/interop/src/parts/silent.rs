@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 use super::tls::{certificates, run_program, stores};
 
 pub fn run() -> Result<(), String> {
@@ -29,7 +29,8 @@ pub fn run() -> Result<(), String> {
     python.arg(java::root().join("dev/interop/python/silent.py"));
     python.args([clients.to_string(), server.pid().to_string()]);
     python.arg(certificates.path().join("ca.pem"));
-    let output = run_program(python, "").map_err(|reason| format!("{reason}\n{}", server.log_tail()))?;
+    let output =
+        run_program(python, "").map_err(|reason| format!("{reason}\n{}", server.log_tail()))?;
     print!("  {output}");
     // All connections come from one address, which is logged once a minute.
     let log = server.log_tail();

@@ -229,7 +229,8 @@ fn check_first_records(node_dir: &NodeDir) -> Result<(), String> {
     }
     let values: Vec<&Bytes> = batches.iter().flat_map(|batch| &batch.values).collect();
     let disk = OsDisk;
-    let expected_records = milena_node_dirs::metadata_log::bootstrap_records(&disk, &node_dir.data());
+    let expected_records =
+        milena_node_dirs::metadata_log::bootstrap_records(&disk, &node_dir.data());
     let expected_records = expected_records.map_err(|e| e.to_string())?;
     // The first record only begins the transaction.
     let actual = values.get(1..=expected_records.len()).unwrap_or_default();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server, milena};
+use super::server::{End, Server, Vendor, milena};
 use super::tool_host::ToolHost;
 
 /// An application with its input, its expected output and its client release.
@@ -59,7 +59,8 @@ const RUNS: &[[Vendor; 3]] = &[
 pub fn run() -> Result<(), String> {
     let mut groups = Vec::new();
     for vendors in RUNS {
-        let group = run_application(&WORDS, vendors).map_err(|reason| format!("{vendors:?}: {reason}"))?;
+        let group =
+            run_application(&WORDS, vendors).map_err(|reason| format!("{vendors:?}: {reason}"))?;
         groups.push(group);
     }
     if groups.iter().any(|group| *group != groups[0]) {
@@ -122,7 +123,12 @@ fn run_application(app: &Application, vendors: &[Vendor; 3]) -> Result<String, S
                 drop(application.stdin.take());
             }
             None if line == "done" => done = true,
-            None => return Err(format!("{line}\n-- the broker said:\n{}", server.log_tail())),
+            None => {
+                return Err(format!(
+                    "{line}\n-- the broker said:\n{}",
+                    server.log_tail()
+                ));
+            }
         }
         if started_at.elapsed() > WAIT_TIMEOUT {
             // It may already have exited.

@@ -5,14 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::image::{run_container, build_root};
+use super::image::{build_root, run_container};
 use super::java;
-use super::server::{End, Vendor, Server, command, with_options};
+use super::server::{End, Server, Vendor, command, with_options};
 use super::tool_host::ToolHost;
 use super::zookeeper::{NEW, OLD, ZooKeeper, tool, wait};
 
-pub mod manual;
 pub mod killed;
+pub mod manual;
 pub mod secured;
 
 /// The script to run in the container that takes over the volume.
@@ -112,7 +112,12 @@ impl OldBroker {
     }
 
     pub fn wait_until_serving(&self) -> Result<(), String> {
-        let output = || self.running.as_ref().map(Server::log_tail).unwrap_or_default();
+        let output = || {
+            self.running
+                .as_ref()
+                .map(Server::log_tail)
+                .unwrap_or_default()
+        };
         wait("Milena serves", || output().contains("Milena serves on "))
             .map_err(|reason| format!("{reason}\n{}", output()))
     }
@@ -346,11 +351,13 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
         "orders",
         "--from-beginning",
     ];
-    let read = run_tool(&[
-        &read[..],
-        &["--max-messages", "500", "--timeout-ms", "60000"],
-    ]
-    .concat())?;
+    let read = run_tool(
+        &[
+            &read[..],
+            &["--max-messages", "500", "--timeout-ms", "60000"],
+        ]
+        .concat(),
+    )?;
     check_records(&read)?;
     wait("eligible leader replicas are on", || {
         let features = run_tool(&["kafka-features", "describe"]).unwrap_or_default();

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::dashboards::page::{self, Page};
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server, milena};
-use super::{responses, java};
+use super::server::{End, Server, Vendor, milena};
+use super::{java, responses};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// A client's final push is retained for three intervals, which must last until the other client has exited.

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use milena_xtask::release::run_checked;
 
-use super::image::{run_container, clear_data, is_root, build_root};
+use super::image::{build_root, clear_data, is_root, run_container};
 use super::server::milena;
 
 /// The start sequence of one module.

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::server::{End, Vendor, Server, command, milena};
+use super::server::{End, Server, Vendor, command, milena};
 use super::{java, kafka_python};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";

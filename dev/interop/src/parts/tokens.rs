@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::java;
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server, milena};
-use super::tool_host::{ToolOutput, ToolHost};
+use super::server::{End, Server, Vendor, milena};
+use super::tool_host::{ToolHost, ToolOutput};
 
 const MODULES: &str = "org.apache.kafka.common.security";
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -74,7 +74,8 @@ fn results_on(vendor: Vendor, java: &mut ToolHost) -> Result<String, String> {
         transcript: String::new(),
     };
     for tools in [Tools::Java, Tools::Ours] {
-        lifecycle.exercise(tools)
+        lifecycle
+            .exercise(tools)
             .map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
     }
     let transcript = lifecycle.transcript;

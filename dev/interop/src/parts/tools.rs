@@ -10,7 +10,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::server::{End, Vendor, Server, milena};
+use super::server::{End, Server, Vendor, milena};
 use super::tool_host::ToolHost;
 
 const PORT: u16 = 9092;
@@ -164,7 +164,11 @@ impl Scripts {
 }
 
 /// Runs the same commands with one release of Kafka's tools. The topic `test` already exists.
-fn run_kafka_tools(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Result<(), String> {
+fn run_kafka_tools(
+    tools: &mut ToolHost,
+    version: &str,
+    written: &mut Vec<String>,
+) -> Result<(), String> {
     let mut run = |line: &str, input: &str| {
         let args: Vec<&str> = line.split(' ').collect();
         let tool = args[0].trim_end_matches(".sh");

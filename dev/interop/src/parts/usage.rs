@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 use super::{java, python};
 
 const KAFKAJS: &str = "kafkajs@2.2.4";
@@ -78,7 +78,9 @@ impl Broker {
 
     fn program(&self, runtime: &Path, name: &str, modules: &Path) -> Result<Child, String> {
         let mut command = Command::new("timeout");
-        command.args(["--kill-after=5", TIMEOUT_SECONDS]).arg(runtime);
+        command
+            .args(["--kill-after=5", TIMEOUT_SECONDS])
+            .arg(runtime);
         command.arg(java::root().join("dev/interop/usage").join(name));
         command
             .arg(self.node_dir.bootstrap())

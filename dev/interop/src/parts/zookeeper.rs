@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::server::{End, Vendor, Server, command, milena};
+use super::server::{End, Server, Vendor, command, milena};
 use super::tool_host::ToolHost;
 
 /// The release in wurstmeister/zookeeper, and the last one that Apache Kafka shipped.
@@ -120,7 +120,12 @@ impl Node {
     }
 
     fn wait_until_serving(&self) -> Result<(), String> {
-        let output = || self.running.as_ref().map(Server::log_tail).unwrap_or_default();
+        let output = || {
+            self.running
+                .as_ref()
+                .map(Server::log_tail)
+                .unwrap_or_default()
+        };
         let result = wait("the node serves", || output().contains("Milena serves on "));
         result.map_err(|reason| format!("{reason}\n{}", output()))
     }
@@ -170,7 +175,11 @@ pub fn run() -> Result<(), String> {
     .concat();
     tools.ok("kafka-topics", &create, "")?;
     let producer_args = ["--broker-list", &*address, "--topic", "old"];
-    tools.ok("kafka-console-producer", &producer_args, "one\ntwo\nthree\n")?;
+    tools.ok(
+        "kafka-console-producer",
+        &producer_args,
+        "one\ntwo\nthree\n",
+    )?;
     // Old tools read ZooKeeper directly.
     let published = wait("the topic is shown in ZooKeeper", || {
         let args = [
@@ -316,7 +325,9 @@ fn kill_founders(dir: &Path, zookeeper: &ZooKeeper) -> Result<(), String> {
         first.end(End::Killed)?;
         second.launch()?;
         first.launch()?;
-        first.wait_until_serving().and_then(|()| second.wait_until_serving())?;
+        first
+            .wait_until_serving()
+            .and_then(|()| second.wait_until_serving())?;
         if first.cluster_id()? != second.cluster_id()? {
             return Err(format!("two clusters after a kill at {} ms", 10 * round));
         }

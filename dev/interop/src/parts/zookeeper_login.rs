@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::java;
 use super::kerberos::realm::{self, Realm, by_keytab};
-use super::server::{End, Vendor, Server, command};
+use super::server::{End, Server, Vendor, command};
 use super::zookeeper::{NEW, OLD};
 
 const TIMEOUT: Duration = Duration::from_secs(180);

@@ -10,9 +10,9 @@ use milena_protocol::{
 };
 
 use super::share_member::SHARE_GROUP;
-use super::{RETRY_BACKOFF, Actor, Cx, jobs, admin_requests};
+use super::{Actor, Cx, RETRY_BACKOFF, admin_requests, jobs};
 use crate::partition_checks::{Check, PartitionChecks};
-use crate::plan::{KEYED_TOPIC, TRANSIENT_TOPIC, SECOND, Shape, Time, UNCLEAN_TOPIC};
+use crate::plan::{KEYED_TOPIC, SECOND, Shape, TRANSIENT_TOPIC, Time, UNCLEAN_TOPIC};
 
 /// A topic and its configs.
 #[derive(Clone, Debug)]
@@ -144,7 +144,9 @@ impl Admin {
             AdminOp::Create(..) => {
                 matches!(code, Some(ErrorCode::None | ErrorCode::TopicAlreadyExists))
             }
-            AdminOp::Delete(..) => matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId)),
+            AdminOp::Delete(..) => {
+                matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId))
+            }
             AdminOp::ConfigureShareGroup(..) => code == Some(ErrorCode::None),
             AdminOp::DeleteRecords(..) | AdminOp::Configure(..) => {
                 if !has_response {
@@ -167,7 +169,8 @@ impl Actor for Admin {
         if self.in_flight {
             return Ok(());
         }
-        let waits = |op: &&AdminOp| matches!(op, AdminOp::Delete(..)) && cx.now < self.deletes_after;
+        let waits =
+            |op: &&AdminOp| matches!(op, AdminOp::Delete(..)) && cx.now < self.deletes_after;
         let Some(op) = self.ops.front().filter(|op| !waits(op)) else {
             return Ok(());
         };
@@ -175,23 +178,49 @@ impl Actor for Admin {
         let (node, tag) = (cx.random_node(&self.brokers), self.done);
         match op {
             AdminOp::Create(topic) => cx.send(node, admin_requests::create_topic(topic), 7, tag),
-            AdminOp::Delete(topic_id) => cx.send(node, admin_requests::delete_topic(*topic_id), 6, tag),
+            AdminOp::Delete(topic_id) => {
+                cx.send(node, admin_requests::delete_topic(*topic_id), 6, tag)
+            }
             AdminOp::DeleteRecords(leader, name, offset) => {
                 let request = admin_requests::delete_records(&name.topic, name.partition, *offset);
                 cx.send(*leader, request, 2, tag);
             }
             AdminOp::Configure(topic, key, value) => {
-                cx.send(node, admin_requests::alter_topic_config(topic, key, value), 1, tag);
+                cx.send(
+                    node,
+                    admin_requests::alter_topic_config(topic, key, value),
+                    1,
+                    tag,
+                );
             }
             AdminOp::ConfigureShareGroup(key, value) => {
-                cx.send(node, admin_requests::alter_group_config(SHARE_GROUP, key, value), 1, tag);
+                cx.send(
+                    node,
+                    admin_requests::alter_group_config(SHARE_GROUP, key, value),
+                    1,
+                    tag,
+                );
             }
-            AdminOp::CreatePartitions(topic, count) => cx.send(node, admin_requests::create_partitions(topic, *count), 3, tag),
+            AdminOp::CreatePartitions(topic, count) => cx.send(
+                node,
+                admin_requests::create_partitions(topic, *count),
+                3,
+                tag,
+            ),
             AdminOp::Elect => cx.send(node, admin_requests::elect_leaders(), 2, tag),
-            AdminOp::Permit { may_see: true } => cx.send(node, admin_requests::create_acl(), 3, tag),
-            AdminOp::Permit { may_see: false } => cx.send(node, admin_requests::delete_acls(), 3, tag),
+            AdminOp::Permit { may_see: true } => {
+                cx.send(node, admin_requests::create_acl(), 3, tag)
+            }
+            AdminOp::Permit { may_see: false } => {
+                cx.send(node, admin_requests::delete_acls(), 3, tag)
+            }
             AdminOp::Reassign(topic, partition, replicas) => {
-                cx.send(node, admin_requests::reassign(topic, *partition, replicas), 0, tag);
+                cx.send(
+                    node,
+                    admin_requests::reassign(topic, *partition, replicas),
+                    0,
+                    tag,
+                );
             }
             AdminOp::AddVoter(id, directory) => {
                 cx.send(node, admin_requests::add_voter(*id, *directory), 0, tag);
@@ -199,7 +228,9 @@ impl Actor for Admin {
             AdminOp::RemoveVoter(id, directory) => {
                 cx.send(node, admin_requests::remove_voter(*id, *directory), 0, tag);
             }
-            AdminOp::Move(node, name, path) => cx.send(*node, admin_requests::alter_log_dir(name, path), 2, tag),
+            AdminOp::Move(node, name, path) => {
+                cx.send(*node, admin_requests::alter_log_dir(name, path), 2, tag)
+            }
         }
         Ok(())
     }

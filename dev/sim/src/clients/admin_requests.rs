@@ -155,7 +155,11 @@ pub fn delete_acls() -> DeleteAclsRequest {
     }
 }
 
-pub fn reassign(topic: &str, partition: i32, replicas: &[i32]) -> AlterPartitionReassignmentsRequest {
+pub fn reassign(
+    topic: &str,
+    partition: i32,
+    replicas: &[i32],
+) -> AlterPartitionReassignmentsRequest {
     AlterPartitionReassignmentsRequest {
         timeout_ms: TIMEOUT_MS,
         topics: vec![ReassignableTopic {

@@ -78,7 +78,10 @@ impl ClassicMember {
     pub fn send_next(&mut self, node: usize, tag: u64, view: &View, cx: &mut Cx<'_>) {
         if self.step == Step::Heartbeat {
             let known = view.partitions_of(&self.topics).len();
-            if self.assigned_count.is_some_and(|assigned_count| assigned_count != known) {
+            if self
+                .assigned_count
+                .is_some_and(|assigned_count| assigned_count != known)
+            {
                 self.step = Step::Join;
             } else if cx.prng.chance(1, LEAVE_ONE_IN) {
                 self.step = Step::Leave;
@@ -204,7 +207,9 @@ impl ClassicMember {
     }
 }
 
-fn encode_assignment<'a>(partitions: impl Iterator<Item = &'a (String, TopicIdPartition)>) -> Bytes {
+fn encode_assignment<'a>(
+    partitions: impl Iterator<Item = &'a (String, TopicIdPartition)>,
+) -> Bytes {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, id) in partitions {
         topics.entry(topic).or_default().push(id.partition);

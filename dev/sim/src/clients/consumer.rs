@@ -8,7 +8,7 @@ use milena_protocol::FetchRequest;
 use milena_testkit::history::{Op, Outcome, Step};
 
 use super::reader::{FETCH_VERSION, Reader};
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View, requests};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View, requests};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
 
@@ -61,7 +61,13 @@ impl Consumer {
         }
     }
 
-    fn record_poll(&mut self, id: TopicIdPartition, records: Vec<(i64, u64)>, started_at: Time, now: Time) {
+    fn record_poll(
+        &mut self,
+        id: TopicIdPartition,
+        records: Vec<(i64, u64)>,
+        started_at: Time,
+        now: Time,
+    ) {
         if !self.reader.committed || records.is_empty() {
             return;
         }
@@ -92,7 +98,10 @@ impl Actor for Consumer {
             self.view.update(response, cx.now);
             return Ok(());
         }
-        let started_at = self.in_flight.remove(&tag).map_or(cx.now, |(_, started_at)| started_at);
+        let started_at = self
+            .in_flight
+            .remove(&tag)
+            .map_or(cx.now, |(_, started_at)| started_at);
         match response.map(RawResponse::decode::<FetchRequest>) {
             Some(Ok(response)) if response.error_code == 0 => {
                 for topic in response.responses {

@@ -52,7 +52,8 @@ impl Coordinators {
     pub fn update(&mut self, tag: u64, response: Option<RawResponse>) -> bool {
         let index = (tag - TAGS) as usize;
         self.in_flight[index] = false;
-        let decoded = response.and_then(|response| response.decode::<FindCoordinatorRequest>().ok());
+        let decoded =
+            response.and_then(|response| response.decode::<FindCoordinatorRequest>().ok());
         let found = decoded.and_then(|decoded| decoded.coordinators.into_iter().next());
         let found = found.filter(|found| found.error_code == 0 && found.node_id > 0);
         self.known[index] = found.map(|found| found.node_id as usize - 1);

@@ -86,7 +86,9 @@ impl DeliveryHistory {
         if !(1..=DELIVERIES_MAX).contains(&count) {
             return violation("deliveries-are-counted", details());
         }
-        let leader = by.leader.filter(|leader| checks.leader(id) == Some(*leader));
+        let leader = by
+            .leader
+            .filter(|leader| checks.leader(id) == Some(*leader));
         let epoch = leader
             .filter(|(_, node)| *node == by.node)
             .map(|(epoch, _)| epoch);
@@ -134,7 +136,9 @@ impl DeliveryHistory {
         };
         let is_exhausted = last.count.saturating_add(lost) >= DELIVERIES_MAX;
         match (last.member == member, history.final_state) {
-            (true, FinalState::Open | FinalState::Uncertain) => history.final_state = FinalState::Confirmed(now),
+            (true, FinalState::Open | FinalState::Uncertain) => {
+                history.final_state = FinalState::Confirmed(now)
+            }
             (false, FinalState::Open) if !is_exhausted => {
                 return violation(
                     "one-member-ends-a-record",
@@ -147,12 +151,18 @@ impl DeliveryHistory {
     }
 
     /// Records an acknowledgement whose outcome is not known yet.
-    pub fn on_ack_sent(&mut self, member: usize, (id, offset): (TopicIdPartition, i64), accepts: bool) {
+    pub fn on_ack_sent(
+        &mut self,
+        member: usize,
+        (id, offset): (TopicIdPartition, i64),
+        accepts: bool,
+    ) {
         let history = self.records.entry((id, offset)).or_default();
         history.acked_by.insert(member);
         history.may_be_accepted |= accepts;
         let last = history.last.as_ref();
-        if history.final_state == FinalState::Open && last.is_some_and(|last| last.member == member) {
+        if history.final_state == FinalState::Open && last.is_some_and(|last| last.member == member)
+        {
             history.final_state = FinalState::Uncertain;
         }
     }
@@ -178,12 +188,16 @@ impl DeliveryHistory {
             let lost = self.lost.get(id).copied().unwrap_or(0);
             for (offset, value) in &known.values {
                 let history = self.records.get(&(*id, *offset));
-                let is_finished = history.is_some_and(|history| history.final_state != FinalState::Open);
+                let is_finished =
+                    history.is_some_and(|history| history.final_state != FinalState::Open);
                 let last = history.and_then(|history| history.last.as_ref());
                 let count = last.map_or(0, |last| last.count);
                 // Lost deliveries also count.
                 if !is_finished && count.saturating_add(lost) < DELIVERIES_MAX {
-                    return Some(format!("{offset} of {} is not done: {history:?}", known.name));
+                    return Some(format!(
+                        "{offset} of {} is not done: {history:?}",
+                        known.name
+                    ));
                 }
                 // [35]: a finished record that was never accepted has a dead letter, and each copy has its value.
                 let copies = letters.get(&(known.name.as_str(), *offset));
@@ -232,8 +246,14 @@ mod tests {
         assert!(deliver(&mut deliveries, 0, 1).is_ok());
         assert!(deliver(&mut deliveries, 1, 2).is_ok());
         assert!(deliver(&mut deliveries, 1, DELIVERIES_MAX + 1).is_err());
-        assert!(deliveries.on_acknowledged(0, (id, 7), 3).is_err(), "another has it");
+        assert!(
+            deliveries.on_acknowledged(0, (id, 7), 3).is_err(),
+            "another has it"
+        );
         assert!(deliveries.on_acknowledged(1, (id, 7), 3).is_ok());
-        assert!(deliveries.on_acknowledged(0, (id, 7), 4).is_ok(), "it is over");
+        assert!(
+            deliveries.on_acknowledged(0, (id, 7), 4).is_ok(),
+            "it is over"
+        );
     }
 }

@@ -9,7 +9,7 @@ use milena_metadata::Image;
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::{MetadataRequest, Str};
 
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_VERSION};
+use super::{Actor, Cx, METADATA_VERSION, RETRY_BACKOFF};
 use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::Time;
 

@@ -89,7 +89,10 @@ impl DeadLetter {
 /// The values of all dead letters, by the partition name and offset of their original.
 pub fn dead_letters(checks: &PartitionChecks) -> BTreeMap<(&str, i64), Vec<Option<u64>>> {
     let mut values: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for letter in checks.live_partitions().flat_map(|(_, known)| &known.dead_letters) {
+    for letter in checks
+        .live_partitions()
+        .flat_map(|(_, known)| &known.dead_letters)
+    {
         let original = (letter.partition.as_str(), letter.offset);
         values.entry(original).or_default().push(letter.value);
     }

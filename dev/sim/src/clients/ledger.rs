@@ -81,7 +81,12 @@ impl Ledger {
     }
 
     /// An offset that is read back was committed, even if its commit was never acknowledged.
-    pub fn check_fetched_offset(&mut self, id: TopicIdPartition, offset_min: i64, offset: i64) -> Check {
+    pub fn check_fetched_offset(
+        &mut self,
+        id: TopicIdPartition,
+        offset_min: i64,
+        offset: i64,
+    ) -> Check {
         let state = self.state(id);
         if !(offset_min..=state.attempted).contains(&offset) {
             return violation(
@@ -127,11 +132,17 @@ impl Ledger {
 
     /// Checks a member that claimed a partition at `sent_at` and was allowed to keep it. A stale coordinator may allow
     /// that in an earlier epoch.
-    pub fn check_retained(&self, assignment: &MemberAssignment, id: TopicIdPartition, sent_at: Time) -> Check {
+    pub fn check_retained(
+        &self,
+        assignment: &MemberAssignment,
+        id: TopicIdPartition,
+        sent_at: Time,
+    ) -> Check {
         let Some((owner, since)) = self.owners.get(&id) else {
             return Ok(());
         };
-        let is_current = assignment.coordinator == owner.coordinator || assignment.epoch >= owner.epoch;
+        let is_current =
+            assignment.coordinator == owner.coordinator || assignment.epoch >= owner.epoch;
         if owner.member != assignment.member && *since <= sent_at && is_current {
             violation(
                 "one-owner",
@@ -156,7 +167,11 @@ mod tests {
         ledger.on_commit_sent(&[(id, 11)]);
         ledger.on_commit_lost(&[(id, 11)]);
         assert_eq!(ledger.acked_offset(id), -1);
-        assert!(ledger.check_fetched_offset(id, ledger.offset_min(id), 11).is_ok());
+        assert!(
+            ledger
+                .check_fetched_offset(id, ledger.offset_min(id), 11)
+                .is_ok()
+        );
         assert_eq!(ledger.acked_offset(id), 11);
     }
 }

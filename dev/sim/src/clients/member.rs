@@ -21,7 +21,7 @@ use super::classic_member::ClassicMember;
 use super::coordinators::{Coordinators, GROUP};
 use super::ledger::{Ledger, MemberAssignment};
 use super::reader::{FETCH_VERSION, Reader};
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
 
@@ -117,7 +117,10 @@ impl Member {
             cx.send(coordinator, self.offset_fetch(&new), 10, tag);
             let ledger = self.ledger.borrow();
             MemberRequest::OffsetFetch(new.iter().map(|id| (*id, ledger.offset_min(*id))).collect())
-        } else if let Some(offsets) = self.uncommitted_offsets().filter(|_| cx.now >= self.commit_at) {
+        } else if let Some(offsets) = self
+            .uncommitted_offsets()
+            .filter(|_| cx.now >= self.commit_at)
+        {
             cx.send(coordinator, self.commit(&offsets), 10, tag);
             self.ledger.borrow_mut().on_commit_sent(&offsets);
             MemberRequest::Commit(offsets)
@@ -137,7 +140,12 @@ impl Member {
         self.in_flight = Some((tag, cx.now, request));
     }
 
-    fn send_to_coordinator(&mut self, coordinator: usize, tag: u64, cx: &mut Cx<'_>) -> MemberRequest {
+    fn send_to_coordinator(
+        &mut self,
+        coordinator: usize,
+        tag: u64,
+        cx: &mut Cx<'_>,
+    ) -> MemberRequest {
         if let Some(classic) = &mut self.classic {
             classic.send_next(coordinator, tag, &self.view, cx);
             return MemberRequest::ClassicMember(coordinator);
@@ -286,7 +294,9 @@ impl Member {
             self.owned.clear();
         }
         for id in assigned.into_iter().flatten() {
-            self.ledger.borrow_mut().on_classic_assigned(&granted, id, now)?;
+            self.ledger
+                .borrow_mut()
+                .on_classic_assigned(&granted, id, now)?;
             self.owned.insert(id, None);
         }
         Ok(code)
@@ -313,7 +323,9 @@ impl Member {
                 let committed = partition.committed_offset;
                 let offset_min = offset_min.iter().find(|(other, _)| *other == id);
                 let offset_min = offset_min.map_or(-1, |(_, offset_min)| *offset_min);
-                self.ledger.borrow_mut().check_fetched_offset(id, offset_min, committed)?;
+                self.ledger
+                    .borrow_mut()
+                    .check_fetched_offset(id, offset_min, committed)?;
                 let position = committed.max(0);
                 self.reader.positions.insert(id, position);
                 self.owned.insert(id, Some(position));
@@ -350,7 +362,9 @@ impl Member {
         for topic in decoded.responses {
             for data in topic.partitions {
                 let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-                if self.owned.contains_key(&id) && self.reader.on_partition_data(id, data, cx)?.is_none() {
+                if self.owned.contains_key(&id)
+                    && self.reader.on_partition_data(id, data, cx)?.is_none()
+                {
                     self.view.invalidate();
                     return Ok(ErrorCode::NotLeaderOrFollower);
                 }

@@ -2,22 +2,22 @@
 //! share the code for connections (one per broker) and timeouts.
 
 pub mod admin;
+mod admin_requests;
 pub mod classic_member;
 pub mod consumer;
 mod coordinators;
+pub mod delivery_history;
 pub mod guest;
 pub mod history_writer;
 pub mod jobs;
 pub mod ledger;
 pub mod member;
-mod admin_requests;
 pub mod producer;
 mod reader;
 mod requests;
 pub mod rereader;
 pub mod scanner;
 pub mod share_member;
-pub mod delivery_history;
 pub mod transactor;
 pub mod unclean_writer;
 
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{Prng, TopicIdPartition, Uuid};
-use milena_broker::{RawResponse, PeerRequest};
+use milena_broker::{PeerRequest, RawResponse};
 use milena_connection::LinkOptions;
 use milena_protocol::{MetadataRequest, MetadataResponse, Request};
 use milena_testkit::history::Op;

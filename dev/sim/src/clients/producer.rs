@@ -10,7 +10,7 @@ use milena_protocol::produce_response::PartitionProduceResponse;
 use milena_protocol::{InitProducerIdRequest, ProduceRequest, Records};
 use milena_records::{BatchBuilder, Compression, NewRecord};
 
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View, jobs};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View, jobs};
 use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Shape, Time};
 use crate::table::keyed;
@@ -219,7 +219,8 @@ impl Producer {
                 continue;
             };
             let (epoch, overtaken) = (first_epoch + queue.epoch, queue.overtaken);
-            let is_unsent = |b: &&mut Batch| b.tag.is_none() && !b.acked && !(overtaken && b.refused);
+            let is_unsent =
+                |b: &&mut Batch| b.tag.is_none() && !b.acked && !(overtaken && b.refused);
             for batch in queue.batches.iter_mut().filter(is_unsent) {
                 let tag = self.next_tag;
                 self.next_tag += 1;
@@ -230,9 +231,19 @@ impl Producer {
         }
     }
 
-    fn on_produce_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
-        let position_in = |queue: &PartitionQueue| queue.batches.iter().position(|b| b.tag == Some(tag));
-        let Some((target, at)) = self.queues.iter().find_map(|(t, l)| Some((*t, position_in(l)?))) else {
+    fn on_produce_response(
+        &mut self,
+        tag: u64,
+        response: Option<RawResponse>,
+        cx: &mut Cx<'_>,
+    ) -> Check {
+        let position_in =
+            |queue: &PartitionQueue| queue.batches.iter().position(|b| b.tag == Some(tag));
+        let Some((target, at)) = self
+            .queues
+            .iter()
+            .find_map(|(t, l)| Some((*t, position_in(l)?)))
+        else {
             return Ok(());
         };
         let queue = self.queues.get_mut(&target).expect("it was just found");
@@ -250,15 +261,23 @@ impl Producer {
         let code = code.and_then(ErrorCode::from_code);
         queue.batches[at].refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
         match (result, code) {
-            (Some(result), Some(ErrorCode::None)) => return self.on_acknowledged(target, at, &result, cx),
+            (Some(result), Some(ErrorCode::None)) => {
+                return self.on_acknowledged(target, at, &result, cx);
+            }
             (_, Some(ErrorCode::DuplicateSequenceNumber)) => {
                 queue.batches[at].acked = true;
                 queue.drop_acked();
             }
-            (_, Some(code)) if is_sequence_gap(code) && at == 0 && queue.batches[at].sequence != 0 => {
+            (_, Some(code))
+                if is_sequence_gap(code) && at == 0 && queue.batches[at].sequence != 0 =>
+            {
                 return violation(
                     "sequences-go-on",
-                    format!("{} for sequence {}", code.name(), queue.batches[at].sequence),
+                    format!(
+                        "{} for sequence {}",
+                        code.name(),
+                        queue.batches[at].sequence
+                    ),
                 );
             }
             (_, code) => {
@@ -289,9 +308,9 @@ impl Producer {
         let batch = &mut queue.batches[at];
         batch.acked = true;
         self.acked += batch.values.len() as u64;
-        let checked = cx
-            .partition_checks
-            .check_acknowledged(target, result.base_offset, &batch.values);
+        let checked =
+            cx.partition_checks
+                .check_acknowledged(target, result.base_offset, &batch.values);
         queue.drop_acked();
         checked
     }

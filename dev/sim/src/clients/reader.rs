@@ -9,7 +9,7 @@ use milena_protocol::{FetchRequest, Records};
 use milena_records::{Batch, ControlType, Limits, batches};
 
 use super::Cx;
-use crate::partition_checks::{Violation, violation, value_of};
+use crate::partition_checks::{Violation, value_of, violation};
 
 pub const FETCH_VERSION: i16 = 16;
 const BYTES_MAX: i32 = 64 * 1024;

@@ -10,7 +10,7 @@ use milena_protocol::{FetchRequest, Records};
 use milena_records::{Batch, batches};
 
 use super::reader::{Aborted, FETCH_VERSION, Reader};
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
 use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Time};
 use crate::tiered_log::TieredLog;
@@ -98,7 +98,8 @@ impl Rereader {
                 break;
             }
             let header = batch.header();
-            let mismatch = |reason| violation("remote-reads-agree", format!("{}: {reason}", log.name));
+            let mismatch =
+                |reason| violation("remote-reads-agree", format!("{}: {reason}", log.name));
             if !(header.base_offset()..=header.last_offset()).contains(&Offset(*position)) {
                 return mismatch(format!("{} was read at {position}", header.base_offset()));
             }

@@ -9,7 +9,7 @@ use milena_protocol::{FetchRequest, Records};
 use milena_records::{Limits, batches};
 
 use super::reader::{FETCH_VERSION, Reader};
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
 use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{SECOND, Time};
 use crate::table::{LastRecord, Table};
@@ -172,7 +172,11 @@ impl Actor for Scanner {
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
             self.view.update(response, cx.now);
-        } else if self.in_flight.take_if(|sent_tag| *sent_tag == tag).is_some() {
+        } else if self
+            .in_flight
+            .take_if(|sent_tag| *sent_tag == tag)
+            .is_some()
+        {
             if self.on_fetch_response(response) {
                 self.finish(cx)?
             } else {

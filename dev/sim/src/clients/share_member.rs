@@ -17,9 +17,9 @@ use milena_protocol::{
 };
 
 use super::coordinators::{Coordinators, GROUP};
+use super::delivery_history::{DeliveryHistory, FetchedBy};
 use super::member::code;
-use super::delivery_history::{FetchedBy, DeliveryHistory};
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
 
@@ -165,7 +165,8 @@ impl ShareMember {
         let requested: BTreeSet<TopicIdPartition> = requested.copied().collect();
         let session = self.sessions.entry(node).or_default();
         let acks = std::mem::take(&mut session.acquired);
-        let mut acks_by_partition: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> = BTreeMap::new();
+        let mut acks_by_partition: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> =
+            BTreeMap::new();
         for id in requested.difference(&session.partitions) {
             acks_by_partition.entry(*id).or_default();
         }
@@ -209,7 +210,11 @@ impl ShareMember {
         let leaders = leaders.map(|id| (*id, cx.partition_checks.leader(*id)));
         let leaders = leaders.collect();
         cx.send(node, request, 2, tag);
-        Some(ShareRequest::Fetch(Fetch { node, acks, leaders }))
+        Some(ShareRequest::Fetch(Fetch {
+            node,
+            acks,
+            leaders,
+        }))
     }
 
     /// One of the members also queries the backlog.
@@ -289,7 +294,12 @@ impl ShareMember {
                 for acquired in data.acquired_records {
                     for offset in acquired.first_offset..=acquired.last_offset {
                         let at = (cx.now, cx.partition_checks);
-                        deliveries.on_delivered((id, offset), acquired.delivery_count, fetched_by, at)?;
+                        deliveries.on_delivered(
+                            (id, offset),
+                            acquired.delivery_count,
+                            fetched_by,
+                            at,
+                        )?;
                     }
                     let part = (id, acquired.first_offset, acquired.last_offset);
                     session.acquired.extend(choose_acks(part, cx.prng));
@@ -363,7 +373,10 @@ fn topic((id, batches): (TopicIdPartition, Vec<AcknowledgementBatch>)) -> FetchT
 }
 
 /// Chooses the acknowledgements for a range. Records that it abandons get none.
-fn choose_acks((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> Vec<AcquiredRange> {
+fn choose_acks(
+    (id, first, last): (TopicIdPartition, i64, i64),
+    prng: &mut Prng,
+) -> Vec<AcquiredRange> {
     let range = |first, last, ack_type| AcquiredRange {
         id,
         first,

@@ -13,7 +13,7 @@ use milena_testkit::history::{Op, Outcome};
 
 use super::coordinators::{Coordinators, GROUP, TRANSACTION};
 use super::requests;
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
 use crate::partition_checks::{Check, PartitionChecks, violation};
 use crate::plan::{MILLI, Shape, Time};
 
@@ -250,12 +250,15 @@ impl Transactor {
             return Ok(None);
         };
         let code = match step {
-            Step::Init => response.decode::<InitProducerIdRequest>().ok().map(|decoded| {
-                if decoded.error_code == 0 {
-                    self.set_producer((decoded.producer_id, decoded.producer_epoch));
-                }
-                decoded.error_code
-            }),
+            Step::Init => response
+                .decode::<InitProducerIdRequest>()
+                .ok()
+                .map(|decoded| {
+                    if decoded.error_code == 0 {
+                        self.set_producer((decoded.producer_id, decoded.producer_epoch));
+                    }
+                    decoded.error_code
+                }),
             Step::FetchOffset => {
                 let decoded = response.decode::<OffsetFetchRequest>().ok();
                 let (code, offset) = decoded.map_or((-1, -1), requests::fetched_offset);
@@ -443,7 +446,8 @@ impl Actor for Transactor {
 
     fn unfinished(&self, _: &PartitionChecks) -> Option<String> {
         let remaining = self.remaining + self.steps.len() as u64;
-        (remaining > 0).then(|| format!("{} transactions are left, {:?}", self.remaining, self.steps))
+        (remaining > 0)
+            .then(|| format!("{} transactions are left, {:?}", self.remaining, self.steps))
     }
 
     fn completed(&self) -> u64 {

@@ -4,7 +4,7 @@ use milena_broker::RawResponse;
 use milena_protocol::ProduceRequest;
 
 use super::producer::{PRODUCE_VERSION, Writes, batch_bytes, request};
-use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
+use super::{Actor, Cx, METADATA_TAG, RETRY_BACKOFF, View};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{Time, UNCLEAN_TOPIC};
 

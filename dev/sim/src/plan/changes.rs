@@ -2,12 +2,17 @@
 
 use milena_base::Prng;
 
-use super::{FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, TRANSIENT_TOPIC, Target, SECOND, Shape, Time};
+use super::{FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, SECOND, Shape, TRANSIENT_TOPIC, Target, Time};
 use crate::node::CLEANER;
 
 fn add(faults: &mut Vec<Fault>, at: Time, target: Target, kind: Kind) {
     let trigger = None;
-    faults.push(Fault { at, trigger, target, kind });
+    faults.push(Fault {
+        at,
+        trigger,
+        target,
+        kind,
+    });
 }
 
 /// A topic is trimmed, deleted and recreated, sometimes while a replica is down.
@@ -53,11 +58,21 @@ pub(super) fn recreated_keyed_topic(shape: &mut Shape, faults: &mut Vec<Fault>, 
     add(faults, at, Target::Node(node), Kind::Restart { down });
     for other in brokers.into_iter().filter(|other| *other != node) {
         let (mailbox, time) = (CLEANER, down + 2 * SECOND);
-        add(faults, at, Target::Node(other), Kind::Stall { mailbox, time });
+        add(
+            faults,
+            at,
+            Target::Node(other),
+            Kind::Stall { mailbox, time },
+        );
     }
     let topic = KEYED_TOPIC;
     let after = SECOND / 2 + prng.below(SECOND);
-    add(faults, at + after, Target::Controller, Kind::Recreate { topic });
+    add(
+        faults,
+        at + after,
+        Target::Controller,
+        Kind::Recreate { topic },
+    );
 }
 
 /// Topics, keys and values, with several values per key.
@@ -86,7 +101,12 @@ pub(super) fn settings(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Pr
         add(faults, prng.below(FAULT_WINDOW), Target::Controller, kind);
     }
     for _ in 0..prng.below(3) {
-        add(faults, prng.below(FAULT_WINDOW), Target::Controller, Kind::AddPartition);
+        add(
+            faults,
+            prng.below(FAULT_WINDOW),
+            Target::Controller,
+            Kind::AddPartition,
+        );
     }
     for _ in 0..prng.below(4) {
         let (down, at_call) = (prng.below(SECOND), None);

@@ -3,7 +3,8 @@
 use milena_base::Prng;
 
 use super::{
-    FAULT_WINDOW, Fault, Kind, PAST_REQUEST_TIMEOUT, MILLI, Target, SECOND, SHARDS_MAX, Shape, Trigger, Time, changes, losses,
+    FAULT_WINDOW, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, SECOND, SHARDS_MAX, Shape, Target,
+    Time, Trigger, changes, losses,
 };
 use crate::node::{LIFECYCLE, METADATA};
 
@@ -83,11 +84,20 @@ fn directories(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     };
     let mut add = |at, target, kind| {
         let trigger = None;
-        faults.push(Fault { at, trigger, target, kind });
+        faults.push(Fault {
+            at,
+            trigger,
+            target,
+            kind,
+        });
     };
     for _ in 0..1 + prng.below(5) {
         let partition = prng.next_u64();
-        add(prng.below(FAULT_WINDOW), with_second_dir(prng), Kind::Move { partition });
+        add(
+            prng.below(FAULT_WINDOW),
+            with_second_dir(prng),
+            Kind::Move { partition },
+        );
     }
     for _ in 0..prng.below(3) {
         let time = SECOND + prng.below(8 * SECOND);
@@ -155,7 +165,9 @@ fn share_group(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         });
     }
     // A corrupt record would be copied to its dead letter unchanged.
-    let corrupts = faults.iter().any(|f| matches!(f.kind, Kind::Corrupt { .. }));
+    let corrupts = faults
+        .iter()
+        .any(|f| matches!(f.kind, Kind::Corrupt { .. }));
     shape.delays_jobs = prng.chance(2, 3) && !corrupts;
 }
 
@@ -165,7 +177,12 @@ fn corruption(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     let at = 4 * SECOND + prng.below(FAULT_WINDOW / 2);
     let mut add = |at, target, kind| {
         let trigger = None;
-        faults.push(Fault { at, trigger, target, kind });
+        faults.push(Fault {
+            at,
+            trigger,
+            target,
+            kind,
+        });
     };
     let down = SECOND + prng.below(SECOND);
     let last = Target::Node(shape.nodes.len() - 1);
@@ -189,7 +206,12 @@ fn last_replica_loses_power(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
     let at = prng.below(FAULT_WINDOW / 3);
     let mut add = |at, node, kind| {
         let (trigger, target) = (None, Target::Node(node));
-        faults.push(Fault { at, trigger, target, kind });
+        faults.push(Fault {
+            at,
+            trigger,
+            target,
+            kind,
+        });
     };
     for other in brokers {
         // First they stop fetching, and then the controller loses contact with them.
@@ -218,7 +240,12 @@ fn repeated_failure(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng)
         let second = random_outage(prng.below(SECOND), prng);
         for (at, kind) in [(at, first), (back, second)] {
             let trigger = None;
-            faults.push(Fault { at, trigger, target, kind });
+            faults.push(Fault {
+                at,
+                trigger,
+                target,
+                kind,
+            });
         }
     }
 }
@@ -262,7 +289,14 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.small_segments = false;
     for round in 1..4 {
         let at = round * FAULT_WINDOW / 4 + prng.below(FAULT_WINDOW / 12);
-        let mut add = |at, trigger, target, kind| faults.push(Fault { at, trigger, target, kind });
+        let mut add = |at, trigger, target, kind| {
+            faults.push(Fault {
+                at,
+                trigger,
+                target,
+                kind,
+            })
+        };
         let (down, at_call) = (prng.below(SECOND), None);
         let node = prng.below(shape.nodes.len() as u64) as usize;
         add(at, None, Target::Node(node), Kind::Power { down, at_call });
@@ -272,7 +306,12 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         let stall = Kind::Stall { mailbox, time };
         add(at + MILLI, starts(0), Target::Triggered, stall);
         let (soon, down) = (prng.below(100 * MILLI), prng.below(300 * MILLI));
-        add(at + MILLI, starts(soon), Target::Triggered, Kind::Restart { down });
+        add(
+            at + MILLI,
+            starts(soon),
+            Target::Triggered,
+            Kind::Restart { down },
+        );
     }
 }
 

@@ -3,13 +3,19 @@
 use milena_base::Prng;
 
 use super::{
-    Cut, FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, Loss, MILLI, Target, SECOND, Shape, Trigger, Time, Peers,
+    Cut, FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, Loss, MILLI, Peers, SECOND, Shape, Target, Time,
+    Trigger,
 };
 use crate::node::HOUSEKEEPING;
 
 fn add(faults: &mut Vec<Fault>, at: Time, node: usize, kind: Kind) {
     let (trigger, target) = (None, Target::Node(node));
-    faults.push(Fault { at, trigger, target, kind });
+    faults.push(Fault {
+        at,
+        trigger,
+        target,
+        kind,
+    });
 }
 
 fn random_broker(shape: &Shape, prng: &mut Prng) -> usize {
@@ -79,7 +85,12 @@ fn gaps(shape: &Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         is_older: true,
         down: prng.below(2 * SECOND),
     };
-    add(faults, at + SECOND + prng.below(SECOND), node, lose_checkpoint);
+    add(
+        faults,
+        at + SECOND + prng.below(SECOND),
+        node,
+        lose_checkpoint,
+    );
 }
 
 /// An isolated leader keeps writing and flushing. It then truncates those records and fetches others in their place,
@@ -114,7 +125,12 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
         let mut after_truncation = |after, kind| {
             let trigger = Some((Trigger::Truncates, after));
             let (at, target) = (at + MILLI, Target::Triggered);
-            faults.push(Fault { at, trigger, target, kind });
+            faults.push(Fault {
+                at,
+                trigger,
+                target,
+                kind,
+            });
         };
         let slow = Kind::Stall {
             mailbox: HOUSEKEEPING,

@@ -2,7 +2,9 @@
 
 use milena_base::Prng;
 
-use super::{FAULT_WINDOW, Fault, Kind, Target, Plan, Roles, SECOND, Shape, Time, random_kind, random_target};
+use super::{
+    FAULT_WINDOW, Fault, Kind, Plan, Roles, SECOND, Shape, Target, Time, random_kind, random_target,
+};
 
 /// Of this many seeds, those in [`SEEDS`] get such a plan.
 const PERIOD: u64 = 40;
@@ -77,7 +79,11 @@ fn changes(shape: &Shape, first_new: usize, prng: &mut Prng) -> Vec<Fault> {
     };
     let mut faults = Vec::new();
     for node in first_new..shape.nodes.len() {
-        faults.push(change(SECOND + prng.below(FAULT_WINDOW / 4), node, Scale::Join));
+        faults.push(change(
+            SECOND + prng.below(FAULT_WINDOW / 4),
+            node,
+            Scale::Join,
+        ));
     }
     let mut brokers = shape.brokers();
     prng.shuffle(&mut brokers);

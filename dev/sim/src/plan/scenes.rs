@@ -3,7 +3,10 @@
 
 use milena_base::Prng;
 
-use super::{Cut, FAULT_WINDOW, Fault, Kind, PAST_REQUEST_TIMEOUT, MILLI, Target, SECOND, Shape, Trigger, Time, Peers};
+use super::{
+    Cut, FAULT_WINDOW, Fault, Kind, MILLI, PAST_REQUEST_TIMEOUT, Peers, SECOND, Shape, Target,
+    Time, Trigger,
+};
 use crate::node::TO_CONTROLLER;
 
 pub(super) fn draw(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
@@ -23,7 +26,12 @@ fn write_in_bursts(shape: &mut Shape) {
 }
 
 fn fault(at: Time, trigger: Option<(Trigger, Time)>, target: Target, kind: Kind) -> Fault {
-    Fault { at, trigger, target, kind }
+    Fault {
+        at,
+        trigger,
+        target,
+        kind,
+    }
 }
 
 /// One leader after another is cut off from the other nodes, and clients still write to it.
@@ -62,7 +70,12 @@ fn rejoined_isr(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let later = at + 3 * SECOND;
     vec![
         fault(at, None, Target::Node(last), stall_fetchers),
-        fault(later, Some((Trigger::Ahead, 0)), Target::Leader(selector), silent),
+        fault(
+            later,
+            Some((Trigger::Ahead, 0)),
+            Target::Leader(selector),
+            silent,
+        ),
         fault(
             later,
             Some((Trigger::Joined, 0)),
@@ -92,7 +105,10 @@ fn leader_moves_and_returns(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec
     let partition = prng.next_u64();
     // With three replicas, that is a full rotation.
     for (rotation, after) in [(1, 100 * MILLI), (2, 500 * MILLI)] {
-        let order = Kind::Reorder { partition, rotation };
+        let order = Kind::Reorder {
+            partition,
+            rotation,
+        };
         let after = after + prng.below(300 * MILLI);
         faults.push(fault(at + after, None, Target::Controller, order));
     }
@@ -121,11 +137,21 @@ fn replaced_disk(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let replace = Kind::Replace {
         down: prng.below(100 * MILLI),
     };
-    faults.push(fault(at + MILLI, on_unfenced(later), Target::Node(last), replace));
+    faults.push(fault(
+        at + MILLI,
+        on_unfenced(later),
+        Target::Node(last),
+        replace,
+    ));
     // It has fetched nothing when that request arrives.
     let stall_fetchers = Kind::StallFetchers { time: 3 * SECOND };
     let stall_after = later + 250 * MILLI + prng.below(500 * MILLI);
-    faults.push(fault(at + MILLI, on_unfenced(stall_after), Target::Node(last), stall_fetchers));
+    faults.push(fault(
+        at + MILLI,
+        on_unfenced(stall_after),
+        Target::Node(last),
+        stall_fetchers,
+    ));
     let leader = Target::Leader(prng.next_u64());
     faults.push(fault(
         at + MILLI,

@@ -5,7 +5,8 @@
 use milena_base::Prng;
 
 use super::{
-    Cut, Fault, Kind, MILLI, TRANSIENT_TOPIC, Target, Plan, Roles, SECOND, Shape, Trigger, Time, Peers,
+    Cut, Fault, Kind, MILLI, Peers, Plan, Roles, SECOND, Shape, TRANSIENT_TOPIC, Target, Time,
+    Trigger,
 };
 use crate::node::{GROUPS, MAILBOXES, SHARE_STATE, TRANSACTIONS};
 
@@ -44,7 +45,12 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
 
 fn on_node(at: Time, node: usize, kind: Kind) -> Fault {
     let (trigger, target) = (None, Target::Node(node));
-    Fault { at, trigger, target, kind }
+    Fault {
+        at,
+        trigger,
+        target,
+        kind,
+    }
 }
 
 /// Reduces the cluster to three brokers, so that each has a replica of every partition, and returns them.
@@ -77,7 +83,10 @@ fn unknown_epoch(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         let pause = |node| on_node(at, node, Kind::StallFetchers { time: 2 * SECOND });
         faults.extend(shape.brokers().into_iter().map(pause));
         for (rotation, after) in [(1, 700 * MILLI), (2, 1400 * MILLI)] {
-            let reorder = Kind::Reorder { partition: 0, rotation };
+            let reorder = Kind::Reorder {
+                partition: 0,
+                rotation,
+            };
             faults.push(on_node(at + after + prng.below(200 * MILLI), 0, reorder));
         }
     }
@@ -126,7 +135,11 @@ fn emptied_log(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         // The stale replica keeps its records when it restarts.
         faults.push(configure(11 * SECOND, "retention.ms", "-1"));
     } else {
-        faults.push(on_node(at + 8 * SECOND, 0, Kind::DeleteRecords { quarters: 4 }));
+        faults.push(on_node(
+            at + 8 * SECOND,
+            0,
+            Kind::DeleteRecords { quarters: 4 },
+        ));
     }
     faults.extend(crash(at + 13 * SECOND, [first, second], prng));
     faults
@@ -174,7 +187,12 @@ fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             time: 9 * SECOND,
         };
         let (trigger, target) = (Some((Trigger::Appends(mailbox), 0)), Target::Triggered);
-        faults.extend([isolate, stall].map(|kind| Fault { at, trigger, target, kind }));
+        faults.extend([isolate, stall].map(|kind| Fault {
+            at,
+            trigger,
+            target,
+            kind,
+        }));
     }
     faults
 }

@@ -5,8 +5,9 @@ use milena_base::Prng;
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 
 use super::{
-    Cut, FAULT_WINDOW, Fault, Kind, Loss, MILLI, TRANSIENT_TOPIC, Target, Plan, SECOND, Shape, Trigger, Time,
-    UNCLEAN_TOPIC, Peers, at_call, extras, random_duration, random_target, scaling, random_faults,
+    Cut, FAULT_WINDOW, Fault, Kind, Loss, MILLI, Peers, Plan, SECOND, Shape, TRANSIENT_TOPIC,
+    Target, Time, Trigger, UNCLEAN_TOPIC, at_call, extras, random_duration, random_faults,
+    random_target, scaling,
 };
 use crate::node::{METADATA, TIERING};
 
@@ -118,7 +119,12 @@ fn one_of<T: Copy, const N: usize>(all: [T; N], prng: &mut Prng) -> T {
 
 fn timed(at: Time, target: Target, kind: Kind) -> Fault {
     let trigger = None;
-    Fault { at, trigger, target, kind }
+    Fault {
+        at,
+        trigger,
+        target,
+        kind,
+    }
 }
 
 fn store_fault(prng: &mut Prng) -> Kind {
@@ -204,7 +210,10 @@ fn interrupted_uploads(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         if prng.chance(1, 2) {
             let (partition, rotation) = (prng.next_u64(), 1 + prng.below(2) as usize);
             faults.push(Fault {
-                kind: Kind::Reorder { partition, rotation },
+                kind: Kind::Reorder {
+                    partition,
+                    rotation,
+                },
                 ..interruption(at + 2 * SECOND, upload_step(prng), shape, prng)
             });
         }
@@ -245,7 +254,11 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         // All brokers crash before they have checkpointed the new log start offset.
         let (at, order, spread) = (15 * SECOND, prng.next_u64(), 500 * MILLI);
         let loss = Loss::Unsynced;
-        faults.push(timed(at, Target::Controller, Kind::DeleteRecords { quarters: 3 }));
+        faults.push(timed(
+            at,
+            Target::Controller,
+            Kind::DeleteRecords { quarters: 3 },
+        ));
         faults.push(Fault {
             at,
             trigger: Some((Trigger::Records(DeleteStarted), 0)),
@@ -305,7 +318,14 @@ fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         let (partition, rotation) = (prng.next_u64(), 1 + prng.below(2) as usize);
         let later = at + 6 * SECOND;
         faults.push(timed(later, node, Kind::Move { partition }));
-        faults.push(timed(later, node, Kind::Reorder { partition, rotation }));
+        faults.push(timed(
+            later,
+            node,
+            Kind::Reorder {
+                partition,
+                rotation,
+            },
+        ));
         if prng.chance(1, 2) {
             faults.push(interruption(at + down, Trigger::Offloads, shape, prng));
         }

@@ -7,7 +7,7 @@ mod tiered;
 
 use std::ops::Range;
 
-use milena_sim::plan::{Cut, Fault, Kind, MILLI, Target, Plan, SECOND, Peers};
+use milena_sim::plan::{Cut, Fault, Kind, MILLI, Peers, Plan, SECOND, Target};
 use milena_sim::{Outcome, Transcript, run};
 
 const SEEDS: Range<u64> = 1..9;

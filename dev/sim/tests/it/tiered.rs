@@ -16,6 +16,7 @@ fn each_scene_loses_no_record_and_leaves_no_orphan() {
 #[test]
 fn a_run_with_an_object_store_is_deterministic() {
     let plan = Plan::of_seed(31);
-    let [first, second] = [Transcript::default(), Transcript::recorded()].map(|transcript| run(&plan, transcript));
+    let [first, second] =
+        [Transcript::default(), Transcript::recorded()].map(|transcript| run(&plan, transcript));
     assert_eq!(first.digest, second.digest);
 }

@@ -116,7 +116,9 @@ impl Logs {
             };
             match (outcome, is_read) {
                 (Outcome::Failed, true) => report.add_anomaly(Kind::G1a, description()),
-                (Outcome::Ok, false) if is_passed => report.add_anomaly(Kind::LostWrite, description()),
+                (Outcome::Ok, false) if is_passed => {
+                    report.add_anomaly(Kind::LostWrite, description())
+                }
                 (Outcome::Ok, false) if rules.read_to_the_end => {
                     report.add_anomaly(Kind::Unseen, description());
                 }

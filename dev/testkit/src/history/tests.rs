@@ -93,7 +93,9 @@ fn two_values_at_one_offset() {
 
 #[test]
 fn one_value_at_two_offsets() {
-    valid_history().ok(8, vec![poll(0, &[(9, 8)])]).assert_anomalies(&["duplicate"]);
+    valid_history()
+        .ok(8, vec![poll(0, &[(9, 8)])])
+        .assert_anomalies(&["duplicate"]);
 }
 
 #[test]
@@ -123,20 +125,26 @@ fn an_aborted_value_that_was_read() {
 #[test]
 fn a_transaction_that_reads_itself() {
     let steps = vec![send(0, 90, 8), poll(0, &[(8, 90)])];
-    valid_history().ok(4, steps).assert_anomalies(&["precommitted-read"]);
+    valid_history()
+        .ok(4, steps)
+        .assert_anomalies(&["precommitted-read"]);
 }
 
 #[test]
 fn a_part_of_an_undecided_transaction() {
     let part = vec![send(0, 90, 8), send(1, 91, 8)];
     let history = valid_history().op(4, Outcome::Unknown, part);
-    history.ok(7, vec![poll(0, &[(8, 90)])]).assert_anomalies(&["torn"]);
+    history
+        .ok(7, vec![poll(0, &[(8, 90)])])
+        .assert_anomalies(&["torn"]);
 }
 
 #[test]
 fn a_reader_that_skips_or_rewinds() {
     let skip = || valid_history().ok(9, vec![poll(0, &[(0, 1)])]);
-    skip().ok(9, vec![poll(0, &[(6, 7)])]).assert_anomalies(&["poll-skip"]);
+    skip()
+        .ok(9, vec![poll(0, &[(6, 7)])])
+        .assert_anomalies(&["poll-skip"]);
     skip()
         .ok(9, vec![poll(0, &[(0, 1)])])
         .assert_anomalies(&["nonmonotonic-poll"]);
@@ -147,7 +155,9 @@ fn a_reader_that_skips_or_rewinds() {
     let skipped = skip().ok(9, vec![poll(0, &[(6, 7)])]);
     assert_eq!(skipped.kinds(moving), [""; 0]);
     let seek = Step::Seek { partition: 0 };
-    skip().ok(9, vec![seek, poll(0, &[(6, 7)])]).assert_anomalies(&[]);
+    skip()
+        .ok(9, vec![seek, poll(0, &[(6, 7)])])
+        .assert_anomalies(&[]);
 }
 
 #[test]
@@ -169,7 +179,8 @@ fn sends_out_of_order() {
             .ok(4, vec![send(1, 91, 6)]),
     )
     .assert_anomalies(&["nonmonotonic-send"]);
-    read(valid_history().ok(4, vec![send(1, 90, 7), send(1, 91, 6)])).assert_anomalies(&["int-nonmonotonic-send"]);
+    read(valid_history().ok(4, vec![send(1, 90, 7), send(1, 91, 6)]))
+        .assert_anomalies(&["int-nonmonotonic-send"]);
 }
 
 #[test]

@@ -97,7 +97,9 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
         binaries.insert(name, binary);
     }
     let host_binary = binaries.get(format!("linux/{}", Platform::host().arch).as_str());
-    let tools = host_binary.cloned().map_or_else(|| debug_binary("milena"), Ok)?;
+    let tools = host_binary
+        .cloned()
+        .map_or_else(|| debug_binary("milena"), Ok)?;
     let (mut artifacts, mut linux) = (Vec::new(), Vec::new());
     for name in &options.platforms {
         let binary = binaries[name].clone();

@@ -56,7 +56,8 @@ pub fn all(dir: &Path) -> Result<(), String> {
     let commands = commands(&files::read("README.md")?)?;
     for (_, name) in sums.lines().filter_map(|line| line.split_once("  ")) {
         let artifact = dir.join(name);
-        let result = check(name, &artifact, &commands).map_err(|reason| format!("{name}: {reason}"))?;
+        let result =
+            check(name, &artifact, &commands).map_err(|reason| format!("{name}: {reason}"))?;
         println!("dist: {}: {result}", artifact.display());
     }
     Ok(())

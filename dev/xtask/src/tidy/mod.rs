@@ -105,7 +105,11 @@ fn machine_paths(file: &TextFile) -> Vec<String> {
             .iter()
             .any(|parts| line.contains(&parts.concat()))
     };
-    let lines = file.text.lines().enumerate().filter(|(_, line)| has_machine_path(line));
+    let lines = file
+        .text
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| has_machine_path(line));
     let describe = |(at, line): (usize, &str)| {
         format!("{}:{}: a path of one machine: {line}", file.path, at + 1)
     };
@@ -128,8 +132,15 @@ fn banned_words(file: &TextFile) -> Vec<String> {
     let code = source::code(&file.text);
     let mut violations = Vec::new();
     for (at, line) in code.lines().enumerate() {
-        let words = BANNED.iter().chain(edge_words).chain(threads).chain(print_macros);
-        for word in words.chain(futures).filter(|word| contains_word(line, word)) {
+        let words = BANNED
+            .iter()
+            .chain(edge_words)
+            .chain(threads)
+            .chain(print_macros);
+        for word in words
+            .chain(futures)
+            .filter(|word| contains_word(line, word))
+        {
             violations.push(format!("{}:{}: {word} may not be here", file.path, at + 1));
         }
     }

@@ -123,7 +123,11 @@ impl<'a> Admission<'a> {
         }
         let reassignment = reassignment(planned_move);
         self.count_marks(&key(planned_move), &reassignment);
-        self.count_copies(&planned_move.topic, &reassignment.adding, planned_move.bytes);
+        self.count_copies(
+            &planned_move.topic,
+            &reassignment.adding,
+            planned_move.bytes,
+        );
         Verdict::Start
     }
 
@@ -131,7 +135,8 @@ impl<'a> Admission<'a> {
         let is_busy =
             |id: BrokerId| self.is_busy(self.incoming.get(&id.0), COPIES_MIN, planned_move.bytes);
         self.moves >= MOVES_MAX
-            || self.internal_moves >= INTERNAL_MOVES_MAX && self.state.is_internal(&planned_move.topic)
+            || self.internal_moves >= INTERNAL_MOVES_MAX
+                && self.state.is_internal(&planned_move.topic)
             || planned_move.added().any(is_busy)
             || self.mark_chars_left.get(&planned_move.topic) == Some(&0)
     }
@@ -141,7 +146,10 @@ impl<'a> Admission<'a> {
     }
 
     pub fn admit_dir_move(&mut self, planned_move: &DirMove) -> Verdict {
-        let (broker, key) = (planned_move.replica.0, (planned_move.replica.1.clone(), planned_move.replica.2));
+        let (broker, key) = (
+            planned_move.replica.0,
+            (planned_move.replica.1.clone(), planned_move.replica.2),
+        );
         let in_flight = self.between_dirs.get(&broker);
         if self.is_busy(in_flight, DIR_COPIES_MIN, planned_move.bytes)
             || in_flight.is_some_and(|it| it.copies >= DIR_MOVES_PER_BROKER_MAX)
@@ -154,10 +162,14 @@ impl<'a> Admission<'a> {
         {
             return Verdict::Outdated;
         }
-        if !self.space.fits(broker, Some(&planned_move.to), planned_move.bytes) {
+        if !self
+            .space
+            .fits(broker, Some(&planned_move.to), planned_move.bytes)
+        {
             return self.lack_of_space(broker, Some(&planned_move.to), &key);
         }
-        self.space.reserve(broker, Some(&planned_move.to), planned_move.bytes);
+        self.space
+            .reserve(broker, Some(&planned_move.to), planned_move.bytes);
         self.between_dirs
             .entry(broker)
             .or_default()

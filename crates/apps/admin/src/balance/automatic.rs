@@ -238,7 +238,8 @@ impl Balancer<'_> {
                 info!("automatic balancing has finished");
                 self.execution = None;
             } else {
-                (self.client, self.next_check) = (Some(client), Instant::now() + state.fetch_time * 2);
+                (self.client, self.next_check) =
+                    (Some(client), Instant::now() + state.fetch_time * 2);
             }
         }
         Ok(false)

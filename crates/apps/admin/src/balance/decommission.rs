@@ -11,7 +11,7 @@ use milena_protocol::{UnregisterBrokerRequest, UnregisterControllerRequest};
 use tokio::time::Instant;
 
 use super::cancel::{Cancelled, cancel_moves};
-use super::marks::{DRAINING, is_draining, broker_override};
+use super::marks::{DRAINING, broker_override, is_draining};
 use super::{Event, Failure, Goal, OUTAGE_MAX, Proposal, State, execute, propose};
 use crate::configs::{Change, Resource, alter_one};
 use crate::controller;
@@ -309,7 +309,10 @@ impl Removal {
         state: &State,
         report: &mut dyn FnMut(Event),
     ) -> Result<bool, Failure> {
-        let (id, status) = (self.broker, DecommissionStatus::from_state(state, self.broker)?);
+        let (id, status) = (
+            self.broker,
+            DecommissionStatus::from_state(state, self.broker)?,
+        );
         let reachable = state
             .snapshot
             .brokers
@@ -410,7 +413,8 @@ impl Removal {
             return Ok(());
         };
         // A request that fails may still take effect, so this is recorded first.
-        let previous = broker_override(broker, key).map_or(Change::Delete, |it| Change::Set(it.into()));
+        let previous =
+            broker_override(broker, key).map_or(Change::Delete, |it| Change::Set(it.into()));
         self.undo.get_or_insert((key, previous));
         alter_one(
             client,
@@ -503,7 +507,9 @@ pub async fn cancel(client: &mut Client, id: i32) -> Result<Cancelled, Failure> 
     let mut notes = Vec::new();
     if let Some(broker) = broker.filter(|broker| broker.configs.is_ok()) {
         let our_configs = [(CORDON, "*"), (DIR_RATE, DRAINING)].into_iter();
-        for (key, _) in our_configs.filter(|(key, value)| broker_override(broker, key) == Some(*value)) {
+        for (key, _) in
+            our_configs.filter(|(key, value)| broker_override(broker, key) == Some(*value))
+        {
             alter_one(client, Resource::Broker(id), key, Change::Delete).await?;
             notes.push(format!("Broker {id} accepts replicas again."));
         }

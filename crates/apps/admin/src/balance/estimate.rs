@@ -26,8 +26,10 @@ pub(super) fn time(state: &State, proposal: &Proposal) -> Duration {
     }
     let polls = PLANNING_POLLS + POLLS_PER_ROUND * rounds(state, proposal) as u32;
     let moves = proposal.moves.iter();
-    let replicas =
-        moves.map(|planned_move| planned_move.added().count()).sum::<usize>() + proposal.dir_moves.len();
+    let replicas = moves
+        .map(|planned_move| planned_move.added().count())
+        .sum::<usize>()
+        + proposal.dir_moves.len();
     let copies = bytes_by_throttle(state, proposal).into_iter();
     let copies = copies.map(|((broker, key), bytes)| {
         copy_time(bytes, state.effective_rate(broker, key, proposal.throttle))

@@ -14,7 +14,8 @@ use super::marks::{self, Marks, Owner};
 use super::proposal::{self, Goal};
 use super::status::{Obstacle, Sizes, Transfer};
 use super::{
-    Event, Failure, OUTAGE_MAX, Progress, State, obsolete_moves, ids, key, name, notes, reassignment,
+    Event, Failure, OUTAGE_MAX, Progress, State, ids, key, name, notes, obsolete_moves,
+    reassignment,
 };
 use crate::reassignments::{self, Reassignment};
 use crate::{Replica, TopicPartition};
@@ -474,10 +475,9 @@ impl Execution {
         self.assign_log_dirs(client, &mut moves).await?;
         let mut starting = Marks::new();
         // A new order of the same replicas takes effect at once, and copies nothing.
-        for planned_move in moves
-            .iter()
-            .filter(|planned_move| planned_move.added().next().is_some() || planned_move.to.len() < planned_move.from.len())
-        {
+        for planned_move in moves.iter().filter(|planned_move| {
+            planned_move.added().next().is_some() || planned_move.to.len() < planned_move.from.len()
+        }) {
             starting.extend(state.marks_for(&key(planned_move), &reassignment(planned_move)));
         }
         starting.extend(
@@ -498,8 +498,10 @@ impl Execution {
             .into_iter()
             .filter(|planned_move| accepted.contains(&planned_move.replica))
         {
-            self.started_dirs
-                .insert(planned_move.replica, StartedMove::new(planned_move.to, planned_move.bytes));
+            self.started_dirs.insert(
+                planned_move.replica,
+                StartedMove::new(planned_move.to, planned_move.bytes),
+            );
         }
         Ok(())
     }
@@ -512,7 +514,12 @@ impl Execution {
     ) -> Result<(), Error> {
         let targets = moves.iter().flat_map(|planned_move| {
             let dirs = planned_move.log_dirs.iter();
-            dirs.map(|(id, path)| ((id.0, planned_move.topic.clone(), planned_move.partition), path.clone()))
+            dirs.map(|(id, path)| {
+                (
+                    (id.0, planned_move.topic.clone(), planned_move.partition),
+                    path.clone(),
+                )
+            })
         });
         let mut rejected = BTreeSet::new();
         for ((broker, topic, index), error) in
@@ -542,7 +549,9 @@ impl Execution {
             reassignments::alter(client, &targets, changes_factor || !can_guard).await?;
         for planned_move in moves {
             match rejected.remove(&key(&planned_move)) {
-                Some(error) => self.last_refusal = format!("{}: {error}", name(&key(&planned_move))),
+                Some(error) => {
+                    self.last_refusal = format!("{}: {error}", name(&key(&planned_move)))
+                }
                 None => drop(self.started.insert(
                     key(&planned_move),
                     StartedMove::new(reassignment(&planned_move), planned_move.bytes_copied()),
@@ -599,11 +608,11 @@ impl Execution {
             .started_dirs
             .values()
             .map(|started| (started.bytes_done, started.bytes));
-        let queued = self
-            .queued
-            .iter()
-            .map(Move::bytes_copied)
-            .chain(self.queued_dirs.iter().map(|planned_move| planned_move.bytes));
+        let queued = self.queued.iter().map(Move::bytes_copied).chain(
+            self.queued_dirs
+                .iter()
+                .map(|planned_move| planned_move.bytes),
+        );
         let mut progress = Progress {
             moves: self.finished.moves_done,
             bytes: self.finished.bytes_done,

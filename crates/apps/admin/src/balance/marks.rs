@@ -298,7 +298,8 @@ impl State {
             .get(&broker)
             .and_then(|broker| broker_override(broker, key));
         let configured = broker_rate.or(self.operator_rate(key));
-        configured.and_then(|rate| rate.trim().parse().ok())
+        configured
+            .and_then(|rate| rate.trim().parse().ok())
             .unwrap_or(our_rate)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_balancer::{BrokerState, PlanError, Move, Plan};
+use milena_balancer::{BrokerState, Move, Plan, PlanError};
 
 use super::proposal::broker_state;
 use super::{Goal, State, Status, ids, key, log_dirs, marks, name};
@@ -124,7 +124,9 @@ pub(super) fn shared_racks(state: &State, moves: &[Move]) -> Option<String> {
     let crowded = moves
         .iter()
         .filter(|planned_move| crowding(&planned_move.to) > crowding(&planned_move.from));
-    let names: Vec<String> = crowded.map(|planned_move| name(&key(planned_move))).collect();
+    let names: Vec<String> = crowded
+        .map(|planned_move| name(&key(planned_move)))
+        .collect();
     (!names.is_empty()).then(|| {
         format!(
             "Warning: {} several replicas in one rack ({}), because the brokers of another rack are offline, \

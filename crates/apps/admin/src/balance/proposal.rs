@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_balancer::{
-    self as planner, BrokerChange, BrokerState, PlanError, Move, Plan, Request,
-};
+use milena_balancer::{self as planner, BrokerChange, BrokerState, Move, Plan, PlanError, Request};
 use milena_base::BrokerId;
 
 use super::log_dirs::{self, DirMove, capacity, usable_dirs};
 use super::marks::is_draining;
 use super::status::{Status, Transfer};
-use super::{DEFAULT_THROTTLE, Failure, State, estimate, obsolete_moves, name, notes};
+use super::{DEFAULT_THROTTLE, Failure, State, estimate, name, notes, obsolete_moves};
 use crate::TopicPartition;
 use crate::reassignments::Reassignment;
 use crate::throttles::FOLLOWER_RATE;
@@ -72,7 +70,12 @@ pub struct Proposal {
 impl Proposal {
     pub fn bytes(&self) -> u64 {
         let between_brokers: u64 = self.moves.iter().map(Move::bytes_copied).sum();
-        between_brokers + self.dir_moves.iter().map(|planned_move| planned_move.bytes).sum::<u64>()
+        between_brokers
+            + self
+                .dir_moves
+                .iter()
+                .map(|planned_move| planned_move.bytes)
+                .sum::<u64>()
     }
 
     /// The sentence that stands in place of a list of moves if [`Proposal::is_empty`].

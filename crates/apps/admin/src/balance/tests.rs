@@ -296,8 +296,11 @@ fn an_impossible_decommission_is_refused() {
 
 #[test]
 fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop() {
-    let is_safe =
-        |snapshot: &Snapshot| DecommissionStatus::from_state(&state(snapshot), 3).unwrap().is_safe_to_stop();
+    let is_safe = |snapshot: &Snapshot| {
+        DecommissionStatus::from_state(&state(snapshot), 3)
+            .unwrap()
+            .is_safe_to_stop()
+    };
     let mut snapshot = cluster(3, &[&[1, 2]]);
     assert!(is_safe(&snapshot));
     let mut hidden = snapshot.clone();
@@ -468,7 +471,12 @@ fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
                 ..Default::default()
             });
         let state = state(&snapshot);
-        assert_eq!(DecommissionStatus::from_state(&state, 3).unwrap().is_running, is_running);
+        assert_eq!(
+            DecommissionStatus::from_state(&state, 3)
+                .unwrap()
+                .is_running,
+            is_running
+        );
         let checked = decommission::check(&state, 3, None);
         assert_eq!(matches!(checked, Err(Failure::NotListed(3))), is_running);
     }
@@ -504,7 +512,10 @@ fn drain(snapshot: &Snapshot, broker: i32) -> Proposal {
 fn verdicts(snapshot: &Snapshot, moves: &[Move], rate: u64) -> Vec<Verdict> {
     let state = state(snapshot);
     let mut admission = Admission::new(&state, &Sizes::from_state(&state), rate);
-    moves.iter().map(|planned_move| admission.admit(planned_move)).collect()
+    moves
+        .iter()
+        .map(|planned_move| admission.admit(planned_move))
+        .collect()
 }
 
 fn count_started(verdicts: &[Verdict]) -> usize {
@@ -579,7 +590,12 @@ fn a_cordoned_directory_is_emptied_within_its_broker_or_to_others() {
     dirs(&mut snapshot, 1)[0].is_cordoned = true;
     let within = propose(&state(&snapshot), &Goal::Balance, None).unwrap();
     assert_eq!((within.moves.len(), within.dir_moves.len()), (0, 2));
-    assert!(within.dir_moves.iter().all(|planned_move| planned_move.to == "/b"));
+    assert!(
+        within
+            .dir_moves
+            .iter()
+            .all(|planned_move| planned_move.to == "/b")
+    );
     assert_eq!(decision(&snapshot, Mode::OnJoin, HOUR), Decision::Idle);
     assert_eq!(
         decision(&snapshot, Mode::Continuous, HOUR),

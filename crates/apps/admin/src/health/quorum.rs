@@ -61,7 +61,10 @@ pub(super) fn is_unavailable(snapshot: &Snapshot) -> bool {
 }
 
 /// Returns the quorum, or reports why it is unknown.
-pub(super) fn quorum_or_report<'a>(snapshot: &'a Snapshot, report: &mut Report) -> Option<&'a Quorum> {
+pub(super) fn quorum_or_report<'a>(
+    snapshot: &'a Snapshot,
+    report: &mut Report,
+) -> Option<&'a Quorum> {
     match &snapshot.quorum {
         Ok(quorum) => return Some(quorum),
         Err(_) if is_unavailable(snapshot) => report.problem(

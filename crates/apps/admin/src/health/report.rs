@@ -98,7 +98,10 @@ impl Report {
         };
         let advice = self.count(Level::Advice);
         if advice > 0 {
-            summary += &format!(", {}", pluralize(advice, "recommendation", "recommendations"));
+            summary += &format!(
+                ", {}",
+                pluralize(advice, "recommendation", "recommendations")
+            );
         }
         summary
     }

@@ -138,7 +138,10 @@ fn a_backup_is_healthy_only_if_it_is_recent_and_every_broker_writes_its_part() {
     broker(&mut snapshot, 2).backup.age_ms = Some(100_000);
     assert!(run_checks(&snapshot).is_healthy());
     broker(&mut snapshot, 3).backup.second_writer = Some("a copy".into());
-    assert_findings(&run_checks(&snapshot), &["Remote storage has a second writer"]);
+    assert_findings(
+        &run_checks(&snapshot),
+        &["Remote storage has a second writer"],
+    );
 }
 
 #[test]
@@ -297,7 +300,10 @@ fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
     let mut snapshot = cluster(3);
     add_topic(&mut snapshot, "t", ALL, ALL, "2");
     assert!(check_safe_to_stop(&snapshot, 1).is_healthy());
-    assert!(!check_safe_to_stop(&snapshot, 9).is_healthy(), "an unknown node");
+    assert!(
+        !check_safe_to_stop(&snapshot, 9).is_healthy(),
+        "an unknown node"
+    );
     // Node 3 has died, and the controller has not noticed yet.
     broker(&mut snapshot, 3).connectivity = Err(Error::NotKnown("refused".into()));
     add_topic(&mut snapshot, "single", &[1], &[1], "2");
@@ -313,7 +319,10 @@ fn a_node_is_safe_to_stop_only_if_partitions_and_quorum_survive() {
 fn the_partitions_of_a_broker_without_the_clients_listener_are_checked() {
     let mut snapshot = cluster(3);
     snapshot.brokers.remove(&3);
-    assert!(check_safe_to_stop(&snapshot, 3).is_healthy(), "only a controller");
+    assert!(
+        check_safe_to_stop(&snapshot, 3).is_healthy(),
+        "only a controller"
+    );
     add_topic(&mut snapshot, "t", ALL, &[3], "1");
     let expected = ["1 partition (t-0) has no other in-sync replica"];
     assert_findings(&check_safe_to_stop(&snapshot, 3), &expected);

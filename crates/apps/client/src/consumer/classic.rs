@@ -151,7 +151,8 @@ impl Consumer {
             Ok(response) => response,
             Err(error) => return self.group_failed(&error),
         };
-        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code =
+            ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         match code {
             ErrorCode::None => self.sync(response).await,
             ErrorCode::MemberIdRequired => {
@@ -246,10 +247,11 @@ impl Consumer {
         })?;
         let mut members = Vec::new();
         for joined_member in &joined.members {
-            let read = member::member(assignor, joined_member).map_err(|error| Error::Malformed {
-                peer: format!("the member {}", joined_member.member_id),
-                description: format!("a malformed subscription: {error}"),
-            })?;
+            let read =
+                member::member(assignor, joined_member).map_err(|error| Error::Malformed {
+                    peer: format!("the member {}", joined_member.member_id),
+                    description: format!("a malformed subscription: {error}"),
+                })?;
             members.push(read);
         }
         let topics: BTreeSet<Str> = members

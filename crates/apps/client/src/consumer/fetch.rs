@@ -133,7 +133,10 @@ impl Consumer {
             }
             Err(error) => return Err(error),
         };
-        let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let parts = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         let bytes = parts.map(|part| part.records.as_ref().map_or(0, Records::len));
         self.totals.fetch_bytes.record(bytes.sum::<usize>() as f64);
         for topic in response.responses {
@@ -176,7 +179,8 @@ impl Consumer {
                     Error::refused(ErrorCode::OffsetOutOfRange, Some(&message))
                 };
                 let start = self.config.reset.timestamp();
-                position.start = start.ok_or_else(|| out_of_range("and auto.offset.reset is none"))?;
+                position.start =
+                    start.ok_or_else(|| out_of_range("and auto.offset.reset is none"))?;
                 position.offset = None;
                 // Report the reset, because records may be skipped.
                 self.client.report(&out_of_range(

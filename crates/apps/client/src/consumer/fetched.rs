@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use milena_protocol::fetch_response::AbortedTransaction;
 use milena_records::{
-    Batch, Batches, Compression, ControlType, Header, Limits, RecordOutline, Record, RecordError,
+    Batch, Batches, Compression, ControlType, Header, Limits, Record, RecordError, RecordOutline,
     TimestampType, batches,
 };
 

@@ -370,7 +370,11 @@ impl Consumer {
                 let missing = response.topics.iter().any(|topic| topic.error_code != 0);
                 self.refresh_metadata = missing.then(|| self.retry_time());
                 self.failures = if missing { self.failures + 1 } else { 0 };
-                self.missing_topic_responses = if missing { self.missing_topic_responses + 1 } else { 0 };
+                self.missing_topic_responses = if missing {
+                    self.missing_topic_responses + 1
+                } else {
+                    0
+                };
                 for topic in &response.topics {
                     let name = topic.name.as_deref().unwrap_or_default();
                     match Error::check_topic(name, topic.error_code) {
@@ -402,7 +406,9 @@ impl Consumer {
             Subscription::Pattern(_) if self.subscribed_topics().is_empty() => {
                 report("No topic matches the regular expression".into());
             }
-            Subscription::Partitions(starts) if [0, MISSING_REPORTED_AT].contains(&self.missing_topic_responses) => {
+            Subscription::Partitions(starts)
+                if [0, MISSING_REPORTED_AT].contains(&self.missing_topic_responses) =>
+            {
                 let leaders = starts
                     .keys()
                     .map(|(name, partition)| self.client.leader(name, *partition));

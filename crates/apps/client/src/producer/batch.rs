@@ -106,7 +106,9 @@ impl QueuedBatch {
         let new_identity = producer.map(|(identity, _)| identity);
         if let Some(builder) = self.builder.take() {
             let builder = match producer {
-                Some((identity, sequence)) => builder.producer(identity.id, identity.epoch, sequence),
+                Some((identity, sequence)) => {
+                    builder.producer(identity.id, identity.epoch, sequence)
+                }
                 None => builder,
             };
             self.sealed = Some(builder.build());
@@ -116,7 +118,9 @@ impl QueuedBatch {
             .sealed
             .as_mut()
             .expect("a batch without builder is sealed");
-        if let Some((identity, sequence)) = producer.filter(|(identity, _)| self.identity != Some(*identity)) {
+        if let Some((identity, sequence)) =
+            producer.filter(|(identity, _)| self.identity != Some(*identity))
+        {
             batch.stamp_producer(identity.id, identity.epoch, sequence);
             self.identity = new_identity;
         }

@@ -3,10 +3,10 @@
 //! later ones. With idempotence the broker preserves the order; without it, order is guaranteed only with one request
 //! in flight.
 
-mod responses;
 mod batch;
 mod config;
 mod partitioner;
+mod responses;
 mod send;
 mod transactions;
 
@@ -432,7 +432,8 @@ impl Producer {
         let response = match self.transactions {
             Some(_) => {
                 let code = |response: &InitProducerIdResponse| response.error_code;
-                self.call_coordinator(call, &request, i16::MAX, code).await?
+                self.call_coordinator(call, &request, i16::MAX, code)
+                    .await?
             }
             None => {
                 let attempt = async |client: &mut Client| {

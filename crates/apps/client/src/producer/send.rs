@@ -8,8 +8,8 @@ use milena_protocol::{ProduceRequest, Records, Str};
 use milena_records::increment_sequence;
 use tokio::time::Instant;
 
-use super::responses::CompletedRequest;
 use super::batch::QueuedBatch;
+use super::responses::CompletedRequest;
 use super::transactions::Transactions;
 use super::{InFlight, Producer, TopicPartition};
 use crate::{Error, Target};
@@ -32,7 +32,10 @@ impl Producer {
             let (by_leader, next_due) = self.due_batches(all);
             let mut sent = false;
             for (broker, partitions) in by_leader {
-                let in_flight = self.in_flight.values().filter(|request| request.broker == broker);
+                let in_flight = self
+                    .in_flight
+                    .values()
+                    .filter(|request| request.broker == broker);
                 if in_flight.count() < self.config.in_flight_max {
                     sent |= self.send(broker, partitions).await;
                 }

@@ -198,9 +198,15 @@ impl Producer {
                 committed,
             };
             let has_version_2 = txn.has_version_2;
-            let version_max = if has_version_2 { i16::MAX } else { END_VERSION_MAX };
+            let version_max = if has_version_2 {
+                i16::MAX
+            } else {
+                END_VERSION_MAX
+            };
             let response = self
-                .call_coordinator("endTxn", &request, version_max, |response| response.error_code)
+                .call_coordinator("endTxn", &request, version_max, |response| {
+                    response.error_code
+                })
                 .await?;
             if has_version_2 {
                 self.set_identity(response.producer_id, response.producer_epoch);

@@ -59,7 +59,9 @@ pub(super) fn runs(offsets: &BTreeMap<i64, Acknowledge>) -> Vec<(i64, i64, i8)> 
     for (offset, ack_type) in offsets {
         let ack_type = *ack_type as i8;
         match runs.last_mut() {
-            Some((_, last, run_type)) if *last + 1 == *offset && *run_type == ack_type => *last = *offset,
+            Some((_, last, run_type)) if *last + 1 == *offset && *run_type == ack_type => {
+                *last = *offset
+            }
             _ => runs.push((*offset, *offset, ack_type)),
         }
     }

@@ -16,7 +16,7 @@ use milena_protocol::{
 use tokio::time::{Duration, Instant};
 
 use super::acks::{Acks, TopicIdPartition, runs};
-use super::{Acknowledge, Event, AckResult, ShareConsumer};
+use super::{AckResult, Acknowledge, Event, ShareConsumer};
 use crate::consumer::Fetched;
 use crate::{Error, Target};
 
@@ -38,7 +38,9 @@ impl Session {
     }
 }
 
-fn by_topic<T>(parts: impl IntoIterator<Item = (TopicIdPartition, T)>) -> BTreeMap<Uuid, Vec<(i32, T)>> {
+fn by_topic<T>(
+    parts: impl IntoIterator<Item = (TopicIdPartition, T)>,
+) -> BTreeMap<Uuid, Vec<(i32, T)>> {
     let mut topics: BTreeMap<Uuid, Vec<(i32, T)>> = BTreeMap::new();
     for ((topic, partition), value) in parts {
         topics.entry(topic).or_default().push((partition, value));
@@ -184,7 +186,10 @@ impl ShareConsumer {
         };
         self.sessions.entry(node).or_default().next_epoch();
         self.failures = 0;
-        let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let parts = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         let bytes: usize = parts.map(|part| part.records.len()).sum();
         self.totals.fetch_bytes.record(bytes as f64);
         let mut errors = BTreeMap::new();
@@ -204,7 +209,12 @@ impl ShareConsumer {
         self.fill_ready()
     }
 
-    fn on_partition_response(&mut self, node: i32, part: TopicIdPartition, data: PartitionData) -> Result<(), Error> {
+    fn on_partition_response(
+        &mut self,
+        node: i32,
+        part: TopicIdPartition,
+        data: PartitionData,
+    ) -> Result<(), Error> {
         match Error::check(data.error_code, data.error_message.as_deref()) {
             Ok(()) => {}
             Err(error) if error.is_retriable() => {
@@ -274,12 +284,13 @@ impl ShareConsumer {
         epoch: i32,
         acks: &Acks,
     ) -> Result<ShareAcknowledgeResponse, Error> {
-        let batch =
-            |(first_offset, last_offset, ack_type)| share_acknowledge_request::AcknowledgementBatch {
+        let batch = |(first_offset, last_offset, ack_type)| {
+            share_acknowledge_request::AcknowledgementBatch {
                 first_offset,
                 last_offset,
                 acknowledge_types: vec![ack_type],
-            };
+            }
+        };
         let parts = acks.0.iter().map(|(part, offsets)| (*part, runs(offsets)));
         let topics = by_topic(parts).into_iter();
         let topics = topics.map(|(topic_id, partitions)| AcknowledgeTopic {
@@ -305,7 +316,11 @@ impl ShareConsumer {
         Ok(response)
     }
 
-    fn on_acknowledge_response(&mut self, acks: Acks, response: Result<ShareAcknowledgeResponse, Error>) {
+    fn on_acknowledge_response(
+        &mut self,
+        acks: Acks,
+        response: Result<ShareAcknowledgeResponse, Error>,
+    ) {
         let response = match response {
             Ok(response) => response,
             Err(error) => return self.complete_acks(acks, &|_| Err(error.clone())),
@@ -322,7 +337,11 @@ impl ShareConsumer {
     }
 
     /// Records the results of acknowledgements. Renewed records are returned to the caller again.
-    fn complete_acks(&mut self, acks: Acks, result: &dyn Fn(&TopicIdPartition) -> Result<(), Error>) {
+    fn complete_acks(
+        &mut self,
+        acks: Acks,
+        result: &dyn Fn(&TopicIdPartition) -> Result<(), Error>,
+    ) {
         for (part, offsets) in acks.0 {
             let result = result(&part);
             for (offset, _) in offsets.iter().filter(|(_, w)| **w == Acknowledge::Renew) {

@@ -17,7 +17,7 @@ use milena_protocol::{ShareFetchResponse, ShareGroupHeartbeatResponse, Str};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-pub use acks::{Acknowledge, AckResult};
+pub use acks::{AckResult, Acknowledge};
 pub use backlog::{Backlog, BacklogRecords, backlog};
 pub use config::ShareConfig;
 
@@ -157,8 +157,11 @@ impl ShareConsumer {
     fn take_ready(&mut self) -> Vec<Delivery> {
         let max = self.ready.len().min(self.config.poll_records_max as usize);
         let deliveries: Vec<Delivery> = self.ready.drain(..max).collect();
-        let keys = deliveries.iter().map(|delivery| (delivery.part, delivery.record.offset));
-        self.unacknowledged.extend(keys.zip(deliveries.iter().cloned()));
+        let keys = deliveries
+            .iter()
+            .map(|delivery| (delivery.part, delivery.record.offset));
+        self.unacknowledged
+            .extend(keys.zip(deliveries.iter().cloned()));
         self.totals.records += deliveries.len() as u64;
         deliveries
     }

@@ -16,7 +16,7 @@ use milena_protocol::{ApiKey, FetchResponse, MetadataResponse, Records, Str};
 use milena_records::{BatchBuilder, Compression, NewRecord};
 use tokio::time::{Duration, Instant};
 
-use crate::wire::{respond, next_request, versions};
+use crate::wire::{next_request, respond, versions};
 
 const TOPIC: &str = "t";
 

@@ -20,7 +20,7 @@ use milena_protocol::{
 };
 use milena_records::{CheckOptions, check};
 
-use crate::wire::{respond, next_request, versions};
+use crate::wire::{next_request, respond, versions};
 
 const TOPIC: &str = "t";
 /// The partition count of the only topic.
@@ -368,9 +368,20 @@ fn batches_after_a_failed_one_are_resent_in_order() {
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::OutOfOrderSequenceNumber,
     );
-    let (received, failed) = send(&[&[OK], &[moved, out_of_order, out_of_order]], &[SINGLE], &values);
-    let written: Vec<ReceivedBatch> = received.iter().filter(|received| received.code == OK).cloned().collect();
-    let values: Vec<&str> = written.iter().map(|received| received.value.as_str()).collect();
+    let (received, failed) = send(
+        &[&[OK], &[moved, out_of_order, out_of_order]],
+        &[SINGLE],
+        &values,
+    );
+    let written: Vec<ReceivedBatch> = received
+        .iter()
+        .filter(|received| received.code == OK)
+        .cloned()
+        .collect();
+    let values: Vec<&str> = written
+        .iter()
+        .map(|received| received.value.as_str())
+        .collect();
     assert_eq!(
         (values, failed),
         (vec!["first", "a", "b", "c"], vec![]),
@@ -389,7 +400,11 @@ fn batches_after_an_abandoned_one_use_a_new_producer_id() {
         ErrorCode::MessageTooLarge,
         ErrorCode::OutOfOrderSequenceNumber,
     );
-    let (received, failed) = send(&[&[OK], &[large, out_of_order, out_of_order]], &[SINGLE], &values);
+    let (received, failed) = send(
+        &[&[OK], &[large, out_of_order, out_of_order]],
+        &[SINGLE],
+        &values,
+    );
     assert_eq!(failed, [large]);
     let written: Vec<String> = lines(&received).into_iter().skip(4).collect();
     assert_eq!(written, ["4: b to 0 by 8/0", "5: c to 0 by 8/1"]);

@@ -17,12 +17,12 @@ use milena_protocol::{
     Str,
 };
 
-use crate::queries;
-use crate::parts::{
-    Button, ROWS_MAX, choice, field, form, hidden, left, pluralize, pagination, search, table,
-};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{
+    Button, ROWS_MAX, choice, field, form, hidden, left, pagination, pluralize, search, table,
+};
+use crate::queries;
 
 pub const PAGE: Page = Page {
     path: "/rights",
@@ -160,7 +160,8 @@ fn access_form(ctx: &PageContext) -> Markup {
 fn verdict(ctx: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
     let user = ctx.field("who").to_owned();
     let principal = if user.contains(':') {
-        Principal::parse(&user).ok_or_else(|| PageError::bad_request("The principal is invalid."))?
+        Principal::parse(&user)
+            .ok_or_else(|| PageError::bad_request("The principal is invalid."))?
     } else {
         Principal::user(&user)
     };
@@ -368,6 +369,9 @@ async fn remove(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
         Error::check(result.error_code, result.error_message.as_deref())?;
     }
     let client = &mut ctx.client;
-    queries::wait_until_visible(async || describe(client).await.is_ok_and(|all| all.len() < before)).await;
+    queries::wait_until_visible(async || {
+        describe(client).await.is_ok_and(|all| all.len() < before)
+    })
+    .await;
     ctx.redirect("The ACL was removed.", PAGE.path)
 }

@@ -9,9 +9,9 @@ use milena_admin::balance::{
 };
 use tokio::task::spawn_blocking;
 
-use crate::parts::{ROWS_MAX, bytes, choice, left, pluralize, right, search, duration, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{ROWS_MAX, bytes, choice, duration, left, pluralize, right, search, table};
 
 pub const PAGE: Page = Page {
     path: "/balance",
@@ -24,7 +24,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let broker = (!field.is_empty())
         .then(|| field.parse::<i32>())
         .transpose();
-    let broker = broker.map_err(|_| PageError::bad_request(format!("{field} is not a broker id.")))?;
+    let broker =
+        broker.map_err(|_| PageError::bad_request(format!("{field} is not a broker id.")))?;
     let state = State::fetch(&mut ctx.client)
         .await
         .map_err(|failure| match failure {

@@ -12,12 +12,12 @@ use milena_web::path;
 use super::brokers::{self, broker_state, disk};
 use super::topic_configuration::{DEFAULT, source, value};
 use crate::load::Load;
+use crate::page::{Page, PageContext, PageResponse};
+use crate::page_error::PageError;
 use crate::parts::{
-    ROWS_MAX, bytes, count, left, pluralize, pagination, produce_latency, right, table, throughput,
+    ROWS_MAX, bytes, count, left, pagination, pluralize, produce_latency, right, table, throughput,
     tiles,
 };
-use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/brokers/{}",
@@ -117,7 +117,8 @@ fn directories(dirs: &[LogDir]) -> Markup {
 }
 
 fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
-    let (defaults, configured): (Vec<_>, Vec<_>) = configs.partition(|it| it.config_source == DEFAULT);
+    let (defaults, configured): (Vec<_>, Vec<_>) =
+        configs.partition(|it| it.config_source == DEFAULT);
     let row = |config: &&Config| {
         // The first synonym is the one in effect.
         let overridden = config.synonyms.iter().skip(1);

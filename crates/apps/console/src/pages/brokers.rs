@@ -8,9 +8,9 @@ use milena_admin::Snapshot;
 use milena_admin::snapshot::{Broker, LogDir};
 
 use crate::load::{Load, STEP_SECONDS};
-use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
 
 pub const PAGE: Page = Page {
     path: "/brokers",

@@ -13,11 +13,11 @@ use super::brokers::{TIMEOUT, brokers};
 use super::groups::committed;
 use crate::lag;
 use crate::load::{Load, STEP_SECONDS};
+use crate::page::{Page, PageContext, PageResponse, new_client};
+use crate::page_error::PageError;
 use crate::parts::{
     Series, bytes, count, left, produce_latency, right, table, throughput, tiles, timeline,
 };
-use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext, new_client};
 
 pub const PAGE: Page = Page {
     path: "/",
@@ -96,7 +96,11 @@ async fn lags(client: &mut Client) -> Result<Lags, Error> {
     all.retain(|group| group.group_type != "Share");
     let offsets = committed(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
     let fetched = lag::Lags::fetch(client, offsets.values(), lag::SMALL_LAG_MAX).await;
-    let totals = || offsets.iter().map(|(id, committed)| (id, fetched.total(committed)));
+    let totals = || {
+        offsets
+            .iter()
+            .map(|(id, committed)| (id, fetched.total(committed)))
+    };
     let complete = totals().filter(|(_, lag)| !lag.is_partial());
     let mut known: Vec<(String, i64)> = complete
         .map(|(id, lag)| (id.clone(), lag.records))

@@ -10,12 +10,12 @@ use milena_web::path;
 
 use super::brokers;
 use crate::lag::{Lags, Offsets};
-use crate::parts::{
-    self, Button, check_confirmed, confirm, count, form, hidden, last_hour, left, pluralize, right,
-    duration, table,
-};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{
+    self, Button, check_confirmed, confirm, count, duration, form, hidden, last_hour, left,
+    pluralize, right, table,
+};
 
 pub const PAGE: Page = Page {
     path: "/groups/{}",
@@ -175,7 +175,9 @@ fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
 
 fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
     let values = |value_of: fn(&Lag) -> i64| -> Vec<(i16, i64)> {
-        lags.iter().map(|(ago, lag)| (*ago, value_of(lag))).collect()
+        lags.iter()
+            .map(|(ago, lag)| (*ago, value_of(lag)))
+            .collect()
     };
     html! {
         @if lags.is_empty() {

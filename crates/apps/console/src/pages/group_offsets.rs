@@ -10,10 +10,12 @@ use milena_web::path;
 
 use super::group::tabs;
 use super::records::filter::time;
-use crate::queries::{self, OffsetSpec};
-use crate::parts::{Button, choice, count, field, form, hidden, left, pluralize, right, search, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{
+    Button, choice, count, field, form, hidden, left, pluralize, right, search, table,
+};
+use crate::queries::{self, OffsetSpec};
 
 const TAB: &str = "offsets";
 pub const PAGE: Page = Page {
@@ -72,10 +74,7 @@ async fn plan(
     target: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Plan, PageError> {
-    let (topic, at) = (
-        ctx.field("topic").to_owned(),
-        ctx.field("at").to_owned(),
-    );
+    let (topic, at) = (ctx.field("topic").to_owned(), ctx.field("at").to_owned());
     let client = &mut ctx.client;
     let partitions = partitions(client, &topic, committed).await?;
     let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
@@ -88,15 +87,20 @@ async fn plan(
         "earliest" => start_offsets.clone(),
         "latest" => end_offsets.clone(),
         "time" => {
-            let mut found =
-                queries::offsets(client, &partitions, OffsetSpec::At(time(&at, now_millis())?)).await?;
+            let mut found = queries::offsets(
+                client,
+                &partitions,
+                OffsetSpec::At(time(&at, now_millis())?),
+            )
+            .await?;
             // If all records are older, the end offset is used.
             found.retain(|_, offset| *offset >= 0);
             end_offsets.clone().into_iter().chain(found).collect()
         }
         "offset" => {
             let offset = number()?;
-            end_offsets.keys()
+            end_offsets
+                .keys()
                 .map(|partition| (partition.clone(), offset))
                 .collect()
         }
@@ -117,7 +121,10 @@ async fn plan(
         }
     };
     let clamp = |(partition, offset): (TopicPartition, i64)| {
-        let (begin, end) = (*start_offsets.get(&partition)?, *end_offsets.get(&partition)?);
+        let (begin, end) = (
+            *start_offsets.get(&partition)?,
+            *end_offsets.get(&partition)?,
+        );
         let before = committed.get(&partition).copied();
         Some((partition, (before, offset.clamp(begin, end.max(begin)))))
     };

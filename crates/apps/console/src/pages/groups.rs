@@ -9,9 +9,9 @@ use milena_protocol::Str;
 use milena_web::path;
 
 use crate::lag::{Lags, Offsets};
-use crate::parts::{ROWS_MAX, count, field, left, pluralize, pagination, right, search, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{ROWS_MAX, count, field, left, pagination, pluralize, right, search, table};
 
 pub const PAGE: Page = Page {
     path: "/groups",
@@ -49,7 +49,11 @@ pub async fn committed(client: &mut Client, all: &[GroupListing]) -> BTreeMap<St
     let mut offsets = BTreeMap::new();
     for chunk in all.chunks(GROUPS_PER_REQUEST) {
         let ids = chunk.iter().map(|group| Str::copy(&group.id)).collect();
-        offsets.extend(groups::committed_offsets_by_group(client, ids).await.unwrap_or_default());
+        offsets.extend(
+            groups::committed_offsets_by_group(client, ids)
+                .await
+                .unwrap_or_default(),
+        );
     }
     offsets
 }
@@ -57,8 +61,15 @@ pub async fn committed(client: &mut Client, all: &[GroupListing]) -> BTreeMap<St
 fn rows(shown: &[GroupListing], offsets: &BTreeMap<String, Offsets>, lags: &Lags) -> Markup {
     let row = |group: &GroupListing| {
         let committed = offsets.get(&group.id);
-        let lag = committed.map(|committed| lags.total(committed)).unwrap_or_default();
-        let topics = committed.map(|committed| committed.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>());
+        let lag = committed
+            .map(|committed| lags.total(committed))
+            .unwrap_or_default();
+        let topics = committed.map(|committed| {
+            committed
+                .keys()
+                .map(|(topic, _)| topic)
+                .collect::<BTreeSet<_>>()
+        });
         vec![
             html! { a href=(path(&["groups", &group.id])) { (group.id) } },
             html! { (group.group_type) },

@@ -6,10 +6,10 @@ use maud::{Markup, html};
 use milena_client::Error;
 use milena_web::{Pairs, Request, Response};
 
+use crate::page_error::PageError;
 use crate::parts::{Layout, error_banner};
 use crate::session::Session;
 use crate::site::{self, Site};
-use crate::page_error::PageError;
 
 /// Redirects to the login page, which later returns to the requested page.
 pub fn redirect(request: &Request) -> Response {
@@ -43,8 +43,9 @@ pub async fn handle(site: &Site, mut request: Request, browser: IpAddr) -> Respo
 
 /// Prevents a redirect to another site.
 fn local_path(target: &str) -> &str {
-    let is_local =
-        target.starts_with('/') && !target.starts_with("//") && !target.contains(['\\', '\n', '\r', '\t']);
+    let is_local = target.starts_with('/')
+        && !target.starts_with("//")
+        && !target.contains(['\\', '\n', '\r', '\t']);
     if is_local { target } else { "/" }
 }
 
@@ -67,7 +68,9 @@ async fn log_in(
             })?;
             (Some((user, field("password"))), config)
         }
-        false if site.sessions.accepts_token(field("token").trim()) => (None, site.connector.anonymous()?),
+        false if site.sessions.accepts_token(field("token").trim()) => {
+            (None, site.connector.anonymous()?)
+        }
         false => {
             return Err(PageError::new(403, "Invalid token."));
         }

@@ -7,9 +7,9 @@ use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfi
 use milena_protocol::{CreateTopicsRequest, Str};
 use milena_web::path;
 
-use crate::parts::{Button, choice, field, form};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{Button, choice, field, form};
 
 pub const PAGE: Page = Page {
     path: "/new-topic",
@@ -69,7 +69,9 @@ async fn create(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
         let mut topics = response.topics.iter();
         topics.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
-    ctx.client.change("createTopics", already_exists, create).await?;
+    ctx.client
+        .change("createTopics", already_exists, create)
+        .await?;
     ctx.redirect(
         format!("The topic {name} was created."),
         &path(&["topics", &name]),
@@ -80,8 +82,8 @@ async fn create(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
 fn number<N: std::str::FromStr + From<i8>>(ctx: &PageContext, name: &str) -> Result<N, PageError> {
     match ctx.field(name) {
         "" => Ok(N::from(-1)),
-        text => text
-            .parse()
-            .map_err(|_| PageError::bad_request(format!("{text} is not a valid number of {name}."))),
+        text => text.parse().map_err(|_| {
+            PageError::bad_request(format!("{text} is not a valid number of {name}."))
+        }),
     }
 }

@@ -6,9 +6,9 @@ use milena_client::share::{Backlog, BacklogRecords};
 use milena_web::path;
 
 use crate::lag::backlog;
-use crate::parts::{count, left, right, duration, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{count, duration, left, right, table};
 
 pub const PAGE: Page = Page {
     path: "/queues/{}",

@@ -6,9 +6,9 @@ use milena_client::share::Backlog;
 use milena_web::path;
 
 use crate::lag::backlog;
-use crate::parts::{ROWS_MAX, count, field, left, pluralize, pagination, right, search, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{ROWS_MAX, count, field, left, pagination, pluralize, right, search, table};
 
 pub const PAGE: Page = Page {
     path: "/queues",
@@ -71,7 +71,8 @@ fn row(group: &GroupListing, totals: Option<[i64; 4]>) -> Vec<Markup> {
         html! { a href=(path(&["queues", &group.id])) { (group.id) } },
         html! { (group.state) },
     ];
-    let number = |index: usize| html! { (totals.map_or("–".into(), |totals| count(totals[index]))) };
+    let number =
+        |index: usize| html! { (totals.map_or("–".into(), |totals| count(totals[index]))) };
     cells.extend((0..4).map(number));
     cells
 }

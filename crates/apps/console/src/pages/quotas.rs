@@ -5,10 +5,10 @@ use milena_client::{Client, Error, Target, users};
 use milena_protocol::DescribeClientQuotasRequest;
 use milena_protocol::describe_client_quotas_response::EntryData;
 
-use crate::queries;
-use crate::parts::{Button, choice, count, field, form, left, pluralize, right, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{Button, choice, count, field, form, left, pluralize, right, table};
+use crate::queries;
 
 pub const PAGE: Page = Page {
     path: "/quotas",
@@ -123,10 +123,7 @@ async fn set(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
         .iter()
         .map(|(kind, name)| (*kind, if name == DEFAULT { "" } else { name.as_str() }))
         .collect();
-    let (key, value) = (
-        ctx.field("key").to_owned(),
-        ctx.field("value").to_owned(),
-    );
+    let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
     let before = describe(&mut ctx.client).await?;
     if value.is_empty() {
         users::alter_quotas(&mut ctx.client, &entity, &[], std::slice::from_ref(&key)).await?;
@@ -143,5 +140,6 @@ async fn set(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
 
 /// Waits until the quotas have changed, or until a timeout, because the same value may have been set again.
 async fn wait_for_change(client: &mut Client, before: &[EntryData]) {
-    queries::wait_until_visible(async || describe(client).await.is_ok_and(|all| all != before)).await;
+    queries::wait_until_visible(async || describe(client).await.is_ok_and(|all| all != before))
+        .await;
 }

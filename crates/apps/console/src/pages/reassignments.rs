@@ -8,10 +8,10 @@ use milena_admin::reassignments::{self, Reassignment, Reassignments};
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use tokio::time::sleep;
 
-use crate::queries::{self, Directories, Partition};
-use crate::parts::{Button, bytes, form, hidden, left, pluralize, right, duration, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{Button, bytes, duration, form, hidden, left, pluralize, right, table};
+use crate::queries::{self, Directories, Partition};
 
 pub const PAGE: Page = Page {
     path: "/work",
@@ -42,7 +42,9 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         sleep(MEASURE_INTERVAL).await;
         progress(&queries::directories(&mut ctx.client, None).await, &moves)
     };
-    let line = ctx.commands.text("kafka-reassign-partitions", "--list", &[]);
+    let line = ctx
+        .commands
+        .text("kafka-reassign-partitions", "--list", &[]);
     PageResponse::page(
         "Reassignments",
         html! {
@@ -95,7 +97,13 @@ fn replicas(
     });
     topics.flat_map(|(broker, topic)| {
         let partitions = topic.partitions.iter();
-        partitions.map(move |replica| (broker, (topic.name.clone(), replica.partition_index), replica))
+        partitions.map(move |replica| {
+            (
+                broker,
+                (topic.name.clone(), replica.partition_index),
+                replica,
+            )
+        })
     })
 }
 

@@ -12,11 +12,11 @@ use milena_web::path;
 
 use super::topics::format_rate;
 use super::{brokers, topic_groups};
-use crate::queries::{self, Partition, Size, OffsetSpec};
 use crate::load::{Load, STEP_SECONDS};
-use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
+use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext, new_client};
+use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
+use crate::queries::{self, OffsetSpec, Partition, Size};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}",
@@ -125,9 +125,10 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> De
 fn summary(topic: &MetadataResponseTopic, details: &Details) -> Markup {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
-    let is_complete =
-        details.start_offsets.len() == partitions.len() && details.end_offsets.len() == partitions.len();
-    let offsets = details.end_offsets.values().sum::<i64>() - details.start_offsets.values().sum::<i64>();
+    let is_complete = details.start_offsets.len() == partitions.len()
+        && details.end_offsets.len() == partitions.len();
+    let offsets =
+        details.end_offsets.values().sum::<i64>() - details.start_offsets.values().sum::<i64>();
     let rate = details.rates.values().copied().reduce(|a, b| a + b);
     tiles(&[
         ("Partitions", html! { (count(partitions.len() as i64)) }),
@@ -191,9 +192,9 @@ fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Markup 
 
 async fn add_partitions(ctx: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
     let requested = ctx.field("partitions");
-    let count: i32 = requested
-        .parse()
-        .map_err(|_| PageError::bad_request(format!("{requested} is not a valid number of partitions.")))?;
+    let count: i32 = requested.parse().map_err(|_| {
+        PageError::bad_request(format!("{requested} is not a valid number of partitions."))
+    })?;
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
             name: Str::copy(name),
@@ -212,8 +213,7 @@ async fn add_partitions(ctx: &mut PageContext, name: &str) -> Result<PageRespons
         let mut results = response.results.iter();
         results.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
-    ctx
-        .client
+    ctx.client
         .change("createPartitions", ErrorCode::InvalidPartitions, create)
         .await?;
     ctx.redirect(

@@ -9,9 +9,9 @@ use milena_protocol::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, St
 use milena_web::{Pairs, path};
 
 use super::topic::tabs;
-use crate::parts::{Button, field, form, hidden, left, table};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{Button, field, form, hidden, left, table};
 
 const TAB: &str = "configuration";
 pub const PAGE: Page = Page {
@@ -70,8 +70,10 @@ async fn describe(
         configs.extend(result.configs);
     }
     // Topic overrides come first.
-    configs
-        .sort_by(|a, b| (a.config_source != TOPIC_OVERRIDE, &a.name).cmp(&(b.config_source != TOPIC_OVERRIDE, &b.name)));
+    configs.sort_by(|a, b| {
+        (a.config_source != TOPIC_OVERRIDE, &a.name)
+            .cmp(&(b.config_source != TOPIC_OVERRIDE, &b.name))
+    });
     Ok(configs)
 }
 
@@ -148,10 +150,7 @@ fn edit_forms(ctx: &PageContext, topic: &str, config: &DescribeConfigsResourceRe
 }
 
 async fn alter(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
-    let (key, value) = (
-        ctx.field("key").to_owned(),
-        ctx.field("value").to_owned(),
-    );
+    let (key, value) = (ctx.field("key").to_owned(), ctx.field("value").to_owned());
     let is_reset = !ctx.field("reset").is_empty();
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
@@ -172,7 +171,8 @@ async fn alter(ctx: &mut PageContext, topic: &str) -> Result<PageResponse, PageE
             .call(&request)
             .await?;
         let mut responses = response.responses.iter();
-        responses.try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
+        responses
+            .try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
     };
     ctx.client.retry("incrementalAlterConfigs", alter).await?;
     let notice = if is_reset {

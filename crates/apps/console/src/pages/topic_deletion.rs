@@ -8,10 +8,10 @@ use milena_protocol::{ApiKey, DeleteTopicsRequest, Str};
 use milena_web::path;
 
 use super::topic::tabs;
-use crate::queries;
-use crate::parts::{Button, check_confirmed, confirm, form, pluralize};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{Button, check_confirmed, confirm, form, pluralize};
+use crate::queries;
 
 const TAB: &str = "deletion";
 pub const PAGE: Page = Page {
@@ -62,10 +62,10 @@ async fn delete(ctx: &mut PageContext, name: &str) -> Result<PageResponse, PageE
         }
         let response = connection.call(&request).await?;
         let mut responses = response.responses.iter();
-        responses.try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
+        responses
+            .try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
     };
-    ctx
-        .client
+    ctx.client
         .change("deleteTopics", ErrorCode::UnknownTopicOrPartition, delete)
         .await?;
     ctx.redirect(format!("The topic {name} was deleted."), "/topics")

@@ -73,7 +73,10 @@ async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
     }
     let lags = Lags::fetch(client, offsets.values(), i64::MAX).await;
     for group in others {
-        if let Some(committed) = offsets.get(&group.id).filter(|committed| !committed.is_empty()) {
+        if let Some(committed) = offsets
+            .get(&group.id)
+            .filter(|committed| !committed.is_empty())
+        {
             let (partitions, lag) = (committed.len(), lags.total(committed));
             readers.found.push(Reader {
                 group,
@@ -95,7 +98,11 @@ async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
 }
 
 /// A share group, or a group whose members have partitions but no committed offsets.
-async fn single_reader(client: &mut Client, group: GroupListing, topic: &str) -> Result<Reader, Error> {
+async fn single_reader(
+    client: &mut Client,
+    group: GroupListing,
+    topic: &str,
+) -> Result<Reader, Error> {
     let mut lag = Lag::default();
     let partitions = if group.group_type == "Share" {
         let mut backlogs = backlog(client, &group.id).await?;

@@ -8,12 +8,13 @@ use milena_protocol::Str;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_web::path;
 
-use crate::queries::{self, Partition, Size};
-use crate::parts::{
-    ROWS_MAX, bytes, choice, count, field, left, pluralize, pagination, right, search, switch, table,
-};
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{
+    ROWS_MAX, bytes, choice, count, field, left, pagination, pluralize, right, search, switch,
+    table,
+};
+use crate::queries::{self, Partition, Size};
 
 pub const PAGE: Page = Page {
     path: "/topics",
@@ -205,14 +206,21 @@ mod tests {
             partitions: vec![MetadataResponsePartition::default()],
             ..Default::default()
         };
-        topics_table(&[row(&topic, &queries::sizes(&directories))], &BTreeMap::new()).into_string()
+        topics_table(
+            &[row(&topic, &queries::sizes(&directories))],
+            &BTreeMap::new(),
+        )
+        .into_string()
     }
 
     #[test]
     fn the_remote_size_is_shown_if_a_leader_reports_it() {
         let tiered = render([(100, 777), (321, -1)]);
         let position = |text: &str| tiered.find(text).unwrap();
-        assert!(position("Local size") < position("Remote size") && position(&bytes(321)) < position(&bytes(777)));
+        assert!(
+            position("Local size") < position("Remote size")
+                && position(&bytes(321)) < position(&bytes(777))
+        );
         assert!(!render([(100, -1), (321, -1)]).contains("Remote size"));
     }
 }

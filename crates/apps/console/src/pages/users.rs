@@ -6,11 +6,11 @@ use milena_base::ScramMechanism;
 use milena_client::users::{self, Credentials};
 use milena_web::Pairs;
 
+use crate::page::{Page, PageContext, PageResponse};
+use crate::page_error::PageError;
 use crate::parts::{
     Button, check_confirmed, choice, confirm, field, form, hidden, left, pluralize, table,
 };
-use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/users",
@@ -81,7 +81,8 @@ fn password_form(ctx: &PageContext, user: &str) -> Markup {
         ("mechanism", MECHANISMS[0].0),
         ("secret", secret),
     ];
-    let arguments = "--alter --entity-type users --entity-name {user} --add-config {mechanism}={secret}";
+    let arguments =
+        "--alter --entity-type users --entity-name {user} --add-config {mechanism}={secret}";
     let fields = html! {
         (field("User", "user", user, "alice"))
         label { "Password" input name="password" type="password" autocomplete="new-password" required; }
@@ -100,7 +101,9 @@ fn password_form(ctx: &PageContext, user: &str) -> Markup {
 fn delete_form(ctx: &PageContext, user: &str) -> Markup {
     let arguments = "--alter --entity-type users --entity-name {user} --delete-config SCRAM-SHA-256,SCRAM-SHA-512";
     let fields = html! { (hidden("user", user)) (hidden("delete", "yes")) (confirm(user)) };
-    let line = ctx.commands.line("kafka-configs", arguments, &[("user", user)]);
+    let line = ctx
+        .commands
+        .line("kafka-configs", arguments, &[("user", user)]);
     form(
         ctx,
         PAGE.path,
@@ -119,7 +122,9 @@ async fn set_password(ctx: &mut PageContext) -> Result<PageResponse, PageError> 
         .unwrap_or_default()
         .to_owned();
     if user.is_empty() || password.is_empty() {
-        return Err(PageError::bad_request("A user name and a password are required."));
+        return Err(PageError::bad_request(
+            "A user name and a password are required.",
+        ));
     }
     let mechanism = ScramMechanism::from_name(ctx.field("mechanism"))
         .ok_or_else(|| PageError::bad_request("The mechanism is unknown."))?;

@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 
-use crate::page_error::PageError;
 use crate::page::PageContext;
+use crate::page_error::PageError;
 
 const CONFIRM: &str = "confirm";
 

@@ -2,10 +2,10 @@
 
 use maud::{DOCTYPE, Markup, html};
 
+use crate::page::Page;
+use crate::page_error::PageError;
 use crate::session::Session;
 use crate::site::navigation;
-use crate::page_error::PageError;
-use crate::page::Page;
 
 pub struct Layout<'a> {
     pub session: Option<&'a Session>,
@@ -44,7 +44,9 @@ impl Layout<'_> {
     fn header(&self, session: &Session) -> Markup {
         let path = self.page.map_or("", |page| page.path);
         // A topic's pages highlight the entry for topics.
-        let is_active = |entry_path: &str| entry_path == path || entry_path != "/" && path.starts_with(entry_path);
+        let is_active = |entry_path: &str| {
+            entry_path == path || entry_path != "/" && path.starts_with(entry_path)
+        };
         html! {
             header {
                 span.brand { b { "Milena" } " " span.soft { (env!("CARGO_PKG_VERSION")) } }

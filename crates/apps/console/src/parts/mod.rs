@@ -2,22 +2,22 @@
 
 mod amounts;
 mod chart;
+mod command_line;
 mod form;
 mod frame;
-mod command_line;
 mod table;
 mod tabs;
 mod tiles;
 mod timeline;
 
-pub use amounts::{bytes, count, pluralize, duration, time, utc};
+pub use amounts::{bytes, count, duration, pluralize, time, utc};
 pub use chart::last_hour;
+pub use command_line::{CommandLines, quoted};
 pub use form::{
     Button, check_confirmed, choice, confirm, field, form, hidden, long_field, search,
     second_button, switch,
 };
 pub use frame::{Layout, error_banner};
-pub use command_line::{CommandLines, quoted};
 pub use table::{ROWS_MAX, left, pagination, right, table};
 pub use tabs::tabs;
 pub use tiles::tiles;

@@ -22,7 +22,12 @@ pub fn right(heading: &'static str) -> Column {
 
 /// A table whose first column names the row.
 pub fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<Markup>>) -> Markup {
-    let class = |index: usize| columns.get(index).filter(|column| column.1).map(|_| "number");
+    let class = |index: usize| {
+        columns
+            .get(index)
+            .filter(|column| column.1)
+            .map(|_| "number")
+    };
     let mut rows = rows.into_iter().peekable();
     html! {
         div.scrolls tabindex="0" {

@@ -21,7 +21,9 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
     assert!(!url.contains("vault"), "{url}");
     let browser = Browser::new(&url);
     assert_eq!(
-        browser.request("GET", "/topics", "localhost", "", "").status,
+        browser
+            .request("GET", "/topics", "localhost", "", "")
+            .status,
         303
     );
     assert_eq!(browser.get("/login?token=guessed").status, 403);
@@ -30,7 +32,9 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
         303
     );
     assert_eq!(
-        browser.request("GET", "/topics", "localhost", "", "").status,
+        browser
+            .request("GET", "/topics", "localhost", "", "")
+            .status,
         200
     );
     let open = node.try_console("0.0.0.0:0").expect("it starts");

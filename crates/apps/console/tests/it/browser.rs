@@ -65,7 +65,14 @@ impl Browser {
         }
     }
 
-    pub fn request(&self, method: &str, path: &str, host: &str, headers: &str, body: &str) -> Response {
+    pub fn request(
+        &self,
+        method: &str,
+        path: &str,
+        host: &str,
+        headers: &str,
+        body: &str,
+    ) -> Response {
         let cookies: Vec<String> = self
             .cookies
             .borrow()

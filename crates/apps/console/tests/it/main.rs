@@ -3,10 +3,10 @@
 mod access;
 mod browser;
 mod dashboard;
-mod values;
 mod live;
 mod node;
 mod schemas;
+mod values;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -86,7 +86,8 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
             .contains("default-src 'none'")
     );
 
-    let created = browser.submit_with_token("/new-topic", &[("topic", "orders"), ("partitions", "3")]);
+    let created =
+        browser.submit_with_token("/new-topic", &[("topic", "orders"), ("partitions", "3")]);
     assert!(
         created.text.contains("The topic orders was created."),
         "{}",
@@ -100,7 +101,11 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     );
     let duplicate = browser.submit_with_token("/new-topic", &[("topic", "orders")]);
     assert_eq!(duplicate.status, 400);
-    assert!(duplicate.text.contains("already exists"), "{}", duplicate.text);
+    assert!(
+        duplicate.text.contains("already exists"),
+        "{}",
+        duplicate.text
+    );
 
     let alter = [("key", "retention.ms"), ("value", "86400000")];
     let altered = browser.submit_with_token("/topics/orders/configuration", &alter);
@@ -123,7 +128,11 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
     );
 
     let unconfirmed = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "order")]);
-    assert!(unconfirmed.text.contains("Nothing was deleted"), "{}", unconfirmed.text);
+    assert!(
+        unconfirmed.text.contains("Nothing was deleted"),
+        "{}",
+        unconfirmed.text
+    );
     let deleted = browser.submit_with_token("/topics/orders/deletion", &[("confirm", "orders")]);
     assert!(
         deleted.text.contains("The topic orders was deleted."),
@@ -219,7 +228,8 @@ fn a_groups_offsets_are_reset_after_a_preview() {
     assert!(listed.contains("href=\"/groups/readers\""), "{listed}");
 
     // A shift is clamped to the end offset.
-    let shift = browser.submit_with_token("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
+    let shift =
+        browser.submit_with_token("/groups/readers/offsets", &[("to", "shift"), ("at", "9")]);
     assert!(shift.text.contains("Lag: 0 records."), "{}", shift.text);
     let invalid = browser.get("/groups/readers/offsets?to=time&at=soon");
     assert_eq!(invalid.status, 400);
@@ -281,7 +291,10 @@ fn cross_site_requests_are_rejected() {
     assert_eq!(send("Origin: http://evil.example\r\n", &body), 403);
     assert_eq!(send("Origin: null\r\n", &body), 403);
     assert_eq!(send("Sec-Fetch-Site: same-site\r\n", &body), 403);
-    assert_eq!(browser.request("GET", "/", "evil.example", "", "").status, 421);
+    assert_eq!(
+        browser.request("GET", "/", "evil.example", "", "").status,
+        421
+    );
     assert!(!browser.get("/topics").text.contains("evil"));
     assert_eq!(send("Sec-Fetch-Site: same-origin\r\n", &body), 303);
 }
@@ -360,7 +373,10 @@ fn users_get_passwords_acls_and_quotas() {
 
     let check_path = "/rights?who=bob&operation=READ&kind=TOPIC&name=orders";
     let denied = browser.get(check_path).text;
-    assert!(denied.contains("<b>Denied</b>: no ACL allows it"), "{denied}");
+    assert!(
+        denied.contains("<b>Denied</b>: no ACL allows it"),
+        "{denied}"
+    );
     let acl = [
         ("principal", "User:bob"),
         ("permission", "allow"),
@@ -393,7 +409,8 @@ fn users_get_passwords_acls_and_quotas() {
     ];
     let limited = browser.submit_with_token("/quotas", &quota);
     assert!(limited.text.contains("1,048,576"), "{}", limited.text);
-    let unlimited = browser.submit_with_token("/quotas", &[("user", "bob"), ("key", "producer_byte_rate")]);
+    let unlimited =
+        browser.submit_with_token("/quotas", &[("user", "bob"), ("key", "producer_byte_rate")]);
     assert!(!unlimited.text.contains("1,048,576"), "{}", unlimited.text);
     assert!(
         browser

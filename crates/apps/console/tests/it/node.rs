@@ -59,7 +59,11 @@ impl Node {
         let (stop, stopped) = oneshot::channel();
         let (ready_sender, ready_receiver) = channel();
         let thread = std::thread::spawn(move || {
-            let ready = move |ready: &Ready| ready_sender.send(ready.clone()).expect("the test is waiting");
+            let ready = move |ready: &Ready| {
+                ready_sender
+                    .send(ready.clone())
+                    .expect("the test is waiting")
+            };
             let loggers = Loggers::new("error".into(), Box::new(|_| {}));
             milena_node::run(config, ready, Some(stopped), loggers).expect("it ran");
         });
@@ -113,8 +117,13 @@ impl Node {
     pub fn try_console(&self, listener: &str) -> Result<Console, String> {
         let mut properties = self.properties.clone();
         properties.set("console.listener", listener.to_owned());
-        Console::start(&config(&properties), &self.listeners, self.broker.clone(), None)
-            .expect("there is a listener")
+        Console::start(
+            &config(&properties),
+            &self.listeners,
+            self.broker.clone(),
+            None,
+        )
+        .expect("there is a listener")
     }
 }
 

@@ -54,7 +54,11 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
     );
 
     let (long, string) = (("schema", "\"long\""), ("schema", "\"string\""));
-    let test = |schema| alice.submit_with_token(NEW_VERSION, &[schema, ("test", "yes")]).text;
+    let test = |schema| {
+        alice
+            .submit_with_token(NEW_VERSION, &[schema, ("test", "yes")])
+            .text
+    };
     assert!(test(long).contains("The schema is compatible."));
     assert!(test(string).contains("The schema is not compatible."));
     let denied = alice.submit_with_token(NEW_VERSION, &[long]);
@@ -75,7 +79,10 @@ fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
             .contains("already has this schema")
     );
     for path in [SUBJECT, "/schemas"] {
-        assert_eq!(alice.submit_with_token(path, &[("level", "NONE")]).status, 403);
+        assert_eq!(
+            alice.submit_with_token(path, &[("level", "NONE")]).status,
+            403
+        );
     }
     admin.submit_with_token(SUBJECT, &[("level", "NONE")]);
     admin.submit_with_token("/schemas", &[("level", "FULL")]);

@@ -10,7 +10,7 @@ use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
 use serde_json::{Value, json};
 
 use super::record::{ACLS, Record};
-use super::{log, error_text};
+use super::{error_text, log};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Acl {

@@ -91,7 +91,11 @@ impl Api {
                 .header("content-type", media_type)
                 .body(body.to_string());
         }
-        let response = self.client.send(request).map_err(error_text).map_err(failed)?;
+        let response = self
+            .client
+            .send(request)
+            .map_err(error_text)
+            .map_err(failed)?;
         let status = response.status();
         let bytes = response.bytes().map_err(error_text).map_err(failed)?;
         let object = serde_json::from_slice::<Value>(&bytes);

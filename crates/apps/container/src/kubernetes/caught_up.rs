@@ -8,7 +8,7 @@ use milena_admin::Snapshot;
 use milena_admin::snapshot::Partition;
 
 use super::founding::Volume;
-use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, quorum, error_text};
+use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, error_text, quorum};
 
 /// A check has up to three rounds of requests, which together must fit into the timeout of the probe.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -160,7 +160,10 @@ pub fn node_keys(node: i32, host: &str, is_controller: bool, external: Option<Ad
     let listener = |name, port| (name, port, Address::new(host, port));
     if node < FIRST_CONTROLLER_ID {
         roles.push("broker");
-        listeners.extend([listener("CLIENT", CLIENT_PORT), listener("INTERNAL", INTERNAL_PORT)]);
+        listeners.extend([
+            listener("CLIENT", CLIENT_PORT),
+            listener("INTERNAL", INTERNAL_PORT),
+        ]);
         listeners.extend(external.map(|address| ("EXTERNAL", EXTERNAL_PORT, address)));
     }
     if is_controller {

@@ -13,7 +13,7 @@ use milena_tools::settings;
 
 use super::record::{MIN_ISR, Record};
 use super::workloads::Workloads;
-use super::{SHARED_DIR, log, error_text};
+use super::{SHARED_DIR, error_text, log};
 
 pub const KEY: &str = "min.insync.replicas";
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,7 +34,8 @@ pub fn record_installed_value(record: &Record) -> Result<(), String> {
 pub fn apply(workloads: &Workloads, record: &Record) -> Result<(), String> {
     let release = workloads.release;
     let client = || release.broker_client(0..release.brokers()?);
-    let snapshot = milena_client::run(Snapshot::take(&mut client()?, TIMEOUT)).map_err(error_text)?;
+    let snapshot =
+        milena_client::run(Snapshot::take(&mut client()?, TIMEOUT)).map_err(error_text)?;
     let mut configs = snapshot.brokers.values().flat_map(|broker| &broker.configs);
     let declared = configs.find_map(value_in_file);
     let declared = declared.ok_or("no broker has described its configs")?;

@@ -11,7 +11,7 @@ use super::api::Api;
 use super::record::{self, Record};
 use super::scale_down::{decommission_if_known, throttle};
 use super::workloads::Workloads;
-use super::{Release, SHARED_DIR, acls, log, min_isr, quorum, restart, retry, error_text, topics};
+use super::{Release, SHARED_DIR, acls, error_text, log, min_isr, quorum, restart, retry, topics};
 use crate::variables::Environment;
 
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,7 +50,8 @@ fn set_passwords(release: &Release, passwords: &[(&str, &str)]) -> Result<(), St
         let set = ScramMechanism::ALL.map(|it| (it, iterations, (*password).to_owned()));
         retry(|| {
             let client = &mut release.broker_client(0..brokers)?;
-            milena_client::run(users::alter_credentials(client, user, &set, &[])).map_err(error_text)
+            milena_client::run(users::alter_credentials(client, user, &set, &[]))
+                .map_err(error_text)
         })?;
         log(format_args!("The password of {user} is set."));
     }
@@ -144,7 +145,9 @@ async fn lift_cordon(client: &mut Client, id: i32) -> Result<(), String> {
 /// later upgrades of `metadata.version`.
 async fn settle_quorum(release: &Release<'_>) -> Result<(), String> {
     let client = &mut release.controller_client()?;
-    let voters = quorum::voters(client, QUORUM_TIMEOUT).await.map_err(error_text)?;
+    let voters = quorum::voters(client, QUORUM_TIMEOUT)
+        .await
+        .map_err(error_text)?;
     // If an upgrade fails after its first hook, the controllers that it removed keep running as observers.
     let is_voter = |id: i32| voters.iter().any(|voter| voter.replica_id == id);
     if let Some(id) = release.voters.iter().find(|id| !is_voter(**id)) {
@@ -160,7 +163,9 @@ async fn settle_quorum(release: &Release<'_>) -> Result<(), String> {
         }
         // A controller joins the quorum again if it restarts between the two hooks.
         if let Some(voter) = voters.iter().find(|voter| voter.replica_id == id) {
-            quorum::remove_voter(client, voter).await.map_err(error_text)?;
+            quorum::remove_voter(client, voter)
+                .await
+                .map_err(error_text)?;
         }
         quorum::unregister(client, id).await.map_err(error_text)?;
         log(format_args!("Controller {id} is unregistered."));

@@ -151,7 +151,8 @@ impl Pods {
     fn new(sets: &[StatefulSet], mut existing: BTreeMap<i32, Pod>) -> Result<Pods, String> {
         let (mut names, mut outdated) = (BTreeMap::new(), Vec::new());
         for set in sets.iter().rev() {
-            let unprocessed = || format!("Kubernetes has not processed the StatefulSet {}", set.name);
+            let unprocessed =
+                || format!("Kubernetes has not processed the StatefulSet {}", set.name);
             let revision = set.revision().ok_or_else(unprocessed)?;
             for node in set.nodes().rev() {
                 names.insert(node, format!("{}-{}", set.name, node - set.first_node));

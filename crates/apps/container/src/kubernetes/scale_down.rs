@@ -10,7 +10,7 @@ use milena_admin::snapshot::ReplicaState;
 use milena_client::Client;
 
 use super::record::Record;
-use super::{RETRY_INTERVAL, Release, log, quorum, error_text};
+use super::{RETRY_INTERVAL, Release, error_text, log, quorum};
 use crate::variables::get;
 use crate::warn;
 

@@ -11,7 +11,7 @@ use milena_protocol::{
 };
 use serde_json::Value;
 
-use super::{log, error_text};
+use super::{error_text, log};
 
 const TOPIC_RESOURCE: i8 = 2;
 const SET_OPERATION: i8 = 0;
@@ -29,7 +29,10 @@ pub async fn apply(
     if declared.is_empty() {
         return Ok(());
     }
-    let existing = client.metadata("listTopics", None).await.map_err(error_text)?;
+    let existing = client
+        .metadata("listTopics", None)
+        .await
+        .map_err(error_text)?;
     let mut failures = Vec::new();
     for topic in declared.iter().map(parse) {
         let mut topics = existing.topics.iter();

@@ -71,7 +71,10 @@ pub fn set_mode(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 pub fn delete_mode(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let scope = authorized(call, Operation::Alter, name)?;
     let decision = call.state.delete_mode(&scope, call.flag("recursive"))?;
-    Ok(Outcome::with_records(decision.records, mode_json(decision.result)))
+    Ok(Outcome::with_records(
+        decision.records,
+        mode_json(decision.result),
+    ))
 }
 
 /// Accepts `name`, `.name` and `:.name:`.

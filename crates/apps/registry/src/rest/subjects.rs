@@ -165,8 +165,10 @@ pub fn delete(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 
 pub fn delete_version(call: &Call, [name, selector]: [&str; 2]) -> Result<Outcome> {
     let subject = authorized(call, Operation::Alter, name)?;
-    let decision =
-        call.state
-            .delete_version(&subject, VersionSelector::parse(selector)?, call.flag("permanent"))?;
+    let decision = call.state.delete_version(
+        &subject,
+        VersionSelector::parse(selector)?,
+        call.flag("permanent"),
+    )?;
     Ok(Outcome::with_records(decision.records, decision.result))
 }

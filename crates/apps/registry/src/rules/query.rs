@@ -106,7 +106,12 @@ impl State {
     }
 
     /// With [`Filter::All`], the latest version is a deleted one only if there is no other.
-    pub fn version(&self, subject: &str, selector: VersionSelector, filter: Filter) -> Result<&Version> {
+    pub fn version(
+        &self,
+        subject: &str,
+        selector: VersionSelector,
+        filter: Filter,
+    ) -> Result<&Version> {
         let found = match selector {
             VersionSelector::Number(number) => self.version_at(subject, number),
             VersionSelector::Latest => self
@@ -151,7 +156,8 @@ impl State {
             self.versions(subject, Filter::All)
                 .rfind(|it| it.schema.id == id)
         };
-        let found = in_subject(hint).or_else(|| self.same_name_subjects(hint).find_map(|it| in_subject(&it)));
+        let found = in_subject(hint)
+            .or_else(|| self.same_name_subjects(hint).find_map(|it| in_subject(&it)));
         let found = found.or_else(|| self.users(subject::context(hint), id).next());
         found.ok_or_else(|| Error::SchemaNotFound(Some(id.to_string())))
     }
@@ -188,9 +194,12 @@ impl State {
         target: &Version,
         filter: Filter,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
-        let keys = self.referrers.get(&target.version_key()).into_iter().flatten();
-        keys
-            .filter_map(|(subject, number)| self.version_at(subject, *number))
+        let keys = self
+            .referrers
+            .get(&target.version_key())
+            .into_iter()
+            .flatten();
+        keys.filter_map(|(subject, number)| self.version_at(subject, *number))
             .filter(move |it| filter.accepts(it))
     }
 }

@@ -78,7 +78,9 @@ pub(super) struct Candidate {
 fn inherit(definition: &mut Definition, previous: Option<&Version>, config: &Config) -> Result<()> {
     let previous = previous.map(|it| &it.schema.definition);
     let merged = |specified: &Json, previous: Option<&Json>, [default, override_key]: [&str; 2]| {
-        let specific = previous.filter(|_| *specified == Json::Null).unwrap_or(specified);
+        let specific = previous
+            .filter(|_| *specified == Json::Null)
+            .unwrap_or(specified);
         contract::merge(
             &contract::merge(config.get(default), specific),
             config.get(override_key),
@@ -347,7 +349,12 @@ impl State {
     }
 
     /// An import needs only valid syntax, so that it can copy whatever another registry has accepted.
-    fn import_definition(&self, subject: &str, proposal: &Proposal, config: &Config) -> Result<Definition> {
+    fn import_definition(
+        &self,
+        subject: &str,
+        proposal: &Proposal,
+        config: &Config,
+    ) -> Result<Definition> {
         let mut definition = self.with_versions(subject, proposal, Filter::All)?;
         match self.candidate(subject, proposal, config, false) {
             Ok(candidate) => self.with_known_text(subject, candidate),
@@ -457,7 +464,9 @@ impl State {
             .next_back()
             .map_or(0, |it| it.number);
         match (requested, last.checked_add(1)) {
-            (Some(VersionSelector::Number(number)), next) if is_import || Some(number) == next => Ok(number),
+            (Some(VersionSelector::Number(number)), next) if is_import || Some(number) == next => {
+                Ok(number)
+            }
             (Some(VersionSelector::Number(_)), _) => Err(Error::InvalidSchema(
                 "Version is not one more than previous version".into(),
             )),

@@ -104,7 +104,8 @@ impl State {
     /// The mode that was set for exactly this scope.
     pub fn mode(&self, scope: &str) -> Result<Mode> {
         let configured = self.modes.get(scope).copied();
-        configured.or(has_defaults(scope).then(Mode::default))
+        configured
+            .or(has_defaults(scope).then(Mode::default))
             .ok_or_else(|| Error::ModeNotFound(scope.into()))
     }
 
@@ -169,7 +170,9 @@ impl State {
             } else {
                 format!("Subject {scope}")
             };
-            return Err(Error::NotPermitted(format!("{subject} is in read-only mode")));
+            return Err(Error::NotPermitted(format!(
+                "{subject} is in read-only mode"
+            )));
         }
         Ok(())
     }

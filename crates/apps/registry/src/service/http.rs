@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use milena_metrics::Text;
-use milena_web::{ResponseFuture, Request as HttpRequest, Response as HttpResponse};
+use milena_web::{Request as HttpRequest, Response as HttpResponse, ResponseFuture};
 
 use super::Service;
 use super::reading::with_timeout;

@@ -131,7 +131,11 @@ pub struct ClusterUsers {
 
 impl ClusterUsers {
     pub fn new(client_properties: &Keys) -> Result<ClusterUsers, String> {
-        let get = |key: &str| client_properties.get(key).map(|it| it.trim().to_uppercase());
+        let get = |key: &str| {
+            client_properties
+                .get(key)
+                .map(|it| it.trim().to_uppercase())
+        };
         let has_sasl = get("security.protocol").is_some_and(|it| it.starts_with("SASL"));
         let module = match get("sasl.mechanism").as_deref() {
             _ if !has_sasl => None,

@@ -80,7 +80,8 @@ impl Store {
     pub async fn catch_up(&self) -> Result<Arc<Snapshot>> {
         loop {
             let was_found = self.current().topic.is_some();
-            let end: TopicEnd = retry(async || call(&self.end_requests, |reply| reply).await).await?;
+            let end: TopicEnd =
+                retry(async || call(&self.end_requests, |reply| reply).await).await?;
             let Some((id, offset)) = end.position else {
                 if was_found {
                     let reason = "its topic was deleted; restore it, or restart the registry to begin without schemas";
@@ -240,7 +241,11 @@ async fn read_more(
 }
 
 /// Answers all waiting requests with one ListOffsets request, which is sent after the last of them has arrived.
-async fn serve_end_requests(mut topic: Topic, mut queue: mpsc::Receiver<Reply<TopicEnd>>, exists: &Notify) {
+async fn serve_end_requests(
+    mut topic: Topic,
+    mut queue: mpsc::Receiver<Reply<TopicEnd>>,
+    exists: &Notify,
+) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, QUEUE_LENGTH).await > 0 {
         let position = async {
@@ -270,7 +275,9 @@ async fn execute(mut topic: Topic, settings: &Settings, mut queue: mpsc::Receive
     let mut checked_at: Option<Instant> = None;
     while let Some(command) = queue.recv().await {
         match command {
-            Command::Prepare(reply) if checked_at.is_some_and(|it| it.elapsed() < CHECK_LIFETIME) => {
+            Command::Prepare(reply)
+                if checked_at.is_some_and(|it| it.elapsed() < CHECK_LIFETIME) =>
+            {
                 let _ = reply.send(Ok(None));
             }
             Command::Prepare(reply) => {

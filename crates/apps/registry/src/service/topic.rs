@@ -119,7 +119,10 @@ impl Topic {
         let connections = connections.into_values().flatten();
         let sent: Vec<_> = connections.flat_map(|it| it.send(&request)).collect();
         for pending in sent {
-            let response = pending.with_timeout(Duration::from_secs(1)).response().await;
+            let response = pending
+                .with_timeout(Duration::from_secs(1))
+                .response()
+                .await;
             if response.is_ok_and(|it| it.topics.iter().any(|topic| topic.error_code == 0)) {
                 return Err(Error::NotKnown(format!("{} is being created", self.name)));
             }

@@ -40,7 +40,10 @@ fn require_same_delete(
     forwarded: Option<&[Record]>,
     current: &[Record],
 ) -> Result<()> {
-    if request.method == "DELETE" && !current.is_empty() && forwarded.is_some_and(|it| it != current) {
+    if request.method == "DELETE"
+        && !current.is_empty()
+        && forwarded.is_some_and(|it| it != current)
+    {
         let reason = "it did not respond, and it may have executed the delete";
         return Err(Error::Forwarding(reason.into()));
     }
@@ -73,7 +76,10 @@ impl Service {
                 match self.forward(writer, change).await {
                     Ok(response) => return Ok(response),
                     Err(reason) => {
-                        tracing::info!("cannot forward to the schema writer {}: {reason}", writer.url)
+                        tracing::info!(
+                            "cannot forward to the schema writer {}: {reason}",
+                            writer.url
+                        )
                     }
                 }
                 (unreachable, forwarded) = (Some(writer.clone()), Some(outcome.records));

@@ -63,7 +63,8 @@ impl Checker<'_> {
                         && !names_match(&self.reader[*reader_side], &self.writer[*writer_side])
                         && !self.known.contains_key(&(*reader_side, *writer_side))
                     {
-                        self.budget.spend(1 + self.reader[*reader_side].aliases.len())?;
+                        self.budget
+                            .spend(1 + self.reader[*reader_side].aliases.len())?;
                         continue;
                     }
                     if self.types(branch, writer, depth)?.is_empty() {
@@ -129,7 +130,9 @@ impl Checker<'_> {
                 found.add(
                     "FIXED_SIZE_MISMATCH",
                     "/size",
-                    format!("the reader expects {reader_side} bytes and the writer has {writer_side}"),
+                    format!(
+                        "the reader expects {reader_side} bytes and the writer has {writer_side}"
+                    ),
                 );
             }
             (Body::Enum { default: None, .. }, Body::Enum { symbols, .. }) => {
@@ -142,14 +145,17 @@ impl Checker<'_> {
                     found.add(
                         "MISSING_ENUM_SYMBOLS",
                         "/symbols",
-                        format!("the reader's enum {reader_side} has no default and lacks [{missing}]"),
+                        format!(
+                            "the reader's enum {reader_side} has no default and lacks [{missing}]"
+                        ),
                     );
                 }
             }
             (
                 Body::Record { fields, .. },
                 Body::Record {
-                    fields: writer_fields, ..
+                    fields: writer_fields,
+                    ..
                 },
             ) => {
                 for (index, field) in fields.iter().enumerate() {

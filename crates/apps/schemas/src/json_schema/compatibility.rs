@@ -108,7 +108,10 @@ impl Checker<'_> {
                 continue;
             }
             for (reader, writer) in reader_side.iter().zip(writer_side) {
-                found.nest(&format!("#{name}"), self.compare_to_fixpoint(*reader, *writer)?);
+                found.nest(
+                    &format!("#{name}"),
+                    self.compare_to_fixpoint(*reader, *writer)?,
+                );
             }
         }
         Ok(())
@@ -184,7 +187,9 @@ impl Checker<'_> {
                 bounds(&mut found, ["minLength", "maxLength"], *length, *written);
                 patterns(&mut found, pattern.as_ref(), writer_side.as_ref());
             }
-            (Kind::Number(reader_side), Kind::Number(writer_side)) => numbers(&mut found, reader_side, writer_side),
+            (Kind::Number(reader_side), Kind::Number(writer_side)) => {
+                numbers(&mut found, reader_side, writer_side)
+            }
             (Kind::Enum(reader_side), Kind::Enum(writer_side)) => {
                 self.budget.spend(reader_side.len() + writer_side.len())?;
                 if let Some(missing) = writer_side.difference(reader_side).next() {
@@ -207,13 +212,20 @@ impl Checker<'_> {
                     "the reader's constant differs from the writer's",
                 );
             }
-            (Kind::Object(reader_side), Kind::Object(writer_side)) => return self.objects(reader_side, writer_side),
-            (Kind::Array(reader_side), Kind::Array(writer_side)) => return self.arrays(reader_side, writer_side),
+            (Kind::Object(reader_side), Kind::Object(writer_side)) => {
+                return self.objects(reader_side, writer_side);
+            }
+            (Kind::Array(reader_side), Kind::Array(writer_side)) => {
+                return self.arrays(reader_side, writer_side);
+            }
             (Kind::Combined(reader_side, parts), Kind::Combined(writer_side, written)) => {
                 return self.combined((*reader_side, parts), (*writer_side, written));
             }
-            (Kind::Not(reader_side), Kind::Not(writer_side)) => return self.negations(*reader_side, *writer_side),
-            (reader_side, writer_side) if discriminant(reader_side) == discriminant(writer_side) => {}
+            (Kind::Not(reader_side), Kind::Not(writer_side)) => {
+                return self.negations(*reader_side, *writer_side);
+            }
+            (reader_side, writer_side)
+                if discriminant(reader_side) == discriminant(writer_side) => {}
             _ if reader.is_connect_bytes && writer.is_connect_bytes => {}
             (reader_side, writer_side) => found.add(
                 "TYPE_CHANGED",
@@ -348,13 +360,18 @@ pub fn bounds(found: &mut Findings, [min, max]: [&str; 2], reader: Bounds, write
         (min, reader.min, writer.min, 1.0, "INCREASED"),
     ];
     for (keyword, reader_side, writer_side, sign, tightened) in sides {
-        let Some(reader_side) = reader_side else { continue };
+        let Some(reader_side) = reader_side else {
+            continue;
+        };
         let (change, written) = match writer_side {
             None => ("ADDED", "absent".into()),
-            Some(writer_side) if sign * reader_side > sign * writer_side => (tightened, writer_side.to_string()),
+            Some(writer_side) if sign * reader_side > sign * writer_side => {
+                (tightened, writer_side.to_string())
+            }
             Some(_) => continue,
         };
-        let reason = format!("{keyword} is {reader_side} in the reader and {written} in the writer");
+        let reason =
+            format!("{keyword} is {reader_side} in the reader and {written} in the writer");
         found.add(
             &format!("{}_{change}", screaming_snake_case(keyword)),
             &format!("/{keyword}"),
@@ -397,7 +414,9 @@ fn numbers(found: &mut Findings, reader: &Number, writer: &Number) {
         (None, _) => None,
         (Some(_), None) => Some("MULTIPLE_OF_ADDED"),
         (Some(reader_side), Some(writer_side)) if is_multiple(writer_side, reader_side) => None,
-        (Some(reader_side), Some(writer_side)) if is_multiple(reader_side, writer_side) => Some("MULTIPLE_OF_EXPANDED"),
+        (Some(reader_side), Some(writer_side)) if is_multiple(reader_side, writer_side) => {
+            Some("MULTIPLE_OF_EXPANDED")
+        }
         _ => Some("MULTIPLE_OF_CHANGED"),
     };
     if let Some(kind) = change {

@@ -92,7 +92,9 @@ impl Checker<'_> {
         self.budget.spend(reader.tuple.len() + writer.tuple.len())?;
         let mut found = Findings::default();
         match (reader.items, writer.items) {
-            (Some(reader_side), Some(writer_side)) => found.nest("/items", self.nodes(reader_side, writer_side)?),
+            (Some(reader_side), Some(writer_side)) => {
+                found.nest("/items", self.nodes(reader_side, writer_side)?)
+            }
             (Some(_), None) => found.add(
                 "SCHEMA_ADDED",
                 "/items",
@@ -183,7 +185,8 @@ impl Checker<'_> {
             Content::Partial(writer_side) => {
                 found = self.nodes(reader_side, writer_side)?;
                 if !found.is_empty() {
-                    let kind = format!("{prefix}_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL");
+                    let kind =
+                        format!("{prefix}_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL");
                     found.add(&kind, "", "only the reader declares it, and the writer's schema for other content allows more");
                 }
             }
@@ -191,7 +194,12 @@ impl Checker<'_> {
         Ok(found)
     }
 
-    fn added_property(&mut self, content: Content, reader_side: Id, is_required: bool) -> Result<Findings> {
+    fn added_property(
+        &mut self,
+        content: Content,
+        reader_side: Id,
+        is_required: bool,
+    ) -> Result<Findings> {
         let has_default = self.reader.has_default(reader_side);
         let prefix = match (is_required, has_default) {
             (false, _) => "OPTIONAL_PROPERTY",
@@ -252,7 +260,9 @@ impl Checker<'_> {
             let kind = match writer.dependent_keys.get(key) {
                 None => "DEPENDENCY_ARRAY_ADDED",
                 Some(writer_side) if reader_side.is_subset(writer_side) => continue,
-                Some(writer_side) if reader_side.is_superset(writer_side) => "DEPENDENCY_ARRAY_EXTENDED",
+                Some(writer_side) if reader_side.is_superset(writer_side) => {
+                    "DEPENDENCY_ARRAY_EXTENDED"
+                }
                 Some(_) => "DEPENDENCY_ARRAY_CHANGED",
             };
             found.add(

@@ -336,9 +336,10 @@ impl<'a> Loader<'a> {
             "null" => Kind::Null,
             "boolean" => Kind::Boolean,
             "string" => {
-                let pattern = json
-                    .get("pattern")
-                    .map(|it| it.as_str().ok_or_else(|| invalid_keyword("pattern", "a string")));
+                let pattern = json.get("pattern").map(|it| {
+                    it.as_str()
+                        .ok_or_else(|| invalid_keyword("pattern", "a string"))
+                });
                 Kind::String {
                     length: bounds(json, "minLength", "maxLength")?,
                     pattern: pattern.transpose()?.map(Pattern::new),

@@ -44,10 +44,15 @@ impl Checker<'_> {
         }
         let reader_objects = applied_objects(self.reader, reader, self.budget)?;
         let is_open = |it: &&Object| it.rest.is_declared || !it.patterns.is_empty();
-        if reader_objects.iter().any(is_open) || !reader_objects.iter().any(|it| it.is_beside_reference) {
+        if reader_objects.iter().any(is_open)
+            || !reader_objects.iter().any(|it| it.is_beside_reference)
+        {
             return Ok(());
         }
-        let declared: BTreeSet<&String> = reader_objects.iter().flat_map(|it| it.properties.keys()).collect();
+        let declared: BTreeSet<&String> = reader_objects
+            .iter()
+            .flat_map(|it| it.properties.keys())
+            .collect();
         let writer_objects = applied_objects(self.writer, writer, self.budget)?;
         for (key, id) in writer_objects.iter().flat_map(|it| &it.properties) {
             if !declared.contains(key) && !matches!(self.writer.kind(*id), Kind::Nothing) {

@@ -203,7 +203,8 @@ impl Checker {
     ) {
         let (reader_side, writer_side) = (reader.kind(), writer.kind());
         if family(&reader_side) != family(&writer_side) {
-            let is_scalar = reader_side.as_message().is_none() && writer_side.as_message().is_none();
+            let is_scalar =
+                reader_side.as_message().is_none() && writer_side.as_message().is_none();
             let kind = if is_scalar {
                 "FIELD_SCALAR_KIND_CHANGED"
             } else {
@@ -220,7 +221,9 @@ impl Checker {
             );
         }
         match (&reader_side, &writer_side) {
-            (Kind::Message(reader_side), Kind::Message(writer_side)) if reader_side.is_map_entry() => {
+            (Kind::Message(reader_side), Kind::Message(writer_side))
+                if reader_side.is_map_entry() =>
+            {
                 if reader == reported_field {
                     self.field(
                         &reader_side.map_entry_key_field(),
@@ -234,7 +237,9 @@ impl Checker {
                     );
                 }
             }
-            (Kind::Message(reader_side), Kind::Message(writer_side)) if local_name(reader_side) == local_name(writer_side) => {
+            (Kind::Message(reader_side), Kind::Message(writer_side))
+                if local_name(reader_side) == local_name(writer_side) =>
+            {
                 self.enqueue(reader_side, writer_side)
             }
             (Kind::Message(reader_side), Kind::Message(writer_side)) => {

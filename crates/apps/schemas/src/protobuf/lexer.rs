@@ -56,7 +56,9 @@ impl<'a> Lexer<'a> {
     pub fn expected(&self, description: &str) -> Error {
         let read = &self.text[..self.text.len() - self.rest.len()];
         let line = 1 + read.matches('\n').count().max(read.matches('\r').count());
-        invalid(format!("syntax error in line {line}: expected {description}"))
+        invalid(format!(
+            "syntax error in line {line}: expected {description}"
+        ))
     }
 
     /// The next word or punctuation character; empty at the end of the text.

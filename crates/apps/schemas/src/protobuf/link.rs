@@ -87,7 +87,10 @@ impl<'a> Linker<'a> {
         let filter_present = |paths: &[String]| {
             Vec::from_iter(paths.iter().filter(|it| present.contains(it)).cloned())
         };
-        let (private, public) = (filter_present(&file.imports), filter_present(&file.public_imports));
+        let (private, public) = (
+            filter_present(&file.imports),
+            filter_present(&file.public_imports),
+        );
         proto.public_dependency = (private.len() as i32..).take(public.len()).collect();
         proto.dependency = [private, public].concat();
         let mut visible = self.visible(&proto);

@@ -81,7 +81,11 @@ impl Repairs {
             .get_or_insert_with(|| format!("the enum {} {problem}", declared.name()));
     }
 
-    fn value_names(&mut self, declared: &mut EnumDescriptorProto, used_names: &mut BTreeSet<String>) {
+    fn value_names(
+        &mut self,
+        declared: &mut EnumDescriptorProto,
+        used_names: &mut BTreeSet<String>,
+    ) {
         let names: BTreeSet<String> = declared.value.iter().map(|it| it.name().into()).collect();
         if let Some(name) = names.iter().find(|it| used_names.contains(*it)) {
             self.report(

@@ -28,7 +28,11 @@ impl Choices {
             self.shared.below(all.len() as u64),
             self.noise.below(all.len() as u64),
         );
-        all[if self.noise.chance(1, 8) { independent } else { shared } as usize]
+        all[if self.noise.chance(1, 8) {
+            independent
+        } else {
+            shared
+        } as usize]
     }
 }
 

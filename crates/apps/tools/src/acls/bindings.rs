@@ -212,7 +212,11 @@ fn entries(options: &Options, operations: &[AclOperation]) -> Result<BTreeSet<En
     ];
     let mut found = BTreeSet::new();
     for (principal_flag, host_flag, permission) in sides {
-        let mut hosts: Vec<&str> = options.values(host_flag).into_iter().map(str::trim).collect();
+        let mut hosts: Vec<&str> = options
+            .values(host_flag)
+            .into_iter()
+            .map(str::trim)
+            .collect();
         if hosts.is_empty() {
             hosts.push(WILDCARD);
         }

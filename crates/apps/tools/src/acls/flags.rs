@@ -78,9 +78,13 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     )?;
     let mut list_conflicts = vec!["producer", "consumer"];
     list_conflicts.extend(PRINCIPAL_AND_HOST_FLAGS);
-    options.exclude("list", &list_conflicts).map_err(Stop::Usage)?;
+    options
+        .exclude("list", &list_conflicts)
+        .map_err(Stop::Usage)?;
     for role in ["producer", "consumer"] {
-        options.exclude(role, &ROLE_CONFLICTS).map_err(Stop::Usage)?;
+        options
+            .exclude(role, &ROLE_CONFLICTS)
+            .map_err(Stop::Usage)?;
     }
     let has = |flag| options.has(flag);
     usage(

@@ -1,7 +1,7 @@
 //! `kafka-acls`: shows, adds and removes ACLs.
 
-pub mod flags;
 pub mod bindings;
+pub mod flags;
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -16,8 +16,8 @@ use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
 use crate::connect;
 use crate::options::Options;
 use crate::output::{self, Stop, out};
-use flags::SPEC;
 use bindings::{Acls, Entry, Pattern};
+use flags::SPEC;
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&SPEC, run(&args))
@@ -34,7 +34,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     // As in Kafka, errors are on standard output, where scripts look for them.
     result.or_else(|stop| match stop {
         Stop::Message(reason) => {
-            out(format_args!("Error while executing ACL command: {reason}\n"));
+            out(format_args!(
+                "Error while executing ACL command: {reason}\n"
+            ));
             Ok(1)
         }
         other => Err(other),

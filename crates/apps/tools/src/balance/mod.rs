@@ -12,8 +12,8 @@ use milena_client::Client;
 
 use crate::connect;
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value};
-use crate::progress;
 use crate::output::{Stop, err, out};
+use crate::progress;
 
 const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;
@@ -150,7 +150,10 @@ fn prepare(spec: &Spec, args: &[String]) -> Result<(Command, Client), Stop> {
         return Err(Stop::Status(0));
     }
     let command = Command::parse(&options)?;
-    Ok((command, connect::open(&connect::properties_from_flags(&options)?)?))
+    Ok((
+        command,
+        connect::open(&connect::properties_from_flags(&options)?)?,
+    ))
 }
 
 impl Command {

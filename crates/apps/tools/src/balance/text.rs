@@ -197,7 +197,8 @@ pub fn bar(current: &Progress, elapsed: Duration) -> String {
         current.moves_done as f64 / current.moves as f64
     };
     let filled = "#".repeat((fraction * BAR_WIDTH as f64) as usize);
-    let remaining = Duration::try_from_secs_f64(elapsed.as_secs_f64() * (1.0 - fraction) / fraction);
+    let remaining =
+        Duration::try_from_secs_f64(elapsed.as_secs_f64() * (1.0 - fraction) / fraction);
     let remaining = remaining
         .map(|remaining| format!(", {} left", duration(remaining)))
         .unwrap_or_default();
@@ -244,7 +245,10 @@ mod tests {
             ..Progress::default()
         };
         let minute = Duration::from_secs(60);
-        assert_eq!(bar(&current, minute), "[                    ] 0 B of 4.0 GiB");
+        assert_eq!(
+            bar(&current, minute),
+            "[                    ] 0 B of 4.0 GiB"
+        );
         current.bytes_done = 1 << 30;
         assert_eq!(
             bar(&current, minute),

@@ -113,7 +113,9 @@ fn client_and_ca_certificates(config: &NodeConfig) -> Vec<ListenerCertificates> 
 }
 
 /// The certificates of each listener with TLS, or why they can't be read.
-pub(crate) fn from_config(config: &NodeConfig) -> Vec<(&Endpoint, Result<Vec<Certificate>, String>)> {
+pub(crate) fn from_config(
+    config: &NodeConfig,
+) -> Vec<(&Endpoint, Result<Vec<Certificate>, String>)> {
     let endpoints = config.listeners().iter().map(|listener| &listener.endpoint);
     let secured = endpoints.filter(|endpoint| {
         matches!(

@@ -163,7 +163,12 @@ async fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
             .call("listGroups", Target::Node(id), &request)
             .await?;
         Error::check(response.error_code, None)?;
-        names.extend(response.groups.iter().map(|group| group.group_id.to_string()));
+        names.extend(
+            response
+                .groups
+                .iter()
+                .map(|group| group.group_id.to_string()),
+        );
     }
     Ok(names)
 }

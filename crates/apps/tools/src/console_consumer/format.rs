@@ -230,7 +230,9 @@ impl Deserializer {
             .strip_prefix("org.apache.kafka.common.serialization.")
             .unwrap_or(class);
         match name {
-            "StringDeserializer" | "ByteArrayDeserializer" | "BytesDeserializer" => Deserializer::Raw,
+            "StringDeserializer" | "ByteArrayDeserializer" | "BytesDeserializer" => {
+                Deserializer::Raw
+            }
             "ShortDeserializer" => Deserializer::Short,
             "IntegerDeserializer" => Deserializer::Int,
             "LongDeserializer" => Deserializer::Long,
@@ -265,7 +267,9 @@ impl Deserializer {
             Deserializer::Short => i16::from_be_bytes(fixed(bytes)?).to_string(),
             Deserializer::Int => i32::from_be_bytes(fixed(bytes)?).to_string(),
             Deserializer::Long => i64::from_be_bytes(fixed(bytes)?).to_string(),
-            Deserializer::Float => Json::Float(f32::from_be_bytes(fixed(bytes)?).into()).to_string(),
+            Deserializer::Float => {
+                Json::Float(f32::from_be_bytes(fixed(bytes)?).into()).to_string()
+            }
             Deserializer::Double => Json::Float(f64::from_be_bytes(fixed(bytes)?)).to_string(),
             Deserializer::Bool => (fixed::<1>(bytes)? != [0]).to_string(),
         };

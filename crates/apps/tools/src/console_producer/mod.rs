@@ -12,7 +12,7 @@ use milena_client::{Client, ClientConfig, Error, Producer};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use self::lines::{LineSplitter, LineReader};
+use self::lines::{LineReader, LineSplitter};
 use crate::connect;
 use crate::failed_records::FailedRecords;
 use crate::options::Options;
@@ -125,7 +125,11 @@ async fn produce(
     for count in 1u64.. {
         if count % 64 == 0 && record_sender.producer.has_full_batch() {
             let now = Instant::now();
-            record_sender.producer.step(false, now).await.map_err(to_stop)?;
+            record_sender
+                .producer
+                .step(false, now)
+                .await
+                .map_err(to_stop)?;
         }
         let line = match record_sender.next_line(&mut lines).await? {
             Some(Ok(line)) => line,

@@ -10,8 +10,8 @@ use milena_protocol::Str;
 
 use super::{collect, is_not_found};
 use crate::options::Options;
-use crate::reset_offsets::{self, Failure, Plan, STRATEGIES, Strategy, csv};
 use crate::output::{self, out};
+use crate::reset_offsets::{self, Failure, Plan, STRATEGIES, Strategy, csv};
 
 /// The partitions whose offsets are reset.
 enum Scope {

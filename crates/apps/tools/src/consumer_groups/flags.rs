@@ -1,8 +1,8 @@
 //! The flags of `kafka-consumer-groups`, and which of them can be combined.
 
 use crate::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
-use crate::reset_offsets::STRATEGIES;
 use crate::output::{self, Stop};
+use crate::reset_offsets::STRATEGIES;
 
 const ACTIONS: [&str; 6] = [
     "list",

@@ -15,8 +15,8 @@ use regex_lite::Regex;
 use self::tables::Table;
 use crate::connect;
 use crate::options::Options;
-use crate::reset_offsets::Failure;
 use crate::output::{self, Stop, out};
+use crate::reset_offsets::Failure;
 
 pub fn main(args: Vec<String>) -> i32 {
     output::finish(&flags::SPEC, run(&args))
@@ -62,7 +62,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             failed(message.clone(), message)
         }
         Err(CommandError::Reset(Failure::Usage(message))) => Err(Stop::Usage(message)),
-        Err(CommandError::Reset(Failure::Exception { message, exception })) => failed(message, exception),
+        Err(CommandError::Reset(Failure::Exception { message, exception })) => {
+            failed(message, exception)
+        }
     }
 }
 

@@ -98,7 +98,12 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         .filter(|broker| broker.connectivity.is_ok())
     {
         let leader_partitions = probe::LeaderPartitions::for_broker(&snapshot, broker.id);
-        tasks.spawn(probe::run(settings.clone(), broker.clone(), leader_partitions, deadline));
+        tasks.spawn(probe::run(
+            settings.clone(),
+            broker.clone(),
+            leader_partitions,
+            deadline,
+        ));
     }
     let (probes, bootstrap_ips, other_quorums) = tokio::join!(
         tasks.join_all(),

@@ -8,7 +8,7 @@ use milena_admin::Snapshot;
 use milena_admin::configs::Configs;
 use milena_admin::snapshot::Broker;
 use milena_base::TopicPartition;
-use milena_client::{Address, Connection, Error, certificates, now_millis, connect};
+use milena_client::{Address, Connection, Error, certificates, connect, now_millis};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{ApiKey, DescribeProducersRequest, ListOffsetsRequest, Str};
@@ -183,10 +183,13 @@ async fn open_transactions(
     leader_partitions: &LeaderPartitions,
     deadline: Instant,
 ) -> Partial<OpenTransaction> {
-    let topics = leader_partitions.0.iter().map(|(name, _, partitions)| TopicRequest {
-        name: name.clone(),
-        partition_indexes: partitions.clone(),
-    });
+    let topics = leader_partitions
+        .0
+        .iter()
+        .map(|(name, _, partitions)| TopicRequest {
+            name: name.clone(),
+            partition_indexes: partitions.clone(),
+        });
     let request = DescribeProducersRequest {
         topics: topics.collect(),
         ..Default::default()
@@ -197,7 +200,8 @@ async fn open_transactions(
     for topic in response.topics {
         for partition in topic.partitions {
             open.extend(partition_error(partition.error_code).err().map(Err));
-            let topic_partition = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+            let topic_partition =
+                TopicPartition::new(topic.name.as_str(), partition.partition_index);
             let old = partition.active_producers.into_iter().filter(|producer| {
                 producer.current_txn_start_offset >= 0
                     && now_ms - producer.last_timestamp > TRANSACTION_MS_MAX
@@ -229,7 +233,10 @@ async fn max_timestamps(
         current_leader_epoch: -1,
         timestamp: MAX_TIMESTAMP,
     };
-    let external = leader_partitions.0.iter().filter(|(_, is_internal, _)| !is_internal);
+    let external = leader_partitions
+        .0
+        .iter()
+        .filter(|(_, is_internal, _)| !is_internal);
     let topics = external.map(|(name, _, partitions)| ListOffsetsTopic {
         name: name.clone(),
         partitions: partitions.iter().map(partition).collect(),

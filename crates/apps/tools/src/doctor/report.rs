@@ -18,7 +18,11 @@ pub fn text(report: &Report, conclusion: &str) -> String {
         let level = level_name(*level).to_uppercase();
         let _ = writeln!(text, "{level:<8} {message}\n         {remedy}");
     }
-    for Unchecked { check: about, reason } in &report.unchecked {
+    for Unchecked {
+        check: about,
+        reason,
+    } in &report.unchecked
+    {
         let _ = writeln!(text, "NOT CHECKED {about}: {reason}");
     }
     text + conclusion + "\n"

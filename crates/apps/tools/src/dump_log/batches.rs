@@ -6,15 +6,15 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use milena_records::{
-    Batch, BatchHeader, Field, LOG_OVERHEAD_BYTES, Limits, RecordOutline, Piece, Record, RecordError,
-    Scan, increment_sequence,
+    Batch, BatchHeader, Field, LOG_OVERHEAD_BYTES, Limits, Piece, Record, RecordError,
+    RecordOutline, Scan, increment_sequence,
 };
 
 use super::decode::{Decoder, control};
 use super::indexes::Findings;
 use super::{absolute, base_offset, with_path};
-use crate::progress::Progress;
 use crate::output::{self, out};
+use crate::progress::Progress;
 
 /// The first bytes of a batch, with its length and format.
 const PREFIX_BYTES: usize = LOG_OVERHEAD_BYTES + 5;

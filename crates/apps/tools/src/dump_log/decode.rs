@@ -92,7 +92,9 @@ impl Decoder {
                     FormatError::UnknownType(kind) => {
                         format!("Unknown record type {kind} at offset {offset}, skipping.")
                     }
-                    FormatError::Corrupt(reason) => format!("Error at offset {offset}, skipping. {reason}"),
+                    FormatError::Corrupt(reason) => {
+                        format!("Error at offset {offset}, skipping. {reason}")
+                    }
                 };
                 (Some(message), None)
             }),
@@ -208,7 +210,9 @@ fn show_members(json: &mut Json, value: &GroupCoordinatorValue) {
             ),
         ];
         for (name, bytes, schema) in parts {
-            if let (Some(field), Some(json)) = (member_json.get_mut(name), decode_versioned(bytes, schema)) {
+            if let (Some(field), Some(json)) =
+                (member_json.get_mut(name), decode_versioned(bytes, schema))
+            {
                 *field = json;
             }
         }

@@ -169,7 +169,9 @@ fn check_time(
 ) -> Result<(), String> {
     let (offset, time) = (entry.offset(base).0, entry.timestamp.0);
     let upper_bound = offsets.partition_point(|other| other.offset(base).0 <= offset);
-    let position = upper_bound.checked_sub(1).map_or(0, |at| offsets[at].position);
+    let position = upper_bound
+        .checked_sub(1)
+        .map_or(0, |at| offsets[at].position);
     let mut batches = Batches::open(log, position.into(), u64::MAX)?;
     let found = loop {
         match batches.next().map_err(|reason| with_path(log, reason))? {

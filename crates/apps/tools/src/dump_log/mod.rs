@@ -39,7 +39,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     Ok(0)
 }
 
-fn dump_file(file: &Path, dump: &Dump, options: &Options, findings: &mut Findings) -> Result<(), String> {
+fn dump_file(
+    file: &Path,
+    dump: &Dump,
+    options: &Options,
+    findings: &mut Findings,
+) -> Result<(), String> {
     out(format_args!("Dumping {}\n", file.display()));
     let sanity_only = options.has("index-sanity-check");
     let verify_only = options.has("verify-index-only");

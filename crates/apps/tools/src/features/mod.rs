@@ -12,7 +12,7 @@ use self::update::{Update, parse_level};
 use crate::connect;
 use crate::output::{self, out};
 use crate::storage;
-use crate::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, ParseError, Tool, arg, status};
+use crate::subcommands::{Arg, COMMAND_CONFIG, Command, ParseError, Parsed, Tool, arg, status};
 
 const METADATA: Arg = arg(
     "metadata",

@@ -11,8 +11,8 @@ use milena_metrics::BeanQuery;
 use tokio::time::sleep;
 
 use crate::options::{COMMAND_CONFIG, Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::perf::consumer::date;
 use crate::output::{self, Stop, err, out};
+use crate::perf::consumer::date;
 use source::Source;
 
 /// The timeout for reaching the node and, with `--wait`, for all requested MBeans to appear.
@@ -117,12 +117,17 @@ async fn run(args: &[String]) -> Result<i32, Stop> {
         }
         let interval = Duration::from_millis(interval.unsigned_abs());
         sleep(interval.saturating_sub(started_at.elapsed())).await;
-        sample = jmx_query.select_attributes(source.fetch().await.map_err(|failure| failure.reason)?);
+        sample =
+            jmx_query.select_attributes(source.fetch().await.map_err(|failure| failure.reason)?);
         sample.retain(|key, _| keys.binary_search(key).is_ok());
     }
 }
 
-async fn first_sample(source: &Source, jmx_query: &JmxQuery, should_wait: bool) -> Result<Sample, Stop> {
+async fn first_sample(
+    source: &Source,
+    jmx_query: &JmxQuery,
+    should_wait: bool,
+) -> Result<Sample, Stop> {
     let started_at = Instant::now();
     loop {
         let timed_out = started_at.elapsed() >= TIMEOUT;
@@ -225,7 +230,8 @@ impl JmxQuery {
         };
         let rows = [("time", time.as_str())].into_iter();
         let rows = rows.chain(
-            sample.iter()
+            sample
+                .iter()
                 .map(|(key, value)| (key.as_str(), value.as_str())),
         );
         let lines = |line: fn((&str, &str)) -> String| rows.clone().map(line).collect::<String>();

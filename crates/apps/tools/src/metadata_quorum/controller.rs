@@ -52,7 +52,9 @@ const CONFIG_HINT: &str = "Is this a valid controller configuration file?";
 
 fn node_id(properties: &Properties) -> Result<i32, String> {
     let Some(text) = properties.get("node.id") else {
-        return Err(format!("node.id not found in configuration file. {CONFIG_HINT}"));
+        return Err(format!(
+            "node.id not found in configuration file. {CONFIG_HINT}"
+        ));
     };
     let invalid = |_| format!("For input string: \"{text}\" (node.id is a number)");
     let id: i32 = text.trim().parse().map_err(invalid)?;
@@ -82,7 +84,9 @@ fn directory_id(properties: &Properties) -> Result<Uuid, String> {
         .get("metadata.log.dir")
         .map(|directory| directory.trim().to_owned())
         .or_else(|| properties.get("log.dirs").map(first))
-        .ok_or_else(|| format!("Neither metadata.log.dir nor log.dirs were found. {CONFIG_HINT}"))?;
+        .ok_or_else(|| {
+            format!("Neither metadata.log.dir nor log.dirs were found. {CONFIG_HINT}")
+        })?;
     let meta = storage::read(&Path::new(&directory).join(meta_properties::FILE))?;
     let meta = meta.ok_or_else(|| format!("Unable to read meta.properties from {directory}"))?;
     meta.directory_id
@@ -109,7 +113,9 @@ fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
         }
     }
     let Some(names) = properties.get("controller.listener.names") else {
-        return Err(format!("controller.listener.names was not found. {CONFIG_HINT}"));
+        return Err(format!(
+            "controller.listener.names was not found. {CONFIG_HINT}"
+        ));
     };
     let listener = |name: &str| {
         let name = name.trim().to_uppercase();
@@ -159,7 +165,9 @@ mod tests {
         );
         properties.insert("advertised.listeners".into(), "CONTROLLER://[::1]:3".into());
         assert_eq!(
-            NewController::from_properties(&properties).unwrap().to_string(),
+            NewController::from_properties(&properties)
+                .unwrap()
+                .to_string(),
             "controller 7 with directory id AAAAAAAAAAAAAAAAAAAACQ and endpoints: CONTROLLER://[::1]:3"
         );
     }

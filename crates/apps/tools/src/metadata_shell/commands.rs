@@ -17,7 +17,11 @@ struct Command {
 /// The number of spaces between two columns of names.
 const GAP: usize = 2;
 
-const fn command(name: &'static str, arguments: &'static str, description: &'static str) -> Command {
+const fn command(
+    name: &'static str,
+    arguments: &'static str,
+    description: &'static str,
+) -> Command {
     Command {
         name,
         arguments,
@@ -26,7 +30,11 @@ const fn command(name: &'static str, arguments: &'static str, description: &'sta
     }
 }
 
-const fn shell_only(name: &'static str, arguments: &'static str, description: &'static str) -> Command {
+const fn shell_only(
+    name: &'static str,
+    arguments: &'static str,
+    description: &'static str,
+) -> Command {
     Command {
         shell_only: true,
         ..command(name, arguments, description)
@@ -170,7 +178,9 @@ impl Shell {
             .any(|command| command.name == name)
         {
             let available = COMMANDS.iter().filter(is_available);
-            let available: Vec<String> = available.map(|command| format!("'{}'", command.name)).collect();
+            let available: Vec<String> = available
+                .map(|command| format!("'{}'", command.name))
+                .collect();
             let text = format!(
                 "invalid choice: '{name}' (choose from {})\n",
                 available.join(", ")
@@ -213,7 +223,10 @@ impl Shell {
             node: &self.root,
         }];
         for part in &parts {
-            found = found.iter().flat_map(|at| matching_children(at, part)).collect();
+            found = found
+                .iter()
+                .flat_map(|at| matching_children(at, part))
+                .collect();
         }
         found
     }
@@ -330,7 +343,12 @@ impl Shell {
 /// The children that match one part of a path.
 fn matching_children<'a>(parent: &NodeAtPath<'a>, part: &str) -> Vec<NodeAtPath<'a>> {
     let child_at = |name: &str, node: &'a Node| NodeAtPath {
-        path: parent.path.iter().cloned().chain([name.to_owned()]).collect(),
+        path: parent
+            .path
+            .iter()
+            .cloned()
+            .chain([name.to_owned()])
+            .collect(),
         node,
     };
     match wildcard(part) {
@@ -417,7 +435,11 @@ fn man(name: &str) -> String {
     match COMMANDS.iter().find(|command| command.name == name) {
         Some(command) => {
             let usage = format!("{name} {}", command.arguments);
-            format!("{name}: {}\n\nusage: {}\n", command.description, usage.trim_end())
+            format!(
+                "{name}: {}\n\nusage: {}\n",
+                command.description,
+                usage.trim_end()
+            )
         }
         None => format!("man: unknown command {name}. Type help to get a list of commands.\n"),
     }

@@ -144,7 +144,9 @@ impl<'a> Editor<'a> {
             Key::CutAfter => self.cut(self.cursor, self.line.len()),
             Key::CutWord => self.cut(self.word_start(), self.cursor),
             Key::Up if self.history_index > 0 => self.show(self.history_index - 1),
-            Key::Down if self.history_index < self.history.len() => self.show(self.history_index + 1),
+            Key::Down if self.history_index < self.history.len() => {
+                self.show(self.history_index + 1)
+            }
             _ => {}
         }
         KeyResult::Edited
@@ -165,9 +167,7 @@ impl<'a> Editor<'a> {
     fn word_start(&self) -> usize {
         let before = &self.line[..self.cursor];
         let end = before.iter().rposition(|c| *c != ' ');
-        let blank = before[..end.unwrap_or(0)]
-            .iter()
-            .rposition(|c| *c == ' ');
+        let blank = before[..end.unwrap_or(0)].iter().rposition(|c| *c == ' ');
         blank.map_or(0, |blank| blank + 1)
     }
 
@@ -196,11 +196,18 @@ impl<'a> Editor<'a> {
             let head: String = first.chars().take(*count).collect();
             choices.iter().all(|choice| choice.starts_with(&head))
         };
-        let common_length = (0..=first.chars().count()).rev().find(is_common_prefix).unwrap_or(0);
+        let common_length = (0..=first.chars().count())
+            .rev()
+            .find(is_common_prefix)
+            .unwrap_or(0);
         if common_length <= typed_length && choices.len() > 1 {
             return KeyResult::Choices(choices);
         }
-        let suffix: Vec<char> = first.chars().take(common_length).skip(typed_length).collect();
+        let suffix: Vec<char> = first
+            .chars()
+            .take(common_length)
+            .skip(typed_length)
+            .collect();
         let at = self.cursor;
         self.cursor += suffix.len();
         self.line.splice(at..at, suffix);

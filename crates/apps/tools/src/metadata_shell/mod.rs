@@ -16,8 +16,8 @@ use milena_records::{Limits, batches};
 
 use self::commands::{Outcome, Shell};
 use self::nodes::Node;
-use crate::perf::flat;
 use crate::output::{self, Stop, out};
+use crate::perf::flat;
 use crate::subcommands::{Command, Tool, arg};
 
 pub const TOOL: Tool = Tool {
@@ -67,7 +67,10 @@ fn parse(args: &[String]) -> Result<(String, Vec<String>), Stop> {
         flags.extend(words.drain(at..(at + 2).min(words.len())));
     }
     if flags.is_empty() {
-        return Err(flat::usage_error(&TOOL, "argument --snapshot/-s is required"));
+        return Err(flat::usage_error(
+            &TOOL,
+            "argument --snapshot/-s is required",
+        ));
     }
     let parsed = flat::parse(&TOOL, &flags, &[])?;
     let snapshot = parsed.value("snapshot").unwrap_or_default();
@@ -119,7 +122,8 @@ pub(crate) fn replay(loader: &mut Loader, path: &Path, from: Offset) -> Result<(
         std::io::ErrorKind::NotFound => format!("java.nio.file.NoSuchFileException: {path_text}"),
         _ => format!("{path_text}: {error}"),
     })?;
-    let unreadable = |reason: &dyn std::fmt::Display| format!("{path_text} can't be read: {reason}");
+    let unreadable =
+        |reason: &dyn std::fmt::Display| format!("{path_text} can't be read: {reason}");
     for batch in batches(bytes.into()) {
         let batch = batch.map_err(|error| unreadable(&error))?;
         let header = batch.header();

@@ -186,9 +186,15 @@ fn scram(image: &Image) -> Node {
     let mechanism_node = |mechanism: i8| {
         let all = image.security.scram.iter();
         let credentials = all.filter(|((other, _), _)| *other == mechanism);
-        directory(credentials.map(|((_, user), credential)| (user.to_string(), file(scram_text(credential)))))
+        directory(
+            credentials
+                .map(|((_, user), credential)| (user.to_string(), file(scram_text(credential)))),
+        )
     };
-    directory_of([("SCRAM-SHA-256", mechanism_node(1)), ("SCRAM-SHA-512", mechanism_node(2))])
+    directory_of([
+        ("SCRAM-SHA-256", mechanism_node(1)),
+        ("SCRAM-SHA-512", mechanism_node(2)),
+    ])
 }
 
 fn topics(image: &Image) -> Node {
@@ -203,7 +209,8 @@ fn topics(image: &Image) -> Node {
 
 fn topic_node(topic: &Topic) -> Node {
     let partitions = topic.partitions.iter();
-    let partitions = partitions.map(|(index, partition)| (index.to_string(), file(partition_text(partition))));
+    let partitions =
+        partitions.map(|(index, partition)| (index.to_string(), file(partition_text(partition))));
     let attributes = [
         ("id".to_owned(), file(topic.id)),
         ("name".to_owned(), file(&topic.name)),

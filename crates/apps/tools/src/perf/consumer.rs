@@ -294,7 +294,13 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
 }
 
 /// A line with totals and rates. `joining` is the part of `elapsed` that the consumer waited for its partitions.
-fn progress(prefix: &str, total: Totals, window: Totals, elapsed: Duration, joining: Duration) -> String {
+fn progress(
+    prefix: &str,
+    total: Totals,
+    window: Totals,
+    elapsed: Duration,
+    joining: Duration,
+) -> String {
     let fetching = elapsed.saturating_sub(joining);
     let rate = |amount: f64, time: Duration| match time.as_millis() {
         0 => 0.0,

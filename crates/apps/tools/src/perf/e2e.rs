@@ -147,8 +147,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let producer = ProducerConfig::new(&properties).map_err(to_stop)?;
     let consumer = ConsumerConfig::new(&properties).map_err(to_stop)?;
     let client = ClientConfig::new(&properties).map_err(to_stop)?;
-    let new_client = || Client::new(client.clone(), connect::seed()).with_error_listener(connect::warn);
-    let (mut lookup_client, producer_client, consumer_client) = (new_client(), new_client(), new_client());
+    let new_client =
+        || Client::new(client.clone(), connect::seed()).with_error_listener(connect::warn);
+    let (mut lookup_client, producer_client, consumer_client) =
+        (new_client(), new_client(), new_client());
     let spec = RecordSpec::from_options(&options)?;
     milena_client::run(async move {
         let starts = start_positions(&mut lookup_client, &spec.topic).await?;
@@ -205,7 +207,10 @@ impl RecordSpec {
 }
 
 /// The log end offset of every partition, before the first record is written. Creates the topic if it does not exist.
-async fn start_positions(client: &mut Client, topic: &Str) -> Result<BTreeMap<(Str, i32), Start>, Stop> {
+async fn start_positions(
+    client: &mut Client,
+    topic: &Str,
+) -> Result<BTreeMap<(Str, i32), Start>, Stop> {
     let mut partitions = partitions(client, topic).await?;
     if partitions.is_empty() {
         out(format_args!(
@@ -224,7 +229,11 @@ async fn start_positions(client: &mut Client, topic: &Str) -> Result<BTreeMap<(S
     let requested = requested.map(|partition| ((topic.clone(), partition), offsets::LATEST));
     let end_offsets = offsets::look_up(client, &requested.collect()).await;
     let start = |(tp, end): (TopicPartition, Result<i64, Error>)| Ok((tp, Start::Offset(end?)));
-    let starts: Result<_, Error> = end_offsets.map_err(to_stop)?.into_iter().map(start).collect();
+    let starts: Result<_, Error> = end_offsets
+        .map_err(to_stop)?
+        .into_iter()
+        .map(start)
+        .collect();
     starts.map_err(to_stop)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::connect::{self, Properties};
 use crate::output::{Stop, out};
-use crate::subcommands::{Parsed, ParseError, Tool};
+use crate::subcommands::{ParseError, Parsed, Tool};
 
 /// Parses a command line. The flags in `multi_valued` take all values up to the next flag.
 pub fn parse(tool: &Tool, args: &[String], multi_valued: &[&str]) -> Result<Parsed, Stop> {

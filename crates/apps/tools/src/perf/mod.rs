@@ -2,12 +2,12 @@
 
 pub(crate) mod consumer;
 pub(crate) mod e2e;
-pub(crate) mod stats;
 pub(crate) mod flat;
 pub(crate) mod json;
 pub(crate) mod producer;
 mod records;
 pub(crate) mod share_consumer;
+pub(crate) mod stats;
 pub(crate) mod verifiable_consumer;
 pub(crate) mod verifiable_producer;
 pub(crate) mod verifiable_share_consumer;

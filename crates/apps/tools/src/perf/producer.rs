@@ -7,8 +7,8 @@ use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, ClientConfig, Error, Metric, Producer};
 use milena_protocol::Str;
 
-use super::stats::Stats;
 use super::records::Records;
+use super::stats::Stats;
 use super::{flat, to_stop};
 use crate::connect;
 use crate::failed_records::FailedRecords;
@@ -157,7 +157,9 @@ impl Plan {
             );
         }
         if parsed.has("command-property") && parsed.has("producer-props") {
-            return invalid("--command-property and --producer-props cannot be specified together.");
+            return invalid(
+                "--command-property and --producer-props cannot be specified together.",
+            );
         }
         let pairs = ["command-property", "producer-props"].map(|flag| parsed.values(flag));
         if let Some(key) = pairs.iter().flatten().find(|pair| !pair.contains('=')) {
@@ -357,8 +359,9 @@ async fn throttle(
     let Some(rate) = plan.throughput else {
         return Ok(());
     };
-    let due =
-        tokio::time::Instant::from_std(measurements.start + Duration::from_secs_f64(index as f64 / rate));
+    let due = tokio::time::Instant::from_std(
+        measurements.start + Duration::from_secs_f64(index as f64 / rate),
+    );
     while tokio::time::Instant::now() < due {
         if producer.is_idle() {
             tokio::time::sleep_until(due).await;

@@ -196,7 +196,8 @@ async fn measure(properties: &Properties, plan: &Plan, index: usize) -> Result<T
     let mut consumer = ShareConsumer::new(client, config, vec![plan.topic.clone()]);
     let (mut total, mut reported) = (Totals::default(), Totals::default());
     let (mut last_record, mut last_line) = (Instant::now(), (Instant::now(), now_millis()));
-    while plan.consumed.load(Ordering::Relaxed) < plan.records && last_record.elapsed() <= plan.timeout
+    while plan.consumed.load(Ordering::Relaxed) < plan.records
+        && last_record.elapsed() <= plan.timeout
     {
         let polled = consumer.poll(Duration::from_millis(100)).await;
         let records = polled.map_err(to_stop)?;
@@ -204,7 +205,8 @@ async fn measure(properties: &Properties, plan: &Plan, index: usize) -> Result<T
             continue;
         }
         last_record = Instant::now();
-        plan.consumed.fetch_add(records.len() as u64, Ordering::Relaxed);
+        plan.consumed
+            .fetch_add(records.len() as u64, Ordering::Relaxed);
         total.records += records.len() as u64;
         total.bytes += records.iter().map(bytes).sum::<u64>();
         if last_line.0.elapsed() < plan.interval {
@@ -235,7 +237,12 @@ fn bytes(delivery: &Delivery) -> u64 {
 }
 
 /// A line with the totals and the rates of one interval.
-fn line(format: &str, (from, to): (i64, i64), total: &Totals, window: &Totals) -> Result<String, String> {
+fn line(
+    format: &str,
+    (from, to): (i64, i64),
+    total: &Totals,
+    window: &Totals,
+) -> Result<String, String> {
     let mb = |bytes: u64| bytes as f64 / (1024.0 * 1024.0);
     let ms = to - from;
     let seconds = ms.max(1) as f64 / 1000.0;

@@ -40,7 +40,11 @@ impl Totals {
         let elapsed_ms = elapsed.as_millis().max(1) as f64;
         let records_per_sec = 1000.0 * self.count as f64 / elapsed_ms;
         let mb = 1000.0 * self.bytes as f64 / elapsed_ms / (1024.0 * 1024.0);
-        (records_per_sec, mb, self.latency_ms as f64 / self.count as f64)
+        (
+            records_per_sec,
+            mb,
+            self.latency_ms as f64 / self.count as f64,
+        )
     }
 }
 

@@ -182,7 +182,9 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
             match polled {
                 Some(batch) => batch,
                 // Records that this poll has returned have to be printed, since they may be committed.
-                None => timeout(LAST_POLL_TIMEOUT, polling).await.unwrap_or(Ok(Vec::new())),
+                None => timeout(LAST_POLL_TIMEOUT, polling)
+                    .await
+                    .unwrap_or(Ok(Vec::new())),
             }
         };
         let batch = batch.map_err(to_stop)?;
@@ -221,7 +223,10 @@ fn print_event(name: &str, members: &[(&str, String)]) {
 fn print_assignment(previous: &mut BTreeSet<TopicPartition>, current: BTreeSet<TopicPartition>) {
     let revoked: BTreeSet<TopicPartition> = previous.difference(&current).cloned().collect();
     let added: BTreeSet<TopicPartition> = current.difference(previous).cloned().collect();
-    for (name, changed) in [("partitions_revoked", revoked), ("partitions_assigned", added)] {
+    for (name, changed) in [
+        ("partitions_revoked", revoked),
+        ("partitions_assigned", added),
+    ] {
         if !changed.is_empty() {
             print_event(name, &[("partitions", partitions(&changed))]);
         }
@@ -285,7 +290,9 @@ fn print_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartiti
 
 fn print_commit(next: &BTreeMap<TopicPartition, i64>, result: &Result<(), Error>) {
     let listed = next.iter();
-    let listed = listed.map(|(partition, offset)| format!("{{{},\"offset\":{offset}}}", partition_members(partition)));
+    let listed = listed.map(|(partition, offset)| {
+        format!("{{{},\"offset\":{offset}}}", partition_members(partition))
+    });
     let listed: Vec<String> = listed.collect();
     let mut members = vec![("offsets", format!("[{}]", listed.join(",")))];
     if let Err(error) = result {

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use milena_client::consumer::TopicPartition;
-use milena_client::share::{Acknowledge, Delivery, AckResult, ShareConfig};
+use milena_client::share::{AckResult, Acknowledge, Delivery, ShareConfig};
 use milena_client::{Client, ClientConfig, ShareConsumer, Target};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
@@ -142,7 +142,10 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
         if mode == "auto" {
             return invalid("--ack-pattern needs --acknowledgement-mode sync or async, not auto");
         }
-        if pattern.iter().all(|ack_type| *ack_type == Acknowledge::Renew) {
+        if pattern
+            .iter()
+            .all(|ack_type| *ack_type == Acknowledge::Renew)
+        {
             return invalid(
                 "--ack-pattern must contain a type other than renew, or no record would ever complete",
             );
@@ -209,7 +212,9 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
             stopped = polled.is_none();
             match polled {
                 Some(batch) => batch,
-                None => timeout(LAST_POLL_TIMEOUT, polling).await.unwrap_or(Ok(Vec::new())),
+                None => timeout(LAST_POLL_TIMEOUT, polling)
+                    .await
+                    .unwrap_or(Ok(Vec::new())),
             }
         };
         let batch = batch.map_err(to_stop)?;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::Failure;
 use super::placement::{self, Candidate, Start};
 use super::plan::{
-    self, Assignment, Plan, Replica, TopicPartition, joined, partition_name, replica_name, plural,
+    self, Assignment, Plan, Replica, TopicPartition, joined, partition_name, plural, replica_name,
 };
 use super::{cluster, states};
 use crate::configs::resources;
@@ -49,7 +49,12 @@ impl Reassigner {
         Ok(())
     }
 
-    pub async fn generate(&mut self, topics: &str, brokers: &str, rack_aware: bool) -> ActionResult {
+    pub async fn generate(
+        &mut self,
+        topics: &str,
+        brokers: &str,
+        rack_aware: bool,
+    ) -> ActionResult {
         let allowed: BTreeSet<i32> = plan::brokers(brokers)?.into_iter().collect();
         let topics = plan::topics(topics)?;
         let names = topics.iter().map(String::as_str).collect();
@@ -111,7 +116,10 @@ impl Reassigner {
         let allow = execution.allow_factor_change;
         let rejected = reassignments::alter(&mut self.client, &targets, allow).await?;
         if !rejected.is_empty() {
-            let text = format!("Error reassigning partition(s):\n{}", error_lines(&rejected));
+            let text = format!(
+                "Error reassigning partition(s):\n{}",
+                error_lines(&rejected)
+            );
             return Err(Failure::Terse(text));
         }
         out(format_args!(
@@ -128,7 +136,10 @@ impl Reassigner {
         let topics = assignment.keys().map(|(topic, _)| topic.as_str()).collect();
         let mut found = cluster::replicas(&mut self.client, &topics, false).await?;
         found.retain(|tp, _| assignment.contains_key(tp));
-        let mut missing = assignment.keys().filter(|p| !found.contains_key(*p)).peekable();
+        let mut missing = assignment
+            .keys()
+            .filter(|p| !found.contains_key(*p))
+            .peekable();
         if missing.peek().is_some() {
             Err(cluster::unknown_partitions_error(missing))
         } else {
@@ -166,7 +177,8 @@ impl Reassigner {
             let set = [(LEADER_RATE, rate.as_str()), (FOLLOWER_RATE, rate.as_str())];
             for broker in throttles::brokers(&moves) {
                 let broker = broker.to_string();
-                self.set_configs(ConfigResource::BROKER, &broker, &set).await?;
+                self.set_configs(ConfigResource::BROKER, &broker, &set)
+                    .await?;
             }
             out(format_args!(
                 "The inter-broker throttle limit was set to {inter_broker} B/s\n"
@@ -177,7 +189,8 @@ impl Reassigner {
             let rate = intra_broker.to_string();
             for broker in brokers {
                 let (broker, set) = (broker.to_string(), [(DIR_RATE, rate.as_str())]);
-                self.set_configs(ConfigResource::BROKER, &broker, &set).await?;
+                self.set_configs(ConfigResource::BROKER, &broker, &set)
+                    .await?;
             }
             out(format_args!(
                 "The replica-alter-dir throttle limit was set to {intra_broker} B/s\n"
@@ -186,7 +199,12 @@ impl Reassigner {
         Ok(())
     }
 
-    async fn set_configs(&mut self, kind: i8, name: &str, set: &[(&str, &str)]) -> Result<(), Error> {
+    async fn set_configs(
+        &mut self,
+        kind: i8,
+        name: &str,
+        set: &[(&str, &str)],
+    ) -> Result<(), Error> {
         let set = set.iter().copied();
         resources::alter(&mut self.client, kind, name, set, []).await
     }
@@ -197,7 +215,11 @@ impl Reassigner {
     }
 
     /// Retries until every move has begun, or until the timeout.
-    async fn move_dirs(&mut self, mut pending: BTreeMap<Replica, String>, timeout_ms: i64) -> ActionResult {
+    async fn move_dirs(
+        &mut self,
+        mut pending: BTreeMap<Replica, String>,
+        timeout_ms: i64,
+    ) -> ActionResult {
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
         let until = Instant::now() + timeout;
         while !pending.is_empty() {
@@ -300,7 +322,8 @@ impl Reassigner {
         let keys = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
         for broker in brokers {
             let broker = broker.to_string();
-            self.delete_configs(ConfigResource::BROKER, &broker, &keys).await?;
+            self.delete_configs(ConfigResource::BROKER, &broker, &keys)
+                .await?;
         }
         let topics: BTreeSet<&str> = plan.targets.iter().map(|((t, _), _)| t.as_str()).collect();
         out(format_args!(
@@ -310,14 +333,16 @@ impl Reassigner {
         ));
         let keys = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
         for topic in topics {
-            self.delete_configs(ConfigResource::TOPIC, topic, &keys).await?;
+            self.delete_configs(ConfigResource::TOPIC, topic, &keys)
+                .await?;
         }
         Ok(())
     }
 }
 
 fn error_lines(rejected: &BTreeMap<TopicPartition, Error>) -> String {
-    let line = |(tp, reason): (&TopicPartition, &Error)| format!("{}: {reason}", partition_name(tp));
+    let line =
+        |(tp, reason): (&TopicPartition, &Error)| format!("{}: {reason}", partition_name(tp));
     rejected.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 

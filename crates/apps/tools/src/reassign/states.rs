@@ -82,8 +82,15 @@ pub fn ongoing(all: &Reassignments) -> String {
     }
     let mut text = "Current partition reassignments:".to_owned();
     for (tp, reassignment) in all {
-        text += &format!("\n{}: replicas: {}.", partition_name(tp), joined(&reassignment.replicas));
-        for (label, ids) in [("adding", &reassignment.adding), ("removing", &reassignment.removing)] {
+        text += &format!(
+            "\n{}: replicas: {}.",
+            partition_name(tp),
+            joined(&reassignment.replicas)
+        );
+        for (label, ids) in [
+            ("adding", &reassignment.adding),
+            ("removing", &reassignment.removing),
+        ] {
             if !ids.is_empty() {
                 text += &format!(" {label}: {}.", joined(ids));
             }

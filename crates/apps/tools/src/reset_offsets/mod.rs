@@ -71,12 +71,17 @@ fn exception_failure(class: &str, message: String) -> Failure {
 
 impl Strategy {
     /// Reads the flags; `None` if none of them is given. `single` is the group, if there is only one.
-    pub fn from_options(options: &Options, single: Option<&str>) -> Result<Option<Strategy>, Failure> {
+    pub fn from_options(
+        options: &Options,
+        single: Option<&str>,
+    ) -> Result<Option<Strategy>, Failure> {
         let flags = STRATEGIES.iter();
         let flags = flags.copied().find(|flag| options.order().contains(flag));
         let Some(flag) = flags else { return Ok(None) };
-        let invalid = |text| exception_failure("joptsimple.OptionArgumentConversionException", text);
-        let number = || Ok::<_, Failure>(options.number(flag).map_err(invalid)?.unwrap_or_default());
+        let invalid =
+            |text| exception_failure("joptsimple.OptionArgumentConversionException", text);
+        let number =
+            || Ok::<_, Failure>(options.number(flag).map_err(invalid)?.unwrap_or_default());
         let text = || Ok::<_, Failure>(options.value(flag).map_err(invalid)?.unwrap_or_default());
         Ok(Some(match flag {
             "to-offset" => Strategy::Offset(number()?),
@@ -90,7 +95,8 @@ impl Strategy {
             }
             "by-duration" => {
                 let class = "java.time.format.DateTimeParseException";
-                let ago = times::duration(text()?).map_err(|reason| exception_failure(class, reason))?;
+                let ago =
+                    times::duration(text()?).map_err(|reason| exception_failure(class, reason))?;
                 Strategy::Time(milena_client::now_millis().saturating_sub(ago))
             }
             "to-earliest" => Strategy::Earliest,
@@ -100,7 +106,8 @@ impl Strategy {
                 let path = text()?;
                 let text = connect::read_text(path);
                 let plans = text.and_then(|text| csv::parse(&text, single));
-                let plans = plans.map_err(|reason| exception_failure("java.lang.RuntimeException", reason))?;
+                let plans = plans
+                    .map_err(|reason| exception_failure("java.lang.RuntimeException", reason))?;
                 if plans
                     .values()
                     .flat_map(Plan::values)
@@ -132,9 +139,19 @@ impl Strategy {
             Strategy::Time(time) => offsets_at_time(client, partitions, *time).await,
             Strategy::Current => {
                 let with_offset = |tp: &&TopicPartition| committed.contains_key(*tp);
-                let (with_offset, without_offset): (Vec<_>, Vec<_>) = partitions.iter().partition(with_offset);
-                let mut plan = look_up(client, &without_offset.into_iter().cloned().collect(), LATEST).await?;
-                plan.extend(with_offset.into_iter().map(|tp| (tp.clone(), committed[tp])));
+                let (with_offset, without_offset): (Vec<_>, Vec<_>) =
+                    partitions.iter().partition(with_offset);
+                let mut plan = look_up(
+                    client,
+                    &without_offset.into_iter().cloned().collect(),
+                    LATEST,
+                )
+                .await?;
+                plan.extend(
+                    with_offset
+                        .into_iter()
+                        .map(|tp| (tp.clone(), committed[tp])),
+                );
                 Ok(plan)
             }
             Strategy::File(plans) => match plans.get(group) {
@@ -283,7 +300,10 @@ async fn check_partitions(
         .filter(|tp| leader(tp) < Some(0))
         .collect();
     if !leaderless.is_empty() {
-        let message = format!("The partitions \"{}\" have no leader", join_names(leaderless));
+        let message = format!(
+            "The partitions \"{}\" have no leader",
+            join_names(leaderless)
+        );
         return Err(Error::refused(
             ErrorCode::LeaderNotAvailable,
             Some(&message),

@@ -53,7 +53,9 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         let key = KeyPair::generate().map_err(certificate_error)?;
-        let certificate = params.signed_by(&key, &self.issuer).map_err(certificate_error)?;
+        let certificate = params
+            .signed_by(&key, &self.issuer)
+            .map_err(certificate_error)?;
         Ok(key.serialize_pem() + &certificate.pem())
     }
 }

@@ -10,7 +10,7 @@ use milena_config::{NodeConfig, Properties};
 
 use super::certificates::{Authority, NODE};
 use super::files::{self, Admin, NewFile, Node, escape};
-use super::{CA, CA_KEY, PORTS, client_file, check_host, quoted, with_localhost};
+use super::{CA, CA_KEY, PORTS, check_host, client_file, quoted, with_localhost};
 use crate::output::command;
 use crate::settings;
 

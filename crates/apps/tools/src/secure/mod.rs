@@ -111,7 +111,13 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     }
     let nodes = parse_nodes(&node_hosts(&options)?)?;
     files::write(&new_files(&directory, &nodes, &names, &admin, &cluster)?)?;
-    out(instructions(&directory, &nodes, &admin, &cluster, &mut random));
+    out(instructions(
+        &directory,
+        &nodes,
+        &admin,
+        &cluster,
+        &mut random,
+    ));
     Ok(0)
 }
 
@@ -179,7 +185,9 @@ fn parse_nodes(text: &str) -> Result<Vec<Node>, String> {
 fn parse_hosts(text: &str) -> Result<Vec<String>, String> {
     let items = text.split(',').map(str::trim);
     let items = items.filter(|item| !item.is_empty());
-    items.map(|item| check_host(item).map(str::to_owned)).collect()
+    items
+        .map(|item| check_host(item).map(str::to_owned))
+        .collect()
 }
 
 /// Checks that a host name or address is valid in a certificate.

@@ -88,7 +88,8 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
 
 fn member(member: &share_group_describe_response::Member) -> Member {
     let topics = member.assignment.topic_partitions.iter();
-    let partitions = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_name.detached(), *p)));
+    let partitions =
+        topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_name.detached(), *p)));
     Member {
         host: member.client_host.to_string(),
         client_id: member.client_id.to_string(),
@@ -167,7 +168,10 @@ pub async fn alter(
         let connection = client.connection(Target::Node(node.id)).await?;
         let response = connection.call(&request).await?;
         Error::check(response.error_code, response.error_message.as_deref())?;
-        let mut parts = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let mut parts = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         parts.try_for_each(|part| Error::check(part.error_code, part.error_message.as_deref()))
     };
     at_coordinator(client, id, "alterShareGroupOffsets", call).await

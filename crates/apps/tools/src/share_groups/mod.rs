@@ -14,8 +14,8 @@ use milena_protocol::Str;
 use crate::connect;
 use crate::consumer_groups::{self, is_not_found};
 use crate::options::Options;
-use crate::reset_offsets::{self, Failure, Plan, Strategy, csv};
 use crate::output::{self, Stop, out};
+use crate::reset_offsets::{self, Failure, Plan, Strategy, csv};
 
 const STATES: [&str; 3] = ["Stable", "Empty", "Dead"];
 
@@ -211,7 +211,8 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
     let mut start_offsets = Plan::new();
     if options.count_of(&["all-topics", "to-current"]) > 0 {
         let offsets = collect::offsets(client, group).await?.into_iter();
-        start_offsets.extend(offsets.map(|(partition, offsets)| (partition, offsets.start.unwrap_or(-1))));
+        start_offsets
+            .extend(offsets.map(|(partition, offsets)| (partition, offsets.start.unwrap_or(-1))));
     }
     let partitions: BTreeSet<TopicPartition> = if options.has("topic") {
         selected_partitions(client, options).await?
@@ -221,7 +222,9 @@ async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bo
     start_offsets.retain(|_, start| *start >= 0);
     let strategy = Strategy::from_options(options, Some(group))?;
     let strategy = strategy.expect("the flags were checked");
-    let plan = strategy.plan(client, group, &partitions, &start_offsets).await?;
+    let plan = strategy
+        .plan(client, group, &partitions, &start_offsets)
+        .await?;
     if options.has("execute") && !plan.is_empty() {
         collect::alter(client, group, &plan).await?;
     }

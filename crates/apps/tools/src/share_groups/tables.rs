@@ -18,7 +18,11 @@ fn table(columns: &[(&str, usize, bool)], rows: &[Vec<String>]) -> String {
     let width = |at: usize| {
         let (_, min_width, grows) = columns[at];
         let longest = rows.iter().map(|row| row[at].len()).max().unwrap_or(0);
-        if grows { longest.max(min_width) } else { min_width }
+        if grows {
+            longest.max(min_width)
+        } else {
+            min_width
+        }
     };
     let widths: Vec<usize> = (0..columns.len()).map(width).collect();
     let head = columns.iter().map(|(name, ..)| name.to_string()).collect();

@@ -13,8 +13,8 @@ use crate::consumer_groups::change::{delete_partitions, resolve_partitions};
 use crate::consumer_groups::collect::{commit, committed_offsets, missing};
 use crate::consumer_groups::{self, is_not_found};
 use crate::options::Options;
-use crate::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
 use crate::output::{self, out};
+use crate::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
 use crate::{streams_reset, topics};
 
 /// Resets offsets, or shows the new ones. Returns true if there were any and every step succeeded.
@@ -41,7 +41,9 @@ pub async fn reset(
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => None,
             Err(error) => return Err(error.into()),
         };
-        let state = group.as_ref().map(|group| group.described.group_state.as_str());
+        let state = group
+            .as_ref()
+            .map(|group| group.described.group_state.as_str());
         if let Some(state) = state.filter(|state| !matches!(*state, "Empty" | "Dead")) {
             out(format_args!(
                 "\nError: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}.\n"
@@ -243,7 +245,11 @@ fn internal_topics_of(id: &str, group: &Group) -> Vec<Str> {
 }
 
 /// The topics that a reset deletes. Kafka's tool accepts any topic; here it must belong to the group.
-fn topics_to_delete(options: &Options, id: &str, group: Option<&Group>) -> Result<Vec<Str>, Failure> {
+fn topics_to_delete(
+    options: &Options,
+    id: &str,
+    group: Option<&Group>,
+) -> Result<Vec<Str>, Failure> {
     if options.has("delete-all-internal-topics") {
         return Ok(group.map_or(Vec::new(), |group| internal_topics_of(id, group)));
     }

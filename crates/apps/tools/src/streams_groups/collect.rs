@@ -59,7 +59,11 @@ impl Group {
                 continue;
             };
             let internal = sub.repartition_source_topics.iter();
-            for topic in sub.source_topics.iter().chain(internal.map(|internal| &internal.name)) {
+            for topic in sub
+                .source_topics
+                .iter()
+                .chain(internal.map(|internal| &internal.name))
+            {
                 partitions.extend(task.partitions.iter().map(|p| (topic.detached(), *p)));
             }
         }
@@ -91,7 +95,10 @@ pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result
         let described = described.ok_or_else(|| missing(id))?;
         Error::check(described.error_code, described.error_message.as_deref())?;
         let coordinator = collect::coordinator(node);
-        Ok(Group { coordinator, described })
+        Ok(Group {
+            coordinator,
+            described,
+        })
     };
     at_coordinator(client, id, "describeStreamsGroups", call).await
 }

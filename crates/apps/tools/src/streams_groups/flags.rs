@@ -3,8 +3,8 @@
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
-use crate::reset_offsets::STRATEGIES;
 use crate::output::{self, Stop};
+use crate::reset_offsets::STRATEGIES;
 
 const ACTIONS: [&str; 5] = [
     "list",

@@ -13,8 +13,8 @@ use milena_client::Client;
 use self::collect::Group;
 use crate::connect;
 use crate::options::Options;
-use crate::reset_offsets::Failure;
 use crate::output::{self, Stop, out};
+use crate::reset_offsets::Failure;
 
 const STATES: [&str; 6] = [
     "Empty",
@@ -45,7 +45,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     match result {
         Ok(result) => Ok(i32::from(!result)),
         Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
-        Err(Failure::Exception { exception: thrown, .. }) => {
+        Err(Failure::Exception {
+            exception: thrown, ..
+        }) => {
             out(format_args!(
                 "\nError: Executing streams group command failed due to {thrown}\n"
             ));

@@ -51,7 +51,11 @@ pub fn state(group: &Group, verbose: bool) -> String {
     let mut row = vec![
         described.group_id.to_string(),
         format!("{host}:{port} ({id})"),
-        described.assignor_name.clone().unwrap_or_default().to_string(),
+        described
+            .assignor_name
+            .clone()
+            .unwrap_or_default()
+            .to_string(),
         described.group_state.to_string(),
     ];
     if verbose {
@@ -90,7 +94,10 @@ fn tasks(assignment: &Assignment, prefix: &str) -> String {
 /// `--describe --members`; empty if there are no members.
 pub fn members(group: &Group, verbose: bool) -> String {
     let described = &group.described;
-    let topology_epoch = described.topology.as_ref().map_or(0, |topology| topology.epoch);
+    let topology_epoch = described
+        .topology
+        .as_ref()
+        .map_or(0, |topology| topology.epoch);
     let row = |member: &Member| {
         let mut row = vec![described.group_id.to_string()];
         let mut assignments = tasks(&member.assignment, "");

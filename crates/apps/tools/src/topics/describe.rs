@@ -91,7 +91,11 @@ fn parse_id(text: &str) -> Result<Uuid, String> {
     text.parse::<Uuid>().map_err(|error| error.to_string())
 }
 
-async fn find_by_id(client: &mut Client, id: Uuid, options: &Options) -> Result<Vec<String>, Failure> {
+async fn find_by_id(
+    client: &mut Client,
+    id: Uuid,
+    options: &Options,
+) -> Result<Vec<String>, Failure> {
     let metadata = client.metadata("listTopics", None).await?;
     let found = metadata.topics.iter().find(|topic| topic.topic_id == id);
     match found.and_then(|topic| topic.name.as_ref()) {
@@ -113,7 +117,11 @@ async fn partitions(client: &mut Client, names: &[Str], limit: i32) -> Result<Ve
         .await
 }
 
-async fn describe_paged(client: &mut Client, names: &[Str], limit: i32) -> Result<Vec<Topic>, Error> {
+async fn describe_paged(
+    client: &mut Client,
+    names: &[Str],
+    limit: i32,
+) -> Result<Vec<Topic>, Error> {
     let connection = client.connection(Target::Any).await?;
     let mut topics: BTreeMap<String, Topic> = BTreeMap::new();
     let mut request = DescribeTopicPartitionsRequest {

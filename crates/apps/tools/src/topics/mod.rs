@@ -135,7 +135,10 @@ pub async fn create_topic(client: &mut Client, new_topic: CreatableTopic) -> Res
     let create = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
         let response = connection.call(&request).await?;
-        let topic = response.topics.first().ok_or_else(|| missing_topic_error(&name))?;
+        let topic = response
+            .topics
+            .first()
+            .ok_or_else(|| missing_topic_error(&name))?;
         Error::check(topic.error_code, topic.error_message.as_deref())
     };
     let already_applied = ErrorCode::TopicAlreadyExists;
@@ -274,7 +277,9 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), Failure> {
             .try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
     let already_applied = ErrorCode::InvalidPartitions;
-    Ok(client.change("createPartitions", already_applied, add).await?)
+    Ok(client
+        .change("createPartitions", already_applied, add)
+        .await?)
 }
 
 async fn delete(client: &mut Client, options: &Options) -> Result<(), Failure> {

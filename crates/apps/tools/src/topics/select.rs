@@ -35,7 +35,10 @@ pub async fn matching(
 
 /// The topics that a command changes. A text that could be a topic's name is not used as a pattern: `orders.eu` does not match
 /// `orders-eu`, even if there is no topic `orders.eu`.
-pub async fn targets(client: &mut Client, options: &Options) -> Result<Vec<String>, super::Failure> {
+pub async fn targets(
+    client: &mut Client,
+    options: &Options,
+) -> Result<Vec<String>, super::Failure> {
     let matches = matching(client, options).await?;
     let text = options.value("topic")?.unwrap_or_default();
     if !could_be_name(text) {

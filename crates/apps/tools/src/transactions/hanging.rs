@@ -112,7 +112,8 @@ impl Search {
             .broker
             .map_or("Optional.empty".into(), |id| format!("Optional[{id}]"));
         let count = partitions.len();
-        let context = format!("Failed to describe producers for {count} partitions on broker {broker}");
+        let context =
+            format!("Failed to describe producers for {count} partitions on broker {broker}");
         let mut found = Vec::new();
         for partition in partitions {
             let producers = requests::producers(client, partition, self.broker).await;
@@ -132,7 +133,10 @@ impl Search {
 }
 
 /// The partitions of a transaction; none if the transactional id is unknown.
-async fn transaction_partitions(client: &mut Client, id: &Str) -> Result<BTreeSet<TopicPartition>, Error> {
+async fn transaction_partitions(
+    client: &mut Client,
+    id: &Str,
+) -> Result<BTreeSet<TopicPartition>, Error> {
     match requests::describe(client, id).await {
         Ok((_, state)) => Ok(requests::partitions_of(&state)),
         Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {

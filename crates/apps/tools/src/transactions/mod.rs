@@ -1,7 +1,7 @@
 //! `kafka-transactions`: shows transactions and their producers, and aborts hanging transactions (KIP-664).
 
-mod requests;
 pub(crate) mod hanging;
+mod requests;
 mod state;
 
 use milena_base::TopicPartition;
@@ -213,7 +213,10 @@ impl TransactionCommand {
     fn parse_abort(parsed: &Parsed) -> Result<TransactionCommand, String> {
         let topic_partition = partition(parsed)?;
         if let Some(start) = TOOL.number(parsed, "start-offset", "Long")? {
-            return Ok(TransactionCommand::AbortAt { topic_partition, start });
+            return Ok(TransactionCommand::AbortAt {
+                topic_partition,
+                start,
+            });
         }
         let Some(producer_id) = TOOL.number(parsed, "producer-id", "Long")? else {
             return Err("The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)".into());
@@ -246,21 +249,30 @@ impl TransactionCommand {
             TransactionCommand::Describe(id) => {
                 let context =
                     format!("Failed to describe transaction state of transactional-id `{id}`");
-                let (coordinator, state) =
-                    requests::describe(client, &id).await.map_err(with_context(&context))?;
+                let (coordinator, state) = requests::describe(client, &id)
+                    .await
+                    .map_err(with_context(&context))?;
                 out(description(
                     coordinator,
                     &state,
                     milena_client::now_millis(),
                 ));
             }
-            TransactionCommand::DescribeProducers { topic_partition, broker } => {
+            TransactionCommand::DescribeProducers {
+                topic_partition,
+                broker,
+            } => {
                 let source = broker.map_or("leader".into(), |id| format!("broker {id}"));
-                let context = format!("Failed to describe producers for partition {topic_partition} on {source}");
+                let context = format!(
+                    "Failed to describe producers for partition {topic_partition} on {source}"
+                );
                 let found = requests::producers(client, &topic_partition, broker).await;
                 out(producers(&found.map_err(with_context(&context))?));
             }
-            TransactionCommand::AbortAt { topic_partition, start } => {
+            TransactionCommand::AbortAt {
+                topic_partition,
+                start,
+            } => {
                 let abort = Abort::starting_at(client, topic_partition, start).await?;
                 abort.execute(client).await?;
             }
@@ -271,7 +283,9 @@ impl TransactionCommand {
             }
             TransactionCommand::Terminate(id) => {
                 let context = format!("Failed to force terminate transactionalId `{id}`");
-                requests::terminate(client, &id).await.map_err(with_context(&context))?;
+                requests::terminate(client, &id)
+                    .await
+                    .map_err(with_context(&context))?;
             }
         }
         Ok(())

@@ -105,7 +105,10 @@ async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result
     let unknown = || Error::refused(ErrorCode::UnknownTopicOrPartition, None);
     let topic = topic.ok_or_else(unknown)?;
     Error::check(topic.error, None)?;
-    let leader = topic.partitions.get(&topic_partition.partition).ok_or_else(unknown)?;
+    let leader = topic
+        .partitions
+        .get(&topic_partition.partition)
+        .ok_or_else(unknown)?;
     match leader.node {
         -1 => Err(Error::refused(ErrorCode::LeaderNotAvailable, None)),
         node => Ok(node),
@@ -113,7 +116,11 @@ async fn leader(client: &mut Client, topic_partition: &TopicPartition) -> Result
 }
 
 /// Fails immediately if the partition does not exist.
-async fn check_partition(client: &mut Client, call: &'static str, topic_partition: &TopicPartition) -> Result<(), Error> {
+async fn check_partition(
+    client: &mut Client,
+    call: &'static str,
+    topic_partition: &TopicPartition,
+) -> Result<(), Error> {
     let topic = Str::copy(&topic_partition.topic);
     client
         .metadata(call, Some(std::slice::from_ref(&topic)))
@@ -147,7 +154,11 @@ pub(super) async fn producers(
         };
         let connection = client.connection(Target::Node(node)).await?;
         let response = connection.call(&request).await?;
-        let partition = response.topics.into_iter().flat_map(|t| t.partitions).next();
+        let partition = response
+            .topics
+            .into_iter()
+            .flat_map(|t| t.partitions)
+            .next();
         let partition =
             partition.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
         Error::check(partition.error_code, partition.error_message.as_deref())?;
@@ -173,7 +184,9 @@ impl Abort {
         start: i64,
     ) -> Result<Abort, String> {
         let context = format!("Failed to validate producer state for partition {topic_partition}");
-        let all = producers(client, &topic_partition, None).await.map_err(with_context(&context))?;
+        let all = producers(client, &topic_partition, None)
+            .await
+            .map_err(with_context(&context))?;
         let found = all.iter().find(|p| p.current_txn_start_offset == start);
         let found = found.ok_or_else(|| {
             format!(
@@ -244,7 +257,10 @@ impl Abort {
                 format!("due to unexpected error: {name}")
             }
         };
-        format!("WriteTxnMarkers request with {} failed {reason}", self.spec_text())
+        format!(
+            "WriteTxnMarkers request with {} failed {reason}",
+            self.spec_text()
+        )
     }
 }
 

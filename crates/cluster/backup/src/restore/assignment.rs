@@ -85,7 +85,10 @@ mod tests {
         };
         let mut load = BTreeMap::from([(2, 0), (7, 5), (8, 0)]);
         assert_eq!(replicas(&partition_with(&[1, 2]), &mut load), [2, 8]);
-        assert_eq!(replicas(&partition_with(&[1, 2, 3, 4]), &mut load), [2, 8, 7]);
+        assert_eq!(
+            replicas(&partition_with(&[1, 2, 3, 4]), &mut load),
+            [2, 8, 7]
+        );
         let moving = Partition {
             removing_replicas: vec![2],
             ..partition_with(&[7, 2])

@@ -22,7 +22,9 @@ pub(super) async fn find_running<'a>(
     backups: &'a [Backup],
 ) -> Result<Option<&'a Backup>, Error> {
     let now = storage.runtime().now().wall;
-    let waits = backups.iter().map(|backup| observation_time(&backup.heartbeats, now));
+    let waits = backups
+        .iter()
+        .map(|backup| observation_time(&backup.heartbeats, now));
     let longest = waits.max().unwrap_or_default();
     storage.runtime().sleep(longest).await;
     for backup in backups {
@@ -75,8 +77,14 @@ mod tests {
             time: Timestamp(0),
             period: Duration::from_secs(1),
         });
-        assert_eq!(observation_time(&[heartbeat], Timestamp(5)), Duration::from_secs(4));
-        assert_eq!(observation_time(&[heartbeat], Timestamp(RECENT_MS)), Duration::ZERO);
+        assert_eq!(
+            observation_time(&[heartbeat], Timestamp(5)),
+            Duration::from_secs(4)
+        );
+        assert_eq!(
+            observation_time(&[heartbeat], Timestamp(RECENT_MS)),
+            Duration::ZERO
+        );
         assert_eq!(
             observation_time(&[heartbeat, None], Timestamp(RECENT_MS)),
             Duration::from_secs(22)

@@ -64,8 +64,10 @@ pub(super) async fn write_all(
     for (dir, closed) in dirs.iter().zip(&closed) {
         let end_offsets = || closed.iter().map(|(name, log)| (name, log.recovery_point));
         let starts = closed.iter().map(|(name, log)| (name, log.log_start));
-        dir.write_recovery_points(end_offsets()).map_err(Error::local)?;
-        dir.write_high_watermarks(end_offsets()).map_err(Error::local)?;
+        dir.write_recovery_points(end_offsets())
+            .map_err(Error::local)?;
+        dir.write_high_watermarks(end_offsets())
+            .map_err(Error::local)?;
         dir.write_log_starts(starts).map_err(Error::local)?;
         dir.sync_names().map_err(Error::local)?;
         let marked = dir.write_clean_shutdown(BROKER_EPOCH);

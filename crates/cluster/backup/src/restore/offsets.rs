@@ -176,7 +176,8 @@ impl<'a> StoredOffsets<'a> {
                     .state_batches
                     .iter()
                     .map(|batch| batch.last_offset.saturating_add(1));
-                *acknowledged_end = end_offsets.fold(snapshot.start_offset.max(*acknowledged_end), i64::max);
+                *acknowledged_end =
+                    end_offsets.fold(snapshot.start_offset.max(*acknowledged_end), i64::max);
             }
         }
         Some(())
@@ -222,8 +223,9 @@ impl<'a> StoredOffsets<'a> {
             Change::Drop(_) => (Some(key.clone()), None),
         });
         let shares = self.shares.iter();
-        let shares =
-            shares.filter_map(|(id, (snapshot, acknowledged_end))| self.corrected_share(id, snapshot, *acknowledged_end));
+        let shares = shares.filter_map(|(id, (snapshot, acknowledged_end))| {
+            self.corrected_share(id, snapshot, *acknowledged_end)
+        });
         let shares = shares.map(|(key, value)| (Some(key), Some(value)));
         commits.chain(shares).collect()
     }

@@ -55,7 +55,8 @@ impl Ownership {
         }
         for other in backups {
             let (own_id, generation) = (&backup.generation.id, &other.generation);
-            let is_upgrade = generation.origin == Origin::Upgraded && generation.is_child_of(own_id);
+            let is_upgrade =
+                generation.origin == Origin::Upgraded && generation.is_child_of(own_id);
             if generation.id != *own_id && !is_upgrade {
                 let mut uploads = Uploads::default();
                 uploads.read(storage, other).await?;
@@ -125,7 +126,8 @@ impl Uploads {
     async fn read_piece(&mut self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
         let mut input = Input::open(storage, key).await?;
         while let Some(batch) = input.batch().await? {
-            let batch = Batch::parse(batch.to_bytes()).map_err(|reason| Error::corrupt(key, reason))?;
+            let batch =
+                Batch::parse(batch.to_bytes()).map_err(|reason| Error::corrupt(key, reason))?;
             let values = bounded_records(catalog::TOPIC, &batch).flatten();
             for value in values.filter_map(|record| record.value) {
                 if let Ok(record) = MetadataRecord::decode(&value) {

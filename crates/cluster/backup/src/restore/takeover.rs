@@ -117,7 +117,8 @@ impl<'a> Takeover<'a> {
 
     async fn lowest_competitor(&self) -> Result<Option<i32>, Error> {
         let now = self.storage.runtime().now().wall;
-        let is_competitor = |it: &Marker| it.node != self.node && now.0 - it.time.0 < ATTEMPT_MS_MAX;
+        let is_competitor =
+            |it: &Marker| it.node != self.node && now.0 - it.time.0 < ATTEMPT_MS_MAX;
         let competitors = self.markers().await?.into_iter().filter(is_competitor);
         Ok(competitors.map(|marker| marker.node).min())
     }

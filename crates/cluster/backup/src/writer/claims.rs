@@ -145,14 +145,24 @@ impl Claims {
         image: &Image,
     ) -> Result<Option<SoleWriter>, Error> {
         let this_process = Process::of(image, self.node);
-        let this_process = this_process.ok_or_else(|| Error::local("this broker is not registered"))?;
+        let this_process =
+            this_process.ok_or_else(|| Error::local("this broker is not registered"))?;
         if self.is_contested(storage, layout, image).await? {
             return Ok(None);
         }
-        let is_first = !self.listed.iter().any(|(process, _)| *process == this_process);
-        let text = format!("{} {}\n", self.advance(this_process)?, image.provenance.offset);
+        let is_first = !self
+            .listed
+            .iter()
+            .any(|(process, _)| *process == this_process);
+        let text = format!(
+            "{} {}\n",
+            self.advance(this_process)?,
+            image.provenance.offset
+        );
         let key = layout.writers_dir() + &this_process.name();
-        ControlObjectProof::of(layout).write(storage, &key, text).await?;
+        ControlObjectProof::of(layout)
+            .write(storage, &key, text)
+            .await?;
         // Two processes that start together have both found nothing. Now at least one finds the other.
         if is_first && self.is_contested(storage, layout, image).await? {
             return Ok(None);

@@ -182,7 +182,9 @@ fn leader_partitions(image: &Image, node: i32) -> Vec<(TopicIdPartition, &str)> 
     let mut partitions = Vec::new();
     for topic in image.topics.iter() {
         let with_leader = topic.partitions.iter().filter(|(_, it)| it.leader == node);
-        partitions.extend(with_leader.map(|(index, _)| (TopicIdPartition::new(topic.id, *index), &*topic.name)));
+        partitions.extend(
+            with_leader.map(|(index, _)| (TopicIdPartition::new(topic.id, *index), &*topic.name)),
+        );
     }
     partitions
 }

@@ -13,7 +13,8 @@ use tracing::{error, info, warn};
 use super::claims::Claims;
 use super::neighbors::Neighbors;
 use super::{
-    Host, Leadership, Progress, Round, Settings, Status, Writer, has_tiered_topic, leader_partitions,
+    Host, Leadership, Progress, Round, Settings, Status, Writer, has_tiered_topic,
+    leader_partitions,
 };
 use crate::Error;
 use crate::layout::{VERSION_1, list};
@@ -199,7 +200,9 @@ impl<H: Host> Schedule<H> {
                 .collect()
         };
         // The former leader's next backup drops the partition's offsets, so they must not wait for the interval.
-        state.is_urgent |= state.leadership.has_grown(image.provenance.offset, partitions);
+        state.is_urgent |= state
+            .leadership
+            .has_grown(image.provenance.offset, partitions);
         let wait_max = if state.is_urgent {
             RETRY_INTERVAL
         } else {
@@ -254,7 +257,12 @@ impl<H: Host> Schedule<H> {
         self.state.second_writer = found;
     }
 
-    async fn check_second_writer(&mut self, image: &Image, current: &Generation, rank: usize) -> Result<(), Error> {
+    async fn check_second_writer(
+        &mut self,
+        image: &Image,
+        current: &Generation,
+        rank: usize,
+    ) -> Result<(), Error> {
         let (storage, layout) = (&self.writer.storage, self.writer.layout(current));
         if self.claims.is_contested(storage, &layout, image).await? {
             self.split(current, rank);
@@ -327,7 +335,11 @@ impl<H: Host> Schedule<H> {
     }
 
     /// Finds the time of the last backup that has the parts of all brokers.
-    async fn update_complete_at(&mut self, image: &Image, generation: &Generation) -> Result<(), Error> {
+    async fn update_complete_at(
+        &mut self,
+        image: &Image,
+        generation: &Generation,
+    ) -> Result<(), Error> {
         let (storage, layout) = (&self.writer.storage, self.writer.layout(generation));
         let mut objects = list(storage, &layout.metadata_dir()).await?;
         objects.extend(list(storage, &layout.positions_dir()).await?);

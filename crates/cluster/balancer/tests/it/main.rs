@@ -5,7 +5,7 @@ mod synthetic;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_balancer::{
-    BrokerState, Cluster, DirLoad, PlanError, Load, Partition, Plan, Request, plan,
+    BrokerState, Cluster, DirLoad, Load, Partition, Plan, PlanError, Request, plan,
 };
 use milena_base::{BrokerId, Prng};
 use synthetic::{MIB, Shape};

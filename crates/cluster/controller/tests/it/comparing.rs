@@ -21,7 +21,10 @@ impl Cluster {
 
     /// Runs commands that are separated by semicolons, and returns their output.
     fn run(&mut self, commands: &str) -> String {
-        commands.split("; ").map(|line| self.0.run_line(line)).collect()
+        commands
+            .split("; ")
+            .map(|line| self.0.run_line(line))
+            .collect()
     }
 
     /// Lets time pass, with these heartbeats every five seconds.

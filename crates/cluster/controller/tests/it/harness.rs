@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{Epoch, Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::{NodeConfig, Properties};
 use milena_controller::{
-    Controller, ControllerResponse, ControllerRequest, Decision, LogEnd, Options, RequestContext,
+    Controller, ControllerRequest, ControllerResponse, Decision, LogEnd, Options, RequestContext,
 };
 use milena_metadata::{FEATURES, Image, Loader, MetadataVersion, Provenance, VersionedRecord};
 use milena_protocol::{FeatureLevelRecord, MetadataRecord};
@@ -201,7 +201,8 @@ impl Harness {
             let broker = image.cluster.broker(*replica);
             let online = broker.zip(before.directory(*replica));
             if online.is_some_and(|(b, directory)| b.is_active() && b.has_online_dir(directory)) {
-                let (elected, other) = (self.log_end(change.leader, id), self.log_end(*replica, id));
+                let (elected, other) =
+                    (self.log_end(change.leader, id), self.log_end(*replica, id));
                 assert!(
                     (elected.epoch, elected.offset) >= (other.epoch, other.offset)
                         || elected.start_offset >= other.offset,

@@ -1,7 +1,7 @@
 //! The commands of a transcript, one on each line, and the text of their results.
 
-mod replicas;
 mod acls;
+mod replicas;
 mod security;
 
 use std::collections::BTreeMap;
@@ -492,7 +492,12 @@ impl Script {
     }
 
     fn describe(&mut self, args: &Args) -> String {
-        let topic = self.harness.controller.image().topics.named(args.positional[0]);
+        let topic = self
+            .harness
+            .controller
+            .image()
+            .topics
+            .named(args.positional[0]);
         let mut out = String::new();
         for (id, p) in topic.into_iter().flat_map(|t| t.partitions.iter()) {
             let _ = writeln!(

@@ -139,7 +139,8 @@ mod tests {
     use super::*;
 
     fn resolved(release: Option<&str>, overrides: &[(&str, i16)]) -> Result<FeatureLevels, String> {
-        let overrides: Vec<(String, i16)> = overrides.iter().map(|(n, l)| (n.to_string(), *l)).collect();
+        let overrides: Vec<(String, i16)> =
+            overrides.iter().map(|(n, l)| (n.to_string(), *l)).collect();
         resolve(release, &overrides, true).map_err(|error| error.to_string())
     }
 

@@ -107,7 +107,10 @@ impl MetadataSnapshots {
             return Ok(None);
         }
         let path = self.path(id);
-        let stat = self.disk.stat(&path).map_err(|error| io_fault(&path, error))?;
+        let stat = self
+            .disk
+            .stat(&path)
+            .map_err(|error| io_fault(&path, error))?;
         Ok(stat.map(|stat| stat.len))
     }
 

@@ -240,7 +240,8 @@ impl<'a> StoppedBroker<'a> {
 
     /// The bytes of a file; none if it is missing.
     fn read(&self, path: &Path) -> Result<Vec<u8>, RecoveryError> {
-        let bytes = read_all(self.disk, path, FILE_BYTES_MAX).map_err(|error| io_fault(path, error))?;
+        let bytes =
+            read_all(self.disk, path, FILE_BYTES_MAX).map_err(|error| io_fault(path, error))?;
         Ok(bytes.unwrap_or_default())
     }
 

@@ -26,7 +26,7 @@ use milena_raft::{
 
 use crate::format::{Ensemble, verify};
 use crate::metadata_log::{
-    SnapshotWriter, io_fault, clear_recovery_stop, metadata_partition_dir, read_quorum_state,
+    SnapshotWriter, clear_recovery_stop, io_fault, metadata_partition_dir, read_quorum_state,
     snapshot_file_name,
 };
 

@@ -14,7 +14,7 @@ use milena_raft::{
     SnapshotId, VoterSet, walk,
 };
 
-use crate::metadata_log::{io_fault, complete_snapshot, snapshot_file_name};
+use crate::metadata_log::{complete_snapshot, io_fault, snapshot_file_name};
 
 /// The base offset and the length that precede each batch.
 const PREFIX_BYTES: usize = 12;

@@ -206,7 +206,8 @@ fn a_legacy_bootstrap_file_is_read() {
     let (disk, dir) = (disk(), Path::new("/data"));
     format_lines(&disk, &request(dir, InitialControllers::Unspecified)).unwrap();
     let first_dir = dir.join("one");
-    let snapshot = first_dir.join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
+    let snapshot =
+        first_dir.join("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint");
     let bytes = read_all(&*disk, &snapshot, 1000).unwrap().unwrap();
     disk.remove_file(&snapshot).unwrap();
     assert!(bootstrap_records(&*disk, &first_dir).unwrap().is_empty());

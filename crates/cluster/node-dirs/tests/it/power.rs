@@ -9,7 +9,7 @@ use bytes::Bytes;
 use milena_base::{Epoch, Prng, Timestamp};
 use milena_disk::{Disk, SimDisk};
 use milena_node_dirs::format::{InitialControllers, format};
-use milena_raft::{Fault, AppendError, Retention};
+use milena_raft::{AppendError, Fault, Retention};
 
 use crate::replica::{Replica, at, request};
 
@@ -17,7 +17,9 @@ const DIR: &str = "/data";
 /// The number of random outcomes to try for each crash point.
 fn outcomes() -> u64 {
     let configured = std::env::var("MILENA_OUTCOMES").ok();
-    configured.and_then(|configured| configured.parse().ok()).unwrap_or(1)
+    configured
+        .and_then(|configured| configured.parse().ok())
+        .unwrap_or(1)
 }
 
 fn disk_of(sim: &SimDisk) -> Arc<dyn Disk> {
@@ -70,12 +72,18 @@ fn run_node(sim: &SimDisk, acknowledged: &mut Acknowledged, clock: u64) -> Resul
     let mut replica = Replica::open(&disk, Path::new(DIR), 1500, at(clock))?;
     check(&replica, acknowledged, sim);
     let epoch = replica.active.expect("a lone voter is active at once");
-    assert!(acknowledged.epochs.insert(epoch), "epoch {epoch} is led twice");
+    assert!(
+        acknowledged.epochs.insert(epoch),
+        "epoch {epoch} is led twice"
+    );
     for round in 0..30u64 {
         let value = Bytes::from(format!("{clock}.{round:>90}"));
         acknowledged.last = Some(value.clone());
         match replica.append(std::slice::from_ref(&value), at(clock + round)) {
-            Ok(appended) => assert!(appended.last < replica.committed, "appended, flushed, committed"),
+            Ok(appended) => assert!(
+                appended.last < replica.committed,
+                "appended, flushed, committed"
+            ),
             Err(AppendError::Fault(fault) | AppendError::Full(fault)) => return Err(fault),
             Err(other) => panic!("{other:?}"),
         }

@@ -13,7 +13,7 @@ use milena_node_dirs::metadata_log::{
     write_quorum_state,
 };
 use milena_raft::{
-    AppendedRecords, Effect, Endpoint, Event, Fault, AppendError, Raft, RaftConfig, ReplicaKey,
+    AppendError, AppendedRecords, Effect, Endpoint, Event, Fault, Raft, RaftConfig, ReplicaKey,
     SnapshotId, Voter, VoterSet, walk,
 };
 

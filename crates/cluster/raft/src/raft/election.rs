@@ -12,7 +12,7 @@ use super::superseded::spans_recovery;
 use crate::batch::{ControlRecord, control_batch};
 use crate::leader::Leader;
 use crate::log::{Fault, OffsetAndEpoch};
-use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, CallError};
+use crate::message::{CallError, Effect, METADATA_TOPIC, Peer, RaftRequest};
 use crate::role::{Election, Role, Unattached};
 use crate::voters::ReplicaKey;
 
@@ -305,7 +305,10 @@ impl Raft {
         if !self.is_addressed_to_self(request.voter_id, requested.voter_directory_id) {
             return Ok(self.vote_response(ErrorCode::InvalidVoterKey, false));
         }
-        let candidate = ReplicaKey::new(BrokerId(requested.replica_id), requested.replica_directory_id);
+        let candidate = ReplicaKey::new(
+            BrokerId(requested.replica_id),
+            requested.replica_directory_id,
+        );
         let wins = requested.pre_vote && self.wins_by_request_of(candidate.id, last, now, out)?;
         let up_to_date = last >= self.end() && !spans_recovery(last.epoch, epoch);
         let granted = !wins && self.would_vote(candidate, up_to_date, requested.pre_vote);

@@ -78,7 +78,8 @@ impl Raft {
         if !self.update_leader_and_epoch(epoch, Some(leader), endpoint, now, out)? {
             return Ok(self.begin_response(ErrorCode::InvalidRequest));
         }
-        let is_addressed = self.is_addressed_to_self(request.voter_id, requested.voter_directory_id);
+        let is_addressed =
+            self.is_addressed_to_self(request.voter_id, requested.voter_directory_id);
         let error = if is_addressed {
             ErrorCode::None
         } else {

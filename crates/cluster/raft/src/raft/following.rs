@@ -13,7 +13,7 @@ use milena_records::check_replicated;
 
 use super::Raft;
 use crate::log::{Fault, OffsetAndEpoch, SnapshotId};
-use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, CallError};
+use crate::message::{CallError, Effect, METADATA_TOPIC, Peer, RaftRequest};
 use crate::role::{Download, Follower, Role};
 use crate::voters::ReplicaKey;
 
@@ -21,7 +21,12 @@ use crate::voters::ReplicaKey;
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 impl Raft {
-    pub(super) fn follower_role(&self, leader: Peer, voted: Option<ReplicaKey>, now: Instant) -> Role {
+    pub(super) fn follower_role(
+        &self,
+        leader: Peer,
+        voted: Option<ReplicaKey>,
+        now: Instant,
+    ) -> Role {
         Role::Follower(Follower {
             leader,
             voted,

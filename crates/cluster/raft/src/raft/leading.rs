@@ -120,7 +120,10 @@ impl Raft {
         if let Some(error) = self.follower_request_error(Epoch(requested.current_leader_epoch)) {
             return Ok((self.fetch_error(fetch.version, error), true));
         }
-        let (offset, epoch) = (Offset(requested.fetch_offset), Epoch(requested.last_fetched_epoch));
+        let (offset, epoch) = (
+            Offset(requested.fetch_offset),
+            Epoch(requested.last_fetched_epoch),
+        );
         let latest = self
             .log
             .latest_snapshot()
@@ -380,7 +383,10 @@ impl Raft {
         if let Some(error) = self.follower_request_error(Epoch(requested.current_leader_epoch)) {
             return Ok(error);
         }
-        let id = OffsetAndEpoch::new(requested.snapshot_id.end_offset, requested.snapshot_id.epoch);
+        let id = OffsetAndEpoch::new(
+            requested.snapshot_id.end_offset,
+            requested.snapshot_id.epoch,
+        );
         let Some(size) = self
             .log
             .snapshot_size(id)?

@@ -1,8 +1,6 @@
 //! One replica of the quorum: its state, the entry point for events, and role transitions.
 
-mod responses;
 mod backoff;
-mod voter_changes;
 mod describe;
 mod divergence;
 mod election;
@@ -11,9 +9,11 @@ mod following;
 mod joining;
 mod leading;
 mod listeners;
+mod responses;
 mod superseded;
 mod timers;
 mod update_voter;
+mod voter_changes;
 
 use std::time::Duration;
 
@@ -403,8 +403,8 @@ impl Raft {
     /// 4.2.2). Its own vote does not count.
     fn may_become_candidate(&self) -> bool {
         let before = self.control.voters_before();
-        let may_be_voter =
-            self.has_uncommitted_voters() && before.is_some_and(|set| set.contains(self.config.key()));
+        let may_be_voter = self.has_uncommitted_voters()
+            && before.is_some_and(|set| set.contains(self.config.key()));
         if may_be_voter && !self.is_voter() {
             reached("a voter whose removal may not be committed can become candidate");
         }

@@ -8,7 +8,7 @@ use milena_protocol::{
 
 use super::Raft;
 use crate::log::Fault;
-use crate::message::{Effect, METADATA_TOPIC, Peer, RaftResponse, CallError};
+use crate::message::{CallError, Effect, METADATA_TOPIC, Peer, RaftResponse};
 use crate::role::Role;
 
 /// The leader and epoch fields of a response.
@@ -20,7 +20,12 @@ struct CommonFields {
 }
 
 impl CommonFields {
-    fn new(error: i16, leader: i32, epoch: i32, endpoints: impl Iterator<Item = Peer>) -> CommonFields {
+    fn new(
+        error: i16,
+        leader: i32,
+        epoch: i32,
+        endpoints: impl Iterator<Item = Peer>,
+    ) -> CommonFields {
         let leader = (leader >= 0).then_some(BrokerId(leader));
         CommonFields {
             error: ErrorCode::from_code(error),
@@ -65,7 +70,9 @@ impl Raft {
         }
         let before = self.leader_and_epoch();
         let is_valid = match result {
-            Ok(RaftResponse::Vote(response)) => self.handle_vote_response(from, response, now, out)?,
+            Ok(RaftResponse::Vote(response)) => {
+                self.handle_vote_response(from, response, now, out)?
+            }
             Ok(RaftResponse::BeginQuorumEpoch(response)) => {
                 self.on_begin_quorum_response(from, response, now, out)?
             }
@@ -88,7 +95,9 @@ impl Raft {
             Ok(RaftResponse::RemoveRaftVoter(response)) => {
                 self.on_change_response(response.error_code, ErrorCode::VoterNotFound, now)
             }
-            Ok(RaftResponse::UpdateRaftVoter(response)) => self.on_update_response(&response, now, out)?,
+            Ok(RaftResponse::UpdateRaftVoter(response)) => {
+                self.on_update_response(&response, now, out)?
+            }
             Err(reason) => {
                 self.on_vote_failed(from, reason);
                 self.on_leader_call_failed(from, reason, now);

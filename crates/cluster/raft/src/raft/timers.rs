@@ -269,7 +269,12 @@ impl Raft {
         let is_follower = matches!(self.role, Role::Follower(_));
         let all_acknowledged =
             matches!(&self.role, Role::Resigned(role) if role.unacknowledged.is_empty());
-        if !self.is_voter() || self.is_superseded() || is_only_voter || is_follower || all_acknowledged {
+        if !self.is_voter()
+            || self.is_superseded()
+            || is_only_voter
+            || is_follower
+            || all_acknowledged
+        {
             self.stopped = true;
             out.push(Effect::Stopped);
         }

@@ -86,7 +86,9 @@ impl Raft {
             let voters = known.then(|| self.control.voters().clone());
             return voters.ok_or(ErrorCode::VoterNotFound);
         }
-        let voters = self.changeable_voters("updating").map_err(|(code, _)| code)?;
+        let voters = self
+            .changeable_voters("updating")
+            .map_err(|(code, _)| code)?;
         voters
             .with_updated(voter.clone())
             .ok_or(ErrorCode::VoterNotFound)

@@ -65,7 +65,10 @@ impl Raft {
                 "New voter {} is not ready to receive requests",
                 voter.key.text()
             );
-            let response = RaftResponse::AddRaftVoter(add_voter_response(ErrorCode::RequestTimedOut, Some(reason)));
+            let response = RaftResponse::AddRaftVoter(add_voter_response(
+                ErrorCode::RequestTimedOut,
+                Some(reason),
+            ));
             return out.push(Effect::Respond { token, response });
         }
         self.send(peer, |_| api_versions_request(), now, out);
@@ -133,7 +136,8 @@ impl Raft {
             && let Role::Leader(leader) = &mut self.role
             && !leader.pair_candidate(key, window, now.mono)
         {
-            let reason = "The number of voters stays odd until a second controller requests to join";
+            let reason =
+                "The number of voters stays odd until a second controller requests to join";
             return Err(voter_error(ErrorCode::RequestTimedOut, reason));
         }
         Ok(())
@@ -257,7 +261,8 @@ impl Raft {
             return Err(voter_error(ErrorCode::InvalidRequest, reason));
         }
         if !leader.is_caught_up(voter.key, now.mono) {
-            let reason = format!("Aborted add voter operation for {key} since it is lagging behind");
+            let reason =
+                format!("Aborted add voter operation for {key} since it is lagging behind");
             return Err(voter_error(ErrorCode::RequestTimedOut, reason));
         }
         let mut voter = voter.clone();

@@ -132,7 +132,9 @@ fn play(seed: u64) {
 #[test]
 fn the_quorum_recovers_from_random_faults() {
     let configured = std::env::var("MILENA_SEEDS").ok();
-    let seeds = configured.and_then(|configured| configured.parse().ok()).unwrap_or(60);
+    let seeds = configured
+        .and_then(|configured| configured.parse().ok())
+        .unwrap_or(60);
     for seed in 0..seeds {
         play(seed);
     }

@@ -1,9 +1,9 @@
-mod with_kafka;
 mod chaos;
 mod memory_log;
+mod messages;
 mod overload;
 mod snapshots;
 mod superseded;
 mod transcripts;
-mod messages;
+mod with_kafka;
 mod world;

@@ -8,8 +8,8 @@ use milena_protocol::vote_request::{self, VoteRequest};
 use milena_protocol::vote_response::{self, VoteResponse};
 use milena_protocol::{FetchRequest, FetchResponse, Records, fetch_response};
 use milena_raft::{
-    Effect, Endpoint, Event, METADATA_TOPIC, OffsetAndEpoch, QuorumState, Raft, RaftConfig,
-    RaftRequest, RaftResponse, ReplicaKey, ReplicatedLog, CallError, Voter, VoterSet,
+    CallError, Effect, Endpoint, Event, METADATA_TOPIC, OffsetAndEpoch, QuorumState, Raft,
+    RaftConfig, RaftRequest, RaftResponse, ReplicaKey, ReplicatedLog, Voter, VoterSet,
 };
 
 use crate::memory_log::MemoryLog;
@@ -219,7 +219,9 @@ impl Quorum {
                 {
                     self.kafka_requests_vote();
                 }
-                Effect::Leader(leader) => self.is_leader = leader.leader == Some(BrokerId(self.local)),
+                Effect::Leader(leader) => {
+                    self.is_leader = leader.leader == Some(BrokerId(self.local))
+                }
                 _ => {}
             }
         }

@@ -9,8 +9,8 @@ use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, Prng, Timest
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
 use milena_protocol::{add_raft_voter_request, describe_quorum_request};
 use milena_raft::{
-    BOOTSTRAP_SNAPSHOT, Effect, Event, METADATA_TOPIC, QuorumState, Raft, RaftConfig, RaftRequest,
-    RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, CallError, Voter, VoterSet,
+    BOOTSTRAP_SNAPSHOT, CallError, Effect, Event, METADATA_TOPIC, QuorumState, Raft, RaftConfig,
+    RaftRequest, RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, Voter, VoterSet,
 };
 use milena_testkit::Command;
 

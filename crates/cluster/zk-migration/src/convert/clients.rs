@@ -31,12 +31,20 @@ pub(super) fn decode_name(name: &str) -> Option<String> {
 type Entity = Vec<(&'static str, Option<String>)>;
 
 pub(super) fn convert(tree: &OldTree, conversion: &mut Conversion) {
-    let convert_folder = |folder: &str, kind: &'static str, parent: &Entity, conversion: &mut Conversion| {
-        for (name, node) in tree.children(folder) {
-            let result = convert_entity(&format!("{folder}/{name}"), node, kind, name, parent, conversion);
-            conversion.record_error(result);
-        }
-    };
+    let convert_folder =
+        |folder: &str, kind: &'static str, parent: &Entity, conversion: &mut Conversion| {
+            for (name, node) in tree.children(folder) {
+                let result = convert_entity(
+                    &format!("{folder}/{name}"),
+                    node,
+                    kind,
+                    name,
+                    parent,
+                    conversion,
+                );
+                conversion.record_error(result);
+            }
+        };
     convert_folder(USERS, "user", &Entity::new(), conversion);
     convert_folder(CLIENTS, "client-id", &Entity::new(), conversion);
     convert_folder(ADDRESSES, "ip", &Entity::new(), conversion);

@@ -88,7 +88,8 @@ pub(super) fn convert_topics(
         let path = format!("{TOPIC_CONFIGS}/{name}");
         let values = values(&path, node);
         for (key, value) in with_current_keys(conversion.record_error(values).unwrap_or_default()) {
-            if key == "remote.storage.enable" && value == "true" && !options.supports_remote_storage {
+            if key == "remote.storage.enable" && value == "true" && !options.supports_remote_storage
+            {
                 conversion.errors.push(format!(
                     "topic {name} has records in remote storage, which is not supported: move them back to the \
                      brokers first"
@@ -122,7 +123,9 @@ pub(super) fn convert_brokers(tree: &OldTree, options: &Options, conversion: &mu
             match current_key(Scope::Broker, &key) {
                 None => conversion.omit(&key, "broker", name),
                 Some(known) => {
-                    if let Some(value) = broker_value(known, &path, &key, value, options, conversion) {
+                    if let Some(value) =
+                        broker_value(known, &path, &key, value, options, conversion)
+                    {
                         let record = record(ConfigResource::BROKER, resource, key, value);
                         conversion.records.push(record);
                     }

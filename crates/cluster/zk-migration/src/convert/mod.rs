@@ -8,13 +8,13 @@
 mod clients;
 mod configs;
 mod password;
+pub mod rollback;
 mod security;
 #[cfg(test)]
 mod tests;
 mod topics;
 mod tree;
 pub mod unfinished;
-pub mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -119,7 +119,10 @@ pub fn metadata(tree: &OldTree, options: &Options) -> Result<MigratedMetadata, V
     security::convert_acls(tree, &mut conversion);
     security::convert_tokens(tree, options, &mut conversion);
     let next = producer_ids(tree);
-    let next = conversion.record_error(next).flatten().map(MetadataRecord::from);
+    let next = conversion
+        .record_error(next)
+        .flatten()
+        .map(MetadataRecord::from);
     conversion.records.extend(next);
     for (path, _) in tree.descendants(CONSUMERS) {
         let group = path.split('/').next().unwrap_or_default();

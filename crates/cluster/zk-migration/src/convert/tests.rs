@@ -6,8 +6,8 @@ use milena_base::Timestamp;
 use milena_config::Secret;
 use milena_metadata::{ConfigResource, Image, NO_LEADER, Partition};
 
-use super::tree::OldNode;
 use super::rollback::{FOLDERS, nodes_of};
+use super::tree::OldNode;
 use super::{MigratedMetadata, OldTree, Options, features, metadata};
 
 const TREE: &str = r#"
@@ -141,7 +141,9 @@ fn users_quotas_acls_and_tokens_survive_a_rollback() {
         let is_rolled_back = FOLDERS.iter().any(|folder| path.starts_with(folder));
         (is_rolled_back || path.ends_with("_block")) && !node.data.is_empty()
     });
-    let original: BTreeMap<_, _> = original.map(|(path, node)| (path, json(&node.data))).collect();
+    let original: BTreeMap<_, _> = original
+        .map(|(path, node)| (path, json(&node.data)))
+        .collect();
     let written: BTreeMap<_, _> = written
         .into_iter()
         .map(|(path, data)| (path, json(&data)))
@@ -191,8 +193,15 @@ fn data_that_must_not_be_lost_aborts_the_migration() {
 #[test]
 fn ongoing_reassignments_continue() {
     let reassignment = r#"/admin/reassign_partitions {"version":1,"partitions":[{"topic":"named","partition":0,"replicas":[2,3]}]}"#;
-    let migrated = metadata(&tree(&format!("{TREE}\n{reassignment}")), &options("sesame"));
-    let moving = partition(&image(&migrated.expect("nothing is in its way")), "named", 0);
+    let migrated = metadata(
+        &tree(&format!("{TREE}\n{reassignment}")),
+        &options("sesame"),
+    );
+    let moving = partition(
+        &image(&migrated.expect("nothing is in its way")),
+        "named",
+        0,
+    );
     assert_eq!(moving.replicas, [2, 3, 1]);
     assert_eq!(
         (&*moving.adding_replicas, &*moving.removing_replicas),

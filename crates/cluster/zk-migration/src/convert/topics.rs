@@ -25,7 +25,9 @@ pub(super) fn convert(
     options: &Options,
     conversion: &mut Conversion,
 ) -> BTreeSet<String> {
-    let reassignments = conversion.record_error(read_reassignments(tree)).unwrap_or_default();
+    let reassignments = conversion
+        .record_error(read_reassignments(tree))
+        .unwrap_or_default();
     let mut migrated = BTreeSet::new();
     for (name, node) in tree.children(BROKER_TOPICS) {
         let is_being_deleted = tree.0.contains_key(&format!("{DELETIONS}/{name}"));

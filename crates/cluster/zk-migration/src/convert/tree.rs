@@ -7,7 +7,7 @@ use milena_zookeeper::nodes::{
     ADDRESSES, BROKER_CONFIGS, BROKER_TOPICS, CLIENTS, CLUSTER_ID, CONSUMERS, DELETIONS,
     LITERAL_ACLS, PREFIXED_ACLS, PRODUCER_IDS, REASSIGNMENTS, TOKENS, TOPIC_CONFIGS, USERS,
 };
-use milena_zookeeper::{Response, Code, Request, Tree};
+use milena_zookeeper::{Code, Request, Response, Tree};
 use serde_json::Value;
 
 /// A znode.
@@ -103,7 +103,8 @@ impl OldTree {
 
     /// The direct children of a znode, by name.
     pub(super) fn children(&self, folder: &str) -> impl Iterator<Item = (&str, &OldNode)> {
-        self.descendants(folder).filter(|(name, _)| !name.contains('/'))
+        self.descendants(folder)
+            .filter(|(name, _)| !name.contains('/'))
     }
 
     /// The JSON of a znode, or null if the znode is missing or empty.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_config::{Scope, broker_key};
 use milena_metadata::{ConfigResource, Image, MIGRATION_UNFINISHED};
 use milena_protocol::Str;
-use milena_zookeeper::{Response, Code, Request, Tree, nodes};
+use milena_zookeeper::{Code, Request, Response, Tree, nodes};
 
 use super::mirror::{put, put_all, remove};
 use crate::convert::current_key;

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_zookeeper::nodes::{self, Cluster, Running, State};
-use milena_zookeeper::{ANY_VERSION, Response, Code, Mode, Request, Tree};
+use milena_zookeeper::{ANY_VERSION, Code, Mode, Request, Response, Tree};
 
 use super::used_ids;
 
@@ -136,7 +136,8 @@ pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>
         return Ok(None);
     };
     let cluster = Cluster::read(&data);
-    let unreadable = || MembershipError::Rejected(format!("{} there can't be read", nodes::CLUSTER));
+    let unreadable =
+        || MembershipError::Rejected(format!("{} there can't be read", nodes::CLUSTER));
     Ok(Some((cluster.ok_or_else(unreadable)?, stat.version)))
 }
 
@@ -338,7 +339,9 @@ impl Member {
             let is_established = match read_cluster(tree)? {
                 None => {
                     if let Some(id) = old_cluster(tree)? {
-                        return Err(self.foreign_tree_error(&format!("a cluster of Apache Kafka{id}")));
+                        return Err(
+                            self.foreign_tree_error(&format!("a cluster of Apache Kafka{id}"))
+                        );
                     }
                     self.establish(tree, State::Running, None, now_ms)?
                 }

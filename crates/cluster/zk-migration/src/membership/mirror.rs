@@ -7,7 +7,7 @@ use std::sync::Arc;
 use milena_metadata::{Image, Topic};
 use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};
-use milena_zookeeper::{ANY_VERSION, Response, Code, Mode, Request, Tree};
+use milena_zookeeper::{ANY_VERSION, Code, Mode, Request, Response, Tree};
 
 use super::configs::{MirroredConfigs, topic_configs, write_brokers, write_topics};
 
@@ -72,8 +72,9 @@ impl Mirror {
         for topic in image.topics.by_name() {
             let known = self.topics.get(&topic.name);
             let config = topic_configs(image, &topic.name);
-            let is_current = known
-                .is_some_and(|mirrored| Arc::ptr_eq(&mirrored.topic, topic) && mirrored.config == config);
+            let is_current = known.is_some_and(|mirrored| {
+                Arc::ptr_eq(&mirrored.topic, topic) && mirrored.config == config
+            });
             if is_current {
                 continue;
             }
@@ -184,7 +185,8 @@ fn put_batch(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
         let (path, data) = (path.clone(), data.clone());
         match existing {
             Ok(Response::Data(existing, _))
-                if existing.as_deref().unwrap_or_default() == data.as_deref().unwrap_or_default() => {}
+                if existing.as_deref().unwrap_or_default()
+                    == data.as_deref().unwrap_or_default() => {}
             Ok(_) => requests.push(Request::Set {
                 path,
                 data,

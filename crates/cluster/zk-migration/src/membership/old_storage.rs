@@ -15,7 +15,7 @@ use tracing::info;
 
 use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
 use super::storage::{NodeStorage, rejected};
-use super::takeover::{check_cluster, check_stopped, enter, remove_fence, preview};
+use super::takeover::{check_cluster, check_stopped, enter, preview, remove_fence};
 use crate::convert::Options;
 use crate::properties::NodeSettings;
 

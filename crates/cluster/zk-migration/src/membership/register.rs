@@ -13,8 +13,8 @@ use tracing::info;
 
 use super::entry::{Addresses, Member, MembershipError, read_running};
 use super::mirror::{Mirror, put};
-use super::used_ids;
 use super::rollback::raise_epoch;
+use super::used_ids;
 
 /// The node that a [`Registration`] keeps in ZooKeeper.
 pub trait RunningNode: Send {
@@ -173,8 +173,9 @@ impl Registration {
         let listener = &self.node.listeners()[0];
         let is_same = |other: &&Arc<milena_metadata::Broker>| {
             let endpoint = other.listeners.get(listener.name.as_str());
-            let same =
-                |e: &Endpoint| e.port == listener.advertised_port && *e.host == listener.advertised_host;
+            let same = |e: &Endpoint| {
+                e.port == listener.advertised_port && *e.host == listener.advertised_host
+            };
             other.id != self.member.node && endpoint.is_some_and(same)
         };
         if let Some(other) = image.cluster.brokers.values().find(is_same) {

@@ -156,7 +156,10 @@ pub fn record_rollback(
     let written = TreeMetadata::read(tree)?.ok_or_else(no_metadata_error)?;
     tree.ensure_path(&format!("{RETURNED}/{node}"))?;
     let rolled_back = tree.children(RETURNED, false)?;
-    let rolled_back: BTreeSet<i32> = rolled_back.iter().filter_map(|id| id.parse().ok()).collect();
+    let rolled_back: BTreeSet<i32> = rolled_back
+        .iter()
+        .filter_map(|id| id.parse().ok())
+        .collect();
     let remaining: Vec<i32> = written.brokers.difference(&rolled_back).copied().collect();
     if !is_last && !remaining.is_empty() {
         return Ok(remaining);

@@ -14,7 +14,7 @@ use milena_node_dirs::format::{
 use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::Running;
 
-use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, enter, belongs_to};
+use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, belongs_to, enter};
 use super::local_state::LocalState;
 use super::takeover::cluster_id_of;
 use crate::convert::{self, MigratedMetadata};
@@ -52,8 +52,14 @@ impl NodeStorage {
         let config = start.node_properties(&NodeSettings::default());
         let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
-        let local_state = LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
-        let controller_port = free_port(&start, local_state.as_ref().map(|local_state| local_state.controller_port));
+        let local_state =
+            LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
+        let controller_port = free_port(
+            &start,
+            local_state
+                .as_ref()
+                .map(|local_state| local_state.controller_port),
+        );
         let local_state = local_state.unwrap_or_else(|| LocalState {
             identity: Uuid::random(prng),
             controller_port,
@@ -253,7 +259,9 @@ impl NodeStorage {
                 removed.map_err(rejected)?;
             }
         }
-        let (config, _) = self.config(member, &join_result.controllers).map_err(rejected)?;
+        let (config, _) = self
+            .config(member, &join_result.controllers)
+            .map_err(rejected)?;
         let mut request = FormatRequest::new(&config, &member.cluster_id);
         request.initial_controllers = if join_result.is_founder {
             InitialControllers::Standalone

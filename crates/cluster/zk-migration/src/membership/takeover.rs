@@ -17,8 +17,8 @@ use milena_zookeeper::nodes::{self, MIGRATION, State};
 use milena_zookeeper::{Code, Request, Tree};
 
 use super::entry::{
-    JoinResult, MembershipError, NewNode, TRIES_MAX, contention_error, resume_founding, join, may_replace, read_cluster,
-    read_cluster_id,
+    JoinResult, MembershipError, NewNode, TRIES_MAX, contention_error, join, may_replace,
+    read_cluster, read_cluster_id, resume_founding,
 };
 use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata};
 
@@ -96,7 +96,8 @@ fn check_migration(tree: &mut dyn Tree) -> Result<(), MembershipError> {
         .get(MIGRATION)?
         .is_some_and(|(data, _)| !data.is_empty());
     let has_kraft_controller = tree.get(nodes::CONTROLLER)?;
-    let has_kraft_controller = has_kraft_controller.is_some_and(|(data, _)| nodes::is_kraft_controller(&data));
+    let has_kraft_controller =
+        has_kraft_controller.is_some_and(|(data, _)| nodes::is_kraft_controller(&data));
     if has_started || has_kraft_controller {
         Err(MembershipError::Rejected(KAFKA_MIGRATION_ERROR.to_owned()))
     } else {

@@ -11,7 +11,7 @@ use milena_config::Properties;
 use milena_disk::{Disk, SimDisk};
 use milena_zookeeper::nodes;
 use milena_zookeeper::simulated::{Shared, SimClient, ZooKeeper};
-use milena_zookeeper::{Response, Code, Mode, Request, Tree};
+use milena_zookeeper::{Code, Mode, Request, Response, Tree};
 
 use super::{Member, MembershipError, NodeStorage, used_ids};
 use crate::properties::ZooKeeperStart;
@@ -36,7 +36,10 @@ impl Machine {
     }
 
     fn storage(&self) -> Result<NodeStorage, String> {
-        let text = format!("zookeeper.connect=z\nlog.dirs=/a,/b\n{}", self.extra_properties);
+        let text = format!(
+            "zookeeper.connect=z\nlog.dirs=/a,/b\n{}",
+            self.extra_properties
+        );
         let properties = Properties::parse(text.as_bytes()).expect("they are in order");
         let start = ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
@@ -189,9 +192,8 @@ fn founding_survives_a_crash_at_each_request() {
             );
             first.disk.kill();
             zookeeper.borrow_mut().end_session(crashing.session());
-            let context = format!(
-                "question {nth}, carried out: {is_applied}, back first: {restarts_first}"
-            );
+            let context =
+                format!("question {nth}, carried out: {is_applied}, back first: {restarts_first}");
             check_one_cluster(&zookeeper, &first, restarts_first, &context);
         }
     }
@@ -255,7 +257,10 @@ fn a_node_of_another_cluster_is_rejected() {
     let Err(MembershipError::Rejected(reason)) = result else {
         panic!("{result:?}");
     };
-    assert!(reason.contains(&known) && reason.contains(&other), "{reason}");
+    assert!(
+        reason.contains(&known) && reason.contains(&other),
+        "{reason}"
+    );
     assert!(reason.contains("zookeeper.connect"), "{reason}");
     // An existing member restores the znodes after ZooKeeper has lost its data.
     zookeeper.borrow_mut().wipe();
@@ -364,7 +369,10 @@ fn a_stopped_cluster_is_replaced_after_a_timeout() {
     zookeeper.borrow_mut().end_session(client.session());
     let second = Machine::new(2);
     let early = second.boot(&mut SimClient::new(&zookeeper));
-    assert!(matches!(early, Err(MembershipError::OnlyNodeStopped(_))), "{early:?}");
+    assert!(
+        matches!(early, Err(MembershipError::OnlyNodeStopped(_))),
+        "{early:?}"
+    );
     // The original node can restart at any time.
     let mut client = SimClient::new(&zookeeper);
     assert_eq!(
@@ -378,5 +386,8 @@ fn a_stopped_cluster_is_replaced_after_a_timeout() {
     let third = Machine::new(3).boot_after(&mut SimClient::new(&zookeeper), true);
     assert_ne!(third.expect("it founds").cluster_id, stopped.cluster_id);
     let late = first.boot(&mut SimClient::new(&zookeeper));
-    assert!(matches!(late, Err(MembershipError::Rejected(_))), "{late:?}");
+    assert!(
+        matches!(late, Err(MembershipError::Rejected(_))),
+        "{late:?}"
+    );
 }

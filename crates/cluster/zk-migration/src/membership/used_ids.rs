@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use milena_metadata::Image;
 use milena_zookeeper::{Mode, Tree, nodes};
 
-use super::entry::{MembershipError, TRIES_MAX, contention_error, create, was_applied, set};
+use super::entry::{MembershipError, TRIES_MAX, contention_error, create, set, was_applied};
 
 /// The ids that a new node must not get.
 ///

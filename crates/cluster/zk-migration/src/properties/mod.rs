@@ -159,7 +159,8 @@ impl ZooKeeperStart {
         };
         let node: i32 = number(properties, key, -1, &mut problems);
         if node < 0 && set("broker.id.generation.enable") == Some("false") {
-            let reason = "if broker.id.generation.enable is false, a broker needs an id of 0 or more";
+            let reason =
+                "if broker.id.generation.enable is false, a broker needs an id of 0 or more";
             problems.push(problem(key, &node.to_string(), reason));
         }
         if !problems.is_empty() {
@@ -198,7 +199,9 @@ impl ZooKeeperStart {
     /// The ports of the broker's listeners.
     pub fn ports(&self) -> Vec<u16> {
         let listeners = self.listeners();
-        let ports = listeners.split(',').filter_map(|l| Some(split_listener(l)?.2));
+        let ports = listeners
+            .split(',')
+            .filter_map(|l| Some(split_listener(l)?.2));
         ports.collect()
     }
 
@@ -214,14 +217,16 @@ impl ZooKeeperStart {
         protocol.to_uppercase().ends_with("SSL").then(|| {
             let advertised = self.keys.get("advertised.listeners").cloned();
             let advertised = advertised.unwrap_or_else(|| self.listeners());
-            self.inter_broker_host(&advertised).unwrap_or_else(machine_name)
+            self.inter_broker_host(&advertised)
+                .unwrap_or_else(machine_name)
         })
     }
 
     /// The listener between containers has no host, so the first listener's host is used.
     fn inter_broker_host(&self, listeners: &str) -> Option<String> {
         let (inter_broker, _) = inter_broker_listener(&self.keys, self.protocols());
-        let is_inter_broker = |listener: &&str| has_name(listener, &inter_broker) && !has_name(listener, CONTAINERS);
+        let is_inter_broker =
+            |listener: &&str| has_name(listener, &inter_broker) && !has_name(listener, CONTAINERS);
         let listener = listeners.split(',').find(is_inter_broker);
         let (_, host, _) = split_listener(listener.or_else(|| listeners.split(',').next())?)?;
         (!is_wildcard(host)).then(|| host.to_owned())
@@ -246,13 +251,15 @@ impl ZooKeeperStart {
         let (bind, host) = (bracket_ipv6(&bind), bracket_ipv6(&settings.host));
         let port = settings.controller_port;
         let advertised = self.keys.get("advertised.listeners").unwrap_or(&listeners);
-        let advertised = advertised.split(',').map(|listener| match split_listener(listener) {
-            Some((name, listener_host, port)) if is_wildcard(listener_host) => match name {
-                CONTAINERS => format!("{name}://{host}:{port}"),
-                _ => format!("{name}://:{port}"),
-            },
-            _ => listener.trim().to_owned(),
-        });
+        let advertised = advertised
+            .split(',')
+            .map(|listener| match split_listener(listener) {
+                Some((name, listener_host, port)) if is_wildcard(listener_host) => match name {
+                    CONTAINERS => format!("{name}://{host}:{port}"),
+                    _ => format!("{name}://:{port}"),
+                },
+                _ => listener.trim().to_owned(),
+            });
         let advertised: Vec<String> = advertised.collect();
         let advertised = format!("{},{controller}://{host}:{port}", advertised.join(","));
         let protocols = self.protocols();
@@ -396,7 +403,8 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
     let obsolete: Vec<String> = obsolete
         .filter(|key| {
             let supported_prefixes = ["password.encoder.", "zookeeper.ssl.", ADD_SCRAM];
-            !supported.contains(&&**key) && !supported_prefixes.iter().any(|old| key.starts_with(old))
+            !supported.contains(&&**key)
+                && !supported_prefixes.iter().any(|old| key.starts_with(old))
         })
         .collect();
     if obsolete.is_empty() {
@@ -413,11 +421,12 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
 pub fn listeners_of_old_keys(keys: &mut BTreeMap<String, String>) {
     let mut take = |key: &str| keys.remove(key).filter(|value| !value.is_empty());
     let (host, port) = (take("host.name"), take("port"));
-    let (advertised_host, advertised_port) = (take("advertised.host.name"), take("advertised.port"));
+    let (advertised_host, advertised_port) =
+        (take("advertised.host.name"), take("advertised.port"));
     let port = port.unwrap_or_else(|| BROKER_PORT.to_string());
     let plaintext = |host: &str, port: &str| format!("PLAINTEXT://{host}:{port}");
-    let is_advertised =
-        !keys.contains_key("advertised.listeners") && (advertised_host.is_some() || advertised_port.is_some());
+    let is_advertised = !keys.contains_key("advertised.listeners")
+        && (advertised_host.is_some() || advertised_port.is_some());
     if is_advertised {
         let host = advertised_host.or_else(|| host.clone()).unwrap_or_default();
         let advertised = plaintext(&host, advertised_port.as_deref().unwrap_or(&port));
@@ -438,7 +447,8 @@ fn split_listener(listener: &str) -> Option<(&str, &str, u16)> {
 }
 
 fn has_name(listener: &str, name: &str) -> bool {
-    split_listener(listener).is_some_and(|(listener_name, _, _)| listener_name.eq_ignore_ascii_case(name))
+    split_listener(listener)
+        .is_some_and(|(listener_name, _, _)| listener_name.eq_ignore_ascii_case(name))
 }
 
 fn is_wildcard(host: &str) -> bool {
@@ -504,7 +514,8 @@ mod tests {
                 .0
                 .starts_with("controller.quorum.voters is ignored")
         );
-        let (config, _) = NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
+        let (config, _) =
+            NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
         assert!(config.voters().is_empty());
     }
 
@@ -514,7 +525,8 @@ mod tests {
                     listener.security.protocol.map=CONTROLLER:PLAINTEXT,CONTAINERS:PLAINTEXT inter.broker.listener.name=CONTAINERS";
         let (start, _) = start(text);
         assert_eq!(start.bind_host().as_deref(), Some("127.0.0.2"));
-        let (config, _) = NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
+        let (config, _) =
+            NodeConfig::from_properties(&start.node_properties(&node_settings())).unwrap();
         let advertised = config.advertised_broker_listeners();
         let advertised: Vec<String> = advertised.iter().map(ToString::to_string).collect();
         assert_eq!(
@@ -538,7 +550,10 @@ mod tests {
         let (start, _) = start(text);
         assert_eq!(start.bind_host().as_deref(), Some("10.0.0.1"));
         assert_eq!(start.certified_host(String::new).as_deref(), Some("kafka1"));
-        assert_eq!(start.node_properties(&node_settings()).get(OFF_IF_EMPTY), Some(""));
+        assert_eq!(
+            start.node_properties(&node_settings()).get(OFF_IF_EMPTY),
+            Some("")
+        );
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::code::Code;
-use crate::message::{ANY_VERSION, Response, Mode, Request, Stat};
+use crate::message::{ANY_VERSION, Mode, Request, Response, Stat};
 use crate::tree::Tree;
 
 pub use wire::Connection;
@@ -116,7 +116,9 @@ impl ZooKeeper {
     /// Executes a request. An error includes the index of the failed operation of a multi.
     fn execute(&mut self, session: i64, request: &Request) -> Result<Response, (usize, Code)> {
         let Request::Multi(requests) = request else {
-            return self.execute_single(session, request).map_err(|code| (0, code));
+            return self
+                .execute_single(session, request)
+                .map_err(|code| (0, code));
         };
         let before = self.nodes.clone();
         let mut responses = Vec::new();

@@ -3,7 +3,7 @@
 use super::ZooKeeper;
 use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer, next_frame};
-use crate::message::{Response, CLOSE, PING, Request};
+use crate::message::{CLOSE, PING, Request, Response};
 
 const FRAME_BYTES_MAX: usize = 1 << 20;
 const PASSWORD: &[u8] = &[7; 16];

@@ -42,7 +42,10 @@ fn no_request_is_sent_before_authentication() {
     session.connected(now);
     assert_eq!(drain(&mut session).len(), 1, "its greeting");
     session.received(&handshake_response(), now);
-    assert_eq!(drain(&mut session), [Action::Authenticate("zoo".into(), None)]);
+    assert_eq!(
+        drain(&mut session),
+        [Action::Authenticate("zoo".into(), None)]
+    );
     session.authenticate(Some(b"who?"), now);
     assert_eq!(
         drain(&mut session),

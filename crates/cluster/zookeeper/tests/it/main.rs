@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_zookeeper::simulated::{Connection, ZooKeeper};
-use milena_zookeeper::{ANY_VERSION, Action, Address, Response, Code, Mode, Request, Session};
+use milena_zookeeper::{ANY_VERSION, Action, Address, Code, Mode, Request, Response, Session};
 
 const TIMEOUT: Duration = Duration::from_secs(18);
 
@@ -110,7 +110,11 @@ fn a_session_is_confined_to_its_chroot() {
     );
     assert_eq!(deleted, Ok(Response::Done));
     let changed = |d: &Action| matches!(d, Action::Changed(change) if change.path == "/");
-    assert!(chrooted.actions.iter().any(changed), "{:?}", chrooted.actions);
+    assert!(
+        chrooted.actions.iter().any(changed),
+        "{:?}",
+        chrooted.actions
+    );
 }
 
 #[test]

@@ -8,11 +8,11 @@ use std::any::Any;
 use load::read_all;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 use milena_coordinator::{
-    Batch, Effect, Event, Dispatcher, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer,
+    Batch, Dispatcher, Effect, Event, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer,
     Response, build_batch,
 };
 use milena_records::{Codec, Compression};
-use toy::{ToyResponse, ToyOperation, Toy};
+use toy::{Toy, ToyOperation, ToyResponse};
 
 const SHARD: i32 = 3;
 
@@ -59,7 +59,8 @@ impl Harness {
 
     fn dispatch(&mut self, operation: ToyOperation) -> (u64, Vec<TestEffect>) {
         self.last_request += 1;
-        self.dispatcher.dispatch(self.last_request, SHARD, operation, self.now());
+        self.dispatcher
+            .dispatch(self.last_request, SHARD, operation, self.now());
         (self.last_request, self.take_effects())
     }
 
@@ -139,7 +140,10 @@ fn an_append_that_commits_immediately_is_visible_immediately() {
         let (put_id, out) = harness.dispatch(ToyOperation::Put("a", value));
         assert_eq!(out, [append_of(1, &[("a", value)])]);
         assert_eq!(harness.committed(value), []);
-        assert_eq!(harness.appended(value - 1), [reply(put_id, ToyResponse::Done)]);
+        assert_eq!(
+            harness.appended(value - 1),
+            [reply(put_id, ToyResponse::Done)]
+        );
         let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
         assert_eq!(out, [reply(get_id, ToyResponse::Value(Some(value)))]);
     }
@@ -188,7 +192,10 @@ fn requests_are_queued_during_an_append() {
     // The second request sees the first one's write.
     assert_eq!(harness.appended(0), [append_of(1, &[("a", 6)])]);
     assert_eq!(harness.committed(1), [reply(first, ToyResponse::Done)]);
-    assert_eq!(harness.appended(1), [reply(get_id, ToyResponse::Value(Some(1)))]);
+    assert_eq!(
+        harness.appended(1),
+        [reply(get_id, ToyResponse::Value(Some(1)))]
+    );
     assert_eq!(harness.committed(2), [reply(second, ToyResponse::Done)]);
 }
 
@@ -204,13 +211,22 @@ fn a_refused_append_changes_nothing() {
     });
     // The error is converted for clients.
     let failed = ToyResponse::Failed(ErrorCode::NotCoordinator);
-    assert_eq!(out, [reply(put_id, failed), reply(get_id, ToyResponse::Value(None))]);
+    assert_eq!(
+        out,
+        [
+            reply(put_id, failed),
+            reply(get_id, ToyResponse::Value(None))
+        ]
+    );
     // An unexpected append result is ignored.
     assert_eq!(harness.appended(7), []);
     let (put_id, out) = harness.dispatch(ToyOperation::PutUnencodable);
     assert_eq!(
         out,
-        [reply(put_id, ToyResponse::Failed(ErrorCode::UnknownServerError))]
+        [reply(
+            put_id,
+            ToyResponse::Failed(ErrorCode::UnknownServerError)
+        )]
     );
 }
 
@@ -375,7 +391,10 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     }
     let (newest_id, out) = harness.dispatch(ToyOperation::GetUncommitted("a"));
     assert_eq!(out, []);
-    assert_eq!(harness.committed(4), [reply(newest_id, ToyResponse::Value(Some(9)))]);
+    assert_eq!(
+        harness.committed(4),
+        [reply(newest_id, ToyResponse::Value(Some(9)))]
+    );
     // Remaining leader in a new epoch changes only the epoch of appends.
     assert_eq!(harness.step(elected(6)), []);
     let (_, out) = harness.dispatch(ToyOperation::Put("a", 1));
@@ -402,7 +421,13 @@ fn a_shard_that_fails_to_load_is_not_served() {
     });
     harness.step(loaded(1, 1, 1));
     let (get_id, out) = harness.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(get_id, ToyResponse::Failed(ErrorCode::NotCoordinator))]);
+    assert_eq!(
+        out,
+        [reply(
+            get_id,
+            ToyResponse::Failed(ErrorCode::NotCoordinator)
+        )]
+    );
     // The next election tries again.
     assert_eq!(harness.step(elected(2)).len(), 1);
     let result = Err("a disk error".to_string());
@@ -440,18 +465,33 @@ fn a_response_combines_several_shards_in_request_order() {
     assert_eq!(harness.appended(0), []);
     let combined = ToyResponse::Value(Some(100 - 1));
     assert_eq!(harness.committed(1), [reply(7, combined)]);
-    let operations = vec![(SHARD, ToyOperation::Get("a")), (SHARD, ToyOperation::Get("b"))];
-    harness.dispatcher.dispatch_each_large(8, operations, join, now);
-    assert_eq!(harness.take_effects(), [reply(8, ToyResponse::Value(Some(10)))]);
+    let operations = vec![
+        (SHARD, ToyOperation::Get("a")),
+        (SHARD, ToyOperation::Get("b")),
+    ];
+    harness
+        .dispatcher
+        .dispatch_each_large(8, operations, join, now);
+    assert_eq!(
+        harness.take_effects(),
+        [reply(8, ToyResponse::Value(Some(10)))]
+    );
     // With no operations, the response is sent immediately.
-    harness.dispatcher.dispatch_each(8, Vec::<(i32, ToyOperation)>::new(), join, now);
-    assert_eq!(harness.take_effects(), [reply(8, ToyResponse::Value(Some(0)))]);
+    harness
+        .dispatcher
+        .dispatch_each(8, Vec::<(i32, ToyOperation)>::new(), join, now);
+    assert_eq!(
+        harness.take_effects(),
+        [reply(8, ToyResponse::Value(Some(0)))]
+    );
 }
 
 #[test]
 fn a_notification_produces_no_response() {
     let mut harness = Harness::active();
-    harness.dispatcher.notify_all(&ToyOperation::Put("a", 1), harness.now());
+    harness
+        .dispatcher
+        .notify_all(&ToyOperation::Put("a", 1), harness.now());
     assert_eq!(harness.take_effects(), [append_of(1, &[("a", 1)])]);
     harness.appended(0);
     assert_eq!(harness.committed(1), []);
@@ -469,15 +509,25 @@ fn a_transaction_marker_is_queued_and_reported_when_committed() {
     };
     let mut harness = Harness::active();
     harness.dispatch(ToyOperation::Put("a", 1));
-    harness.dispatcher.end_transaction(70, SHARD, marker, harness.now());
+    harness
+        .dispatcher
+        .end_transaction(70, SHARD, marker, harness.now());
     assert_eq!(harness.take_effects(), []);
     let end = TestEffect::Append(Epoch(1), Batch::Marker(marker));
     assert_eq!(harness.appended(0), [end]);
     assert_eq!(harness.appended(1), []);
     let out = harness.committed(2);
-    assert_eq!(out.last(), Some(&TestEffect::TransactionEnded(70, ErrorCode::None)));
-    harness.dispatcher.end_transaction(71, 9, marker, harness.now());
-    assert_eq!(harness.take_effects(), [TestEffect::TransactionEnded(71, ErrorCode::NotCoordinator)]);
+    assert_eq!(
+        out.last(),
+        Some(&TestEffect::TransactionEnded(70, ErrorCode::None))
+    );
+    harness
+        .dispatcher
+        .end_transaction(71, 9, marker, harness.now());
+    assert_eq!(
+        harness.take_effects(),
+        [TestEffect::TransactionEnded(71, ErrorCode::NotCoordinator)]
+    );
 }
 
 #[test]

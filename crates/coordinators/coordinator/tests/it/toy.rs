@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::{ErrorCode, Offset};
 use milena_coordinator::{
-    KeyValue, Options, ShardOperation, Response, Shard, Ticket, ShardContextOf, Write, WriteOf,
+    KeyValue, Options, Response, Shard, ShardContextOf, ShardOperation, Ticket, Write, WriteOf,
 };
 use milena_protocol::{EncodeError, Writer};
 
@@ -83,9 +83,15 @@ impl ShardOperation<Toy> for ToyOperation {
             }
             ToyOperation::PutAll(pairs, non_atomic) => {
                 let write = Write::new(pairs.iter().map(|(k, v)| put(k, *v)).collect());
-                if non_atomic { write.non_atomic() } else { write }
+                if non_atomic {
+                    write.non_atomic()
+                } else {
+                    write
+                }
             }
-            ToyOperation::PutThenAdd(key, value) => Write::new(vec![put(key, value)]).follow_up(key.to_string()),
+            ToyOperation::PutThenAdd(key, value) => {
+                Write::new(vec![put(key, value)]).follow_up(key.to_string())
+            }
             ToyOperation::PutUnencodable => Write::new(vec![put("unwritable", 0)]),
             ToyOperation::Get(key) => {
                 let value = context.committed(shard).get(key).copied();

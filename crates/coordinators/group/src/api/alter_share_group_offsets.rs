@@ -12,24 +12,30 @@ use milena_protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
 use milena_protocol::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, Failable, ErrorResponse,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ErrorResponse, Failable,
 };
 
 use super::GroupCoordinator;
 use super::share_offsets::{self, OffsetChangeRequest};
+use crate::context::StateOperation;
 use crate::kind::{GroupKind, Refusal};
 use crate::record::NamedPartitions;
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{StateCallback, with_initializing};
 use crate::topics::Topics;
-use crate::context::StateOperation;
 
 impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         share_offsets::dispatch(self, dispatcher, to, now);
     }
 }
@@ -83,7 +89,9 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
             group.topics_record(with_initializing(&group.topics, topics)),
         ];
         let callback = StateCallback::Altered(ticket, response);
-        let write = shard.share_manager.request_after_commit(&group.id, records, partitions, callback);
+        let write = shard
+            .share_manager
+            .request_after_commit(&group.id, records, partitions, callback);
         Ok(write.map_follow_up(FollowUp::Share))
     }
 }

@@ -2,22 +2,30 @@
 //! expressions and client-generated member ids.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ErrorResponse, Str};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_protocol::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ErrorResponse, Str,
+};
 
 use super::GroupCoordinator;
 use crate::assignor::Assignor;
 use crate::consumer::heartbeat::JOIN_EPOCH;
 use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Refusal};
-use crate::shard::{FollowUp, GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{FollowUp, GroupShard, Write};
 
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         let shared = dispatcher.shared();
         if !shared.topics.consumer_groups_enabled() {
             return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));

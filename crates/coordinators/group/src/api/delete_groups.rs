@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse, Str};
 
 use super::GroupCoordinator;
-use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for DeleteGroupsRequest {
     fn first_id(&self) -> Option<&str> {
@@ -17,7 +17,13 @@ impl Request<GroupShard> for DeleteGroupsRequest {
     }
 
     /// Duplicate groups are dropped, and the request order is kept.
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         let mut seen = BTreeSet::new();
         let mut groups = self.groups_names;
         groups.retain(|group| seen.insert(group.clone()));

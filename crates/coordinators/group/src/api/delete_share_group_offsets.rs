@@ -9,18 +9,24 @@ use milena_protocol::{
 
 use super::GroupCoordinator;
 use super::share_offsets::{self, OffsetChangeRequest};
+use crate::context::StateOperation;
 use crate::kind::{GroupKind, Refusal};
 use crate::record::ShareTopics;
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::StateCallback;
-use crate::context::StateOperation;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         share_offsets::dispatch(self, dispatcher, to, now);
     }
 }
@@ -59,7 +65,8 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
             };
             // An unfinished deletion is repeated in full.
             let count = shard.topics.partitions(&name).unwrap_or(0);
-            let deletions = (0..count).map(|p| (TopicIdPartition::new(id, p), StateOperation::Delete));
+            let deletions =
+                (0..count).map(|p| (TopicIdPartition::new(id, p), StateOperation::Delete));
             partitions.extend(deletions);
             topics.deleting.insert(id, name);
         }
@@ -68,7 +75,9 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         }
         let records = vec![group.topics_record(topics)];
         let callback = StateCallback::OffsetsDeleted(ticket, response);
-        let write = shard.share_manager.request_after_commit(&group.id, records, partitions, callback);
+        let write = shard
+            .share_manager
+            .request_after_commit(&group.id, records, partitions, callback);
         Ok(write.map_follow_up(FollowUp::Share))
     }
 }

@@ -7,8 +7,8 @@ use milena_protocol::{
     share_group_describe_response as share, streams_group_describe_response as streams,
 };
 
-use crate::shard::{CommittedState, GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{CommittedState, GroupShard, Write};
 
 /// A lookup of one group.
 pub(super) struct Describe<F> {

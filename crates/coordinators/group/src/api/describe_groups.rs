@@ -1,14 +1,14 @@
 //! DescribeGroups: groups of the classic protocol. v6: GROUP_ID_NOT_FOUND.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::describe_groups_response::DescribedGroup;
-use milena_protocol::{Failable, DescribeGroupsRequest, DescribeGroupsResponse, Str};
+use milena_protocol::{DescribeGroupsRequest, DescribeGroupsResponse, Failable, Str};
 
 use super::GroupCoordinator;
 use crate::classic::{ClassicGroup, ClassicState};
-use crate::shard::{Group, GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{Group, GroupShard, Write};
 
 /// The first version that distinguishes an unknown group from a dead one.
 const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 6;
@@ -20,7 +20,13 @@ impl Request<GroupShard> for DescribeGroupsRequest {
         self.groups.first().map(|id| &**id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         let describe = |id: Str| {
             let describe = Describe {
                 id,

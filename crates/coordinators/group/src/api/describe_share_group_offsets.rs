@@ -1,26 +1,33 @@
 //! DescribeShareGroupOffsets: returns the start offsets of share groups. v1: lag.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
     DescribeShareGroupOffsetsResponseTopic,
 };
 use milena_protocol::{
-    Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ErrorResponse, Str,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ErrorResponse, Failable,
+    Str,
 };
 
 use super::GroupCoordinator;
-use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
     fn first_id(&self) -> Option<&str> {
         self.groups.first().map(|group| &*group.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
             return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
@@ -63,7 +70,11 @@ impl ShardOperation<GroupShard> for Describe {
                 let initialized = group.iter().flat_map(|group| &group.topics.initialized);
                 let known = initialized.filter_map(|(id, (_, partitions))| {
                     let name = shard.topics.name(*id)?;
-                    Some(topic_without_offsets(name, *id, partitions.iter().copied().collect()))
+                    Some(topic_without_offsets(
+                        name,
+                        *id,
+                        partitions.iter().copied().collect(),
+                    ))
                 });
                 known.collect()
             }
@@ -73,7 +84,9 @@ impl ShardOperation<GroupShard> for Describe {
             topics,
             ..Default::default()
         };
-        shard.share_manager.read_progress(&group_id, ticket, response, context);
+        shard
+            .share_manager
+            .read_progress(&group_id, ticket, response, context);
         None
     }
 

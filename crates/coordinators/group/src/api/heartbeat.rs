@@ -1,19 +1,25 @@
 //! Heartbeat: keeps the session of a classic protocol member alive. v3: group instance id.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{HeartbeatRequest, HeartbeatResponse, ErrorResponse};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_protocol::{ErrorResponse, HeartbeatRequest, HeartbeatResponse};
 
 use super::GroupCoordinator;
-use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for HeartbeatRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         if self.group_id.is_empty() {
             return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }

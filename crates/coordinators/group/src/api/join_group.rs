@@ -2,15 +2,15 @@
 //! protocol type. v8: reason. v9: the response can make the leader skip the assignment.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 
 use super::GroupCoordinator;
 use crate::classic::ClassicGroup;
 use crate::config::GroupConfig;
+use crate::context::ShardContext;
 use crate::join::{JoinAttempt, join_error};
 use crate::shard::{FollowUp, Group, GroupShard, Write};
-use crate::context::ShardContext;
 
 /// First version whose protocol name may be null.
 const NULL_PROTOCOL_NAME_MIN_VERSION: i16 = 7;
@@ -20,7 +20,13 @@ impl Request<GroupShard> for JoinGroupRequest {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         let version = context.api_version;
         if let Some(error) = validation_error(&self, &dispatcher.shared().config) {
             let rejection = join_error(self.member_id, error);
@@ -112,7 +118,11 @@ impl ShardOperation<GroupShard> for Join {
     }
 }
 
-fn create_and_join(shard: &mut GroupShard, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+fn create_and_join(
+    shard: &mut GroupShard,
+    attempt: &JoinAttempt<'_>,
+    context: &mut ShardContext<'_>,
+) -> Option<Write> {
     let id = attempt.request.group_id.detached();
     let mut group = ClassicGroup::new(id.clone(), Some(context.now.wall.0));
     let write = group.join(attempt, context);

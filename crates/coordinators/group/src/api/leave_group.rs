@@ -1,14 +1,14 @@
 //! LeaveGroup: members leave, or an administrator removes static ones. v3: several members, by instance id too. v5: reasons.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::leave_group_response::MemberResponse;
-use milena_protocol::{LeaveGroupRequest, LeaveGroupResponse, ErrorResponse};
+use milena_protocol::{ErrorResponse, LeaveGroupRequest, LeaveGroupResponse};
 
 use super::GroupCoordinator;
-use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{GroupShard, Write};
 
 /// First version with a list of members.
 const MEMBERS_MIN_VERSION: i16 = 3;

@@ -5,20 +5,31 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse, Str};
 
 use super::GroupCoordinator;
 use crate::assignor::java;
-use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
+use crate::shard::{GroupShard, Write};
 
 impl Request<GroupShard> for ListGroupsRequest {
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         let shards = dispatcher.candidate_shards().into_iter();
         let operations = shards.map(|shard| (shard, List)).collect();
-        dispatcher.dispatch_each_large(to, operations, move |parts| build_response(&self, parts), now);
+        dispatcher.dispatch_each_large(
+            to,
+            operations,
+            move |parts| build_response(&self, parts),
+            now,
+        );
     }
 }
 
@@ -34,7 +45,9 @@ fn build_response(
     );
     for part in parts {
         match part {
-            Ok(groups) => response.groups.extend(filter_groups(groups, &states, &types)),
+            Ok(groups) => response
+                .groups
+                .extend(filter_groups(groups, &states, &types)),
             Err(error) => response.error_code = error.code(),
         }
     }

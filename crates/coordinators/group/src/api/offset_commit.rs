@@ -2,22 +2,22 @@
 //! GROUP_ID_NOT_FOUND for an unknown group. v10: topic ids.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Producer, ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Producer, Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use milena_protocol::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, ErrorResponse};
+use milena_protocol::{ErrorResponse, OffsetCommitRequest, OffsetCommitResponse};
 
 use super::GroupCoordinator;
 use crate::api::merge::merge_topics;
+use crate::context::ShardContext;
 use crate::kind::CommitAttempt;
 use crate::offsets::commit::commit;
 use crate::shard::{Group, GroupShard, Write};
 use crate::topics::Topics;
-use crate::context::ShardContext;
 
 /// First version whose clients understand GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 9;
@@ -112,7 +112,9 @@ impl Commit {
             return match request.generation_id_or_member_epoch {
                 // The client is an admin client or uses manual assignment. The offset record creates the group.
                 ..0 => Ok(()),
-                _ if self.version >= GROUP_ID_NOT_FOUND_MIN_VERSION => Err(ErrorCode::GroupIdNotFound),
+                _ if self.version >= GROUP_ID_NOT_FOUND_MIN_VERSION => {
+                    Err(ErrorCode::GroupIdNotFound)
+                }
                 _ => Err(ErrorCode::IllegalGeneration),
             };
         };

@@ -1,25 +1,31 @@
 //! OffsetDelete (KIP-496). Unknown partitions are rejected before the request reaches the group.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::offset_delete_request::OffsetDeleteRequestPartition;
 use milena_protocol::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse, ErrorResponse};
+use milena_protocol::{ErrorResponse, OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::GroupCoordinator;
 use crate::api::merge::merge_topics;
+use crate::context::ShardContext;
 use crate::shard::{GroupShard, Write};
 use crate::topics::Topics;
-use crate::context::ShardContext;
 
 impl Request<GroupShard> for OffsetDeleteRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(mut self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        mut self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         if self.group_id.is_empty() {
             return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }
@@ -65,7 +71,10 @@ impl ShardOperation<GroupShard> for OffsetDeleteRequest {
 }
 
 /// Keeps the existing partitions in the request and returns errors for the rest.
-fn remove_unknown(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDeleteResponseTopic> {
+fn remove_unknown(
+    request: &mut OffsetDeleteRequest,
+    topics: &dyn Topics,
+) -> Vec<OffsetDeleteResponseTopic> {
     let mut rejected = Vec::new();
     request.topics.retain_mut(|topic| {
         let name = topic.name.clone();

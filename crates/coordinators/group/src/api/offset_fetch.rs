@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
@@ -15,10 +15,10 @@ use milena_protocol::offset_fetch_response::{
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
 use super::GroupCoordinator;
+use crate::context::ShardContext;
 use crate::offsets::fetch::View;
 use crate::shard::{Group, GroupShard, Write};
 use crate::topics::Topics;
-use crate::context::ShardContext;
 
 /// First version with a list of groups.
 const GROUPS_MIN_VERSION: i16 = 8;
@@ -33,12 +33,20 @@ impl Request<GroupShard> for OffsetFetchRequest {
         Some(batched.map_or(&*self.group_id, |group| &*group.group_id))
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         let (version, require_stable) = (context.api_version, self.require_stable);
         let topics = dispatcher.shared().topics.clone();
         let groups = split_by_group(self, version, &*topics);
         let (groups, pending): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-        let any_all_topics = pending.iter().any(|pending: &PendingGroup| pending.all_topics);
+        let any_all_topics = pending
+            .iter()
+            .any(|pending: &PendingGroup| pending.all_topics);
         let fetch = |group: OffsetFetchRequestGroup| {
             let shard = dispatcher.shard_of(&group.group_id);
             let fetch = Fetch {
@@ -257,7 +265,10 @@ fn group_response(
     let mut group = match offsets {
         Ok((view, requested)) => view.fetch(requested, topics),
         Err(error) => {
-            let errors = pending.requested.iter().map(|topic| topic_error(topic, error));
+            let errors = pending
+                .requested
+                .iter()
+                .map(|topic| topic_error(topic, error));
             return OffsetFetchResponseGroup {
                 group_id: pending.group,
                 topics: errors.collect(),

@@ -13,7 +13,13 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
         self.group_ids.first().map(|id| &**id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
             return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }

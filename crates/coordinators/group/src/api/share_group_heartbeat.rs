@@ -2,14 +2,16 @@
 //! id.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_protocol::{
+    ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str,
+};
 
 use super::GroupCoordinator;
+use crate::context::ShardContext;
 use crate::kind::{Refusal, reject};
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
-use crate::context::ShardContext;
 
 /// The length of a UUID in Java's string form.
 const MEMBER_ID_CHARS_MAX: usize = 36;
@@ -19,7 +21,13 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         if !dispatcher.shared().topics.share_groups_enabled() {
             return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }

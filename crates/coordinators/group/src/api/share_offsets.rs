@@ -1,13 +1,13 @@
 //! Code shared by the requests that change the offsets of a share group.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Response, Ticket};
-use milena_protocol::{Failable, ErrorResponse};
+use milena_coordinator::{Response, ShardOperation, Ticket};
+use milena_protocol::{ErrorResponse, Failable};
 
 use super::GroupCoordinator;
+use crate::context::ShardContext;
 use crate::kind::Refusal;
 use crate::shard::{GroupShard, Write};
-use crate::context::ShardContext;
 
 /// A request that changes the offsets of an empty group.
 pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
@@ -29,7 +29,9 @@ where
     R::Response: Failable + Response,
 {
     let rejection = match () {
-        () if !dispatcher.shared().topics.share_groups_enabled() => Some(ErrorCode::UnsupportedVersion),
+        () if !dispatcher.shared().topics.share_groups_enabled() => {
+            Some(ErrorCode::UnsupportedVersion)
+        }
         () if request.group_id().is_empty() => Some(ErrorCode::InvalidGroupId),
         () => None,
     };

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{ShardOperation, Ticket};
 
+use crate::context::{ShardContext, StateTaskId};
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{ShareProgress, StateResults};
-use crate::context::{StateTaskId, ShardContext};
 
 /// The results of a [`crate::StateTask`], for all its partitions.
 #[derive(Clone, Debug)]
@@ -32,7 +32,9 @@ impl ShardOperation<GroupShard> for StateTaskResults {
             task_id: self.task_id,
             results: self.results,
         };
-        let write = shard.share_manager.on_results(&results, group.as_ref(), context)?;
+        let write = shard
+            .share_manager
+            .on_results(&results, group.as_ref(), context)?;
         Some(write.map_follow_up(FollowUp::Share))
     }
 

@@ -2,7 +2,9 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
-use milena_protocol::{ErrorResponse, Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use milena_protocol::{
+    ErrorResponse, Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
 
 use super::GroupCoordinator;
 use super::describe::Describe;
@@ -13,7 +15,13 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
         self.group_ids.first().map(|id| &**id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         if !dispatcher.shared().topics.streams_groups_enabled() {
             return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }

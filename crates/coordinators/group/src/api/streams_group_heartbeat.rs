@@ -2,30 +2,37 @@
 //! response can request a topology description and reports missing client tags.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
 use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest};
 
 use super::GroupCoordinator;
+use crate::context::ShardContext;
 use crate::kind::Refusal;
 use crate::shard::streams::to_shard_write;
 use crate::shard::{GroupShard, Write};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeatResult};
-use crate::context::ShardContext;
 
 impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         if !dispatcher.shared().topics.streams_groups_enabled() {
             let rejection = self.error_response(ErrorCode::UnsupportedVersion);
             return dispatcher.respond(to, rejection);
         }
         if let Some(reason) = validation_error(&self) {
             let code = ErrorCode::InvalidRequest;
-            return dispatcher.respond(to, StreamsHeartbeatResult::error(code, Some(reason.into())));
+            return dispatcher
+                .respond(to, StreamsHeartbeatResult::error(code, Some(reason.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {

@@ -2,24 +2,30 @@
 //! requested it.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{
     ErrorResponse, Str, StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
 };
 
 use super::GroupCoordinator;
+use crate::context::ShardContext;
 use crate::kind::{Refusal, reject};
 use crate::record::GroupRecord;
 use crate::shard::{GroupShard, Write};
-use crate::context::ShardContext;
 
 impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        _: RequestContext,
+        now: Now,
+    ) {
         if !dispatcher.shared().topics.streams_groups_enabled() {
             return dispatcher.respond(to, self.error_response(ErrorCode::UnsupportedVersion));
         }
@@ -30,7 +36,10 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
             _ => None,
         };
         if let Some(reason) = invalid {
-            return dispatcher.respond(to, build_response(ErrorCode::InvalidRequest, Some(reason.into())));
+            return dispatcher.respond(
+                to,
+                build_response(ErrorCode::InvalidRequest, Some(reason.into())),
+            );
         }
         let shard = dispatcher.shard_of(&self.group_id);
         dispatcher.dispatch(to, shard, self, now);
@@ -59,7 +68,10 @@ impl ShardOperation<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest
     ) -> Option<Write> {
         let (records, response) = match description_record(shard, &self) {
             Ok(record) => (vec![record], build_response(ErrorCode::None, None)),
-            Err(rejection) => (Vec::new(), build_response(rejection.code, rejection.message)),
+            Err(rejection) => (
+                Vec::new(),
+                build_response(rejection.code, rejection.message),
+            ),
         };
         Some(Write::new(records).respond(ticket, response))
     }

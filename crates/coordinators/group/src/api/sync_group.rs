@@ -2,13 +2,13 @@
 //! v5: protocol type and name, checked by both sides.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{ErrorResponse, SyncGroupRequest, SyncGroupResponse};
 
 use super::GroupCoordinator;
+use crate::context::ShardContext;
 use crate::join::sync_error;
 use crate::shard::{GroupShard, Write};
-use crate::context::ShardContext;
 
 /// First version that must name the protocol.
 const PROTOCOL_MIN_VERSION: i16 = 5;
@@ -18,10 +18,19 @@ impl Request<GroupShard> for SyncGroupRequest {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         let missing_protocol = self.protocol_type.is_none() || self.protocol_name.is_none();
         if context.api_version >= PROTOCOL_MIN_VERSION && missing_protocol {
-            return dispatcher.respond(to, self.error_response(ErrorCode::InconsistentGroupProtocol));
+            return dispatcher.respond(
+                to,
+                self.error_response(ErrorCode::InconsistentGroupProtocol),
+            );
         }
         if self.group_id.is_empty() {
             return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));

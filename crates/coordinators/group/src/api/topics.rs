@@ -6,9 +6,9 @@ use milena_base::ErrorCode;
 use milena_coordinator::{ShardOperation, Ticket};
 use milena_protocol::Str;
 
+use crate::context::ShardContext;
 use crate::shard::{GroupShard, Write};
 use crate::topics::DeletedTopic;
-use crate::context::ShardContext;
 
 /// Topics were deleted, so their offsets must be deleted too.
 #[derive(Clone, Debug)]

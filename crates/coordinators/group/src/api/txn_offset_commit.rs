@@ -11,7 +11,7 @@ use milena_protocol::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use milena_protocol::{
-    OffsetCommitRequest, OffsetCommitResponse, ErrorResponse, TxnOffsetCommitRequest,
+    ErrorResponse, OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
 
@@ -33,7 +33,13 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
         Some(&self.group_id)
     }
 
-    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(
+        self,
+        dispatcher: &mut GroupCoordinator<To>,
+        to: To,
+        context: RequestContext,
+        now: Now,
+    ) {
         if self.group_id.is_empty() {
             return dispatcher.respond(to, self.error_response(ErrorCode::InvalidGroupId));
         }
@@ -43,7 +49,8 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
         };
         let (mut request, version) = to_offset_commit(self, context.api_version);
         let rejected = remove_unknown(&mut request, version, &*dispatcher.shared().topics);
-        let to_response = move |result| to_txn_response(merge(rejected, result), context.api_version);
+        let to_response =
+            move |result| to_txn_response(merge(rejected, result), context.api_version);
         if request.topics.is_empty() {
             return dispatcher.respond(to, to_response(OffsetCommitResponse::default()));
         }
@@ -96,8 +103,12 @@ fn to_txn_response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCom
     const STALE: i16 = ErrorCode::StaleMemberEpoch as i16;
     const UNKNOWN: i16 = ErrorCode::GroupIdNotFound as i16;
     let code_for_version = |code: i16| match code {
-        LOADING if version < LOAD_IN_PROGRESS_MIN_VERSION => ErrorCode::CoordinatorNotAvailable.code(),
-        STALE | UNKNOWN if version < CONSUMER_ERRORS_MIN_VERSION => ErrorCode::IllegalGeneration.code(),
+        LOADING if version < LOAD_IN_PROGRESS_MIN_VERSION => {
+            ErrorCode::CoordinatorNotAvailable.code()
+        }
+        STALE | UNKNOWN if version < CONSUMER_ERRORS_MIN_VERSION => {
+            ErrorCode::IllegalGeneration.code()
+        }
         code => code,
     };
     let topics = response.topics.into_iter().map(|topic| {

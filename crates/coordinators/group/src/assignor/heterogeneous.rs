@@ -76,7 +76,8 @@ impl<'a> Builder<'a> {
             let subscribed: BTreeSet<&Uuid> = spec.topics.iter().collect();
             for (id, partitions) in spec.target.iter() {
                 if !subscribed.contains(id) {
-                    retained.get_or_insert_with(|| Partitions::clone(&spec.target))
+                    retained
+                        .get_or_insert_with(|| Partitions::clone(&spec.target))
                         .remove(id);
                     continue;
                 }

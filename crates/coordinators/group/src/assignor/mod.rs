@@ -1,8 +1,8 @@
 //! Server-side assignors. They assign partitions to members based on subscriptions and the previous assignment. They
 //! are pure functions and return the same results as Kafka 4.4's classes of the same names.
 
-pub(crate) mod java;
 mod heterogeneous;
+pub(crate) mod java;
 mod range;
 pub(crate) mod simple;
 mod uniform;

@@ -41,7 +41,11 @@ pub fn assign(group: &ShareSpec<'_>) -> Vec<Arc<Partitions>> {
 }
 
 /// Assigns the partitions of all topics together.
-fn assign_homogeneous(group: &ShareSpec<'_>, members: &[&MemberSpec], topics: &[Uuid]) -> Vec<Partitions> {
+fn assign_homogeneous(
+    group: &ShareSpec<'_>,
+    members: &[&MemberSpec],
+    topics: &[Uuid],
+) -> Vec<Partitions> {
     if topics.is_empty() {
         return vec![Partitions::new(); members.len()];
     }
@@ -83,7 +87,8 @@ fn assign_heterogeneous(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<P
     for (id, subscribers) in subscribers {
         let partitions = (group.assignable)(id);
         let to_partition = move |partition| (id, partition);
-        let mut builder = AssignmentBuilder::new(members.len(), &subscribers, partitions.len(), to_partition);
+        let mut builder =
+            AssignmentBuilder::new(members.len(), &subscribers, partitions.len(), to_partition);
         for (member, target) in targets.iter().enumerate() {
             for partition in target.get(&id).map(partitions_in_order).unwrap_or_default() {
                 builder.keep(member, partition);
@@ -108,7 +113,12 @@ struct AssignmentBuilder<K, N> {
 }
 
 impl<K: Key, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
-    fn new(members: usize, subscribers: &[usize], partitions: usize, to_partition: N) -> AssignmentBuilder<K, N> {
+    fn new(
+        members: usize,
+        subscribers: &[usize],
+        partitions: usize,
+        to_partition: N,
+    ) -> AssignmentBuilder<K, N> {
         let members_per_partition = match partitions {
             0 => 0,
             partitions => subscribers.len().div_ceil(partitions),

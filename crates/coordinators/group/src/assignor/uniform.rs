@@ -88,7 +88,8 @@ impl<'a> Builder<'a> {
         for topic in topics {
             let partitions = &old[&topic];
             if !self.topics.contains(&topic) {
-                retained.get_or_insert_with(|| Partitions::clone(old))
+                retained
+                    .get_or_insert_with(|| Partitions::clone(old))
                     .remove(&topic);
                 continue;
             }

@@ -15,10 +15,10 @@ use milena_protocol::{
 
 use crate::classic::member::{Member, Protocol};
 use crate::classic::recent::RecentRebalances;
+use crate::context::{ShardContext, Timer, after_ms};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, join_error};
-use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
+use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
 use crate::record::GroupRecord;
-use crate::context::{Timer, ShardContext, after_ms};
 
 /// The state of a classic group. A deleted (`Dead`) group has no state here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -332,7 +332,8 @@ impl ClassicGroup {
             .leader
             .as_ref()
             .and_then(|leader| self.members.get(leader));
-        let preferred = leader.and_then(|leader| leader.vote(|name| votes.get(name) == Some(max_votes)));
+        let preferred =
+            leader.and_then(|leader| leader.vote(|name| votes.get(name) == Some(max_votes)));
         let first = votes.iter().find(|(_, count)| *count == max_votes);
         preferred.or(first.map(|(name, _)| *name)).cloned()
     }
@@ -537,7 +538,12 @@ impl ClassicGroup {
         self.members.values().map(to_response_member).collect()
     }
 
-    pub(crate) fn schedule_session(&self, member_id: &Str, timeout_ms: i32, context: &mut ShardContext<'_>) {
+    pub(crate) fn schedule_session(
+        &self,
+        member_id: &Str,
+        timeout_ms: i32,
+        context: &mut ShardContext<'_>,
+    ) {
         let timer = Timer::Session(self.id.clone(), member_id.clone());
         context.schedule(timer, after_ms(context.now, timeout_ms));
     }

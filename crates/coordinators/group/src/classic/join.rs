@@ -8,11 +8,15 @@ use crate::classic::Write;
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::{Member, detach_protocols, generate_member_id};
 use crate::config::GroupConfig;
-use crate::join::{JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION, join_error};
 use crate::context::ShardContext;
+use crate::join::{JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION, join_error};
 
 impl ClassicGroup {
-    pub(crate) fn join(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    pub(crate) fn join(
+        &mut self,
+        attempt: &JoinAttempt<'_>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
         let request = attempt.request;
         let member_id = &request.member_id;
         if !self.accepts(request, attempt.config) {
@@ -56,7 +60,11 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn join_new(
+        &mut self,
+        attempt: &JoinAttempt<'_>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
         let request = attempt.request;
         let instance_id = request.group_instance_id.as_ref();
         let prefix = instance_id.unwrap_or(&attempt.context.client_id);
@@ -76,7 +84,11 @@ impl ClassicGroup {
         self.add_then_rebalance(attempt, member_id, context)
     }
 
-    fn join_known(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn join_known(
+        &mut self,
+        attempt: &JoinAttempt<'_>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
         let request = attempt.request;
         let member_id = &request.member_id;
         let instance_id = request.group_instance_id.as_ref();
@@ -99,7 +111,9 @@ impl ClassicGroup {
         match self.state {
             ClassicState::PreparingRebalance => self.update_then_rebalance(attempt, context),
             // It may have missed the response to its last JoinGroup.
-            ClassicState::CompletingRebalance if unchanged => self.respond_with_current_generation(attempt, context),
+            ClassicState::CompletingRebalance if unchanged => {
+                self.respond_with_current_generation(attempt, context)
+            }
             // A leader rejoins to trigger a new assignment.
             ClassicState::Stable if unchanged && !self.is_leader(member_id) => {
                 self.respond_with_current_generation(attempt, context)
@@ -114,7 +128,11 @@ impl ClassicGroup {
         }
     }
 
-    fn respond_with_current_generation(&mut self, attempt: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn respond_with_current_generation(
+        &mut self,
+        attempt: &JoinAttempt<'_>,
+        context: &mut ShardContext<'_>,
+    ) -> Option<Write> {
         let response = self.join_response(&attempt.request.member_id);
         context.reply(attempt.ticket, response);
         None
@@ -148,7 +166,11 @@ impl ClassicGroup {
             is_new: true,
         });
         // A new member has no id for heartbeats, and a disconnect is not detected while its request is parked.
-        self.schedule_session(&member_id, attempt.config.new_member_join_timeout_ms, context);
+        self.schedule_session(
+            &member_id,
+            attempt.config.new_member_join_timeout_ms,
+            context,
+        );
         self.rebalance_or_complete_join(attempt.config, context)
     }
 

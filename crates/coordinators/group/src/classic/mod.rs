@@ -28,8 +28,8 @@ use milena_base::ErrorCode;
 use milena_protocol::Str;
 
 use crate::config::GroupConfig;
-use crate::record::GroupRecord;
 use crate::context::ShardContext;
+use crate::record::GroupRecord;
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
 
@@ -59,7 +59,9 @@ impl ClassicGroup {
             FollowUp::Assigned {
                 generation,
                 assignment,
-            } => return self.on_assignment_written(generation, &assignment, result, config, context),
+            } => {
+                return self.on_assignment_written(generation, &assignment, result, config, context);
+            }
             FollowUp::StaticReplaced(change) => self.on_static_replaced(*change, result, context),
             FollowUp::Emptied => {
                 if let Err(error) = result {

@@ -6,8 +6,8 @@ use milena_protocol::Str;
 use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::classic::{FollowUp, Write};
 use crate::config::GroupConfig;
+use crate::context::{ShardContext, Timer, after_ms};
 use crate::join::{join_error, sync_error};
-use crate::context::{Timer, ShardContext, after_ms};
 
 impl ClassicGroup {
     pub(crate) fn rebalance_or_complete_join(
@@ -187,7 +187,8 @@ impl ClassicGroup {
             self.state,
             ClassicState::CompletingRebalance | ClassicState::Stable
         );
-        if !join_complete || self.sync_generation != self.generation || self.pending_sync.is_empty() {
+        if !join_complete || self.sync_generation != self.generation || self.pending_sync.is_empty()
+        {
             return None;
         }
         reached("a member does not ask for its assignment in time");
@@ -195,7 +196,9 @@ impl ClassicGroup {
             self.respond_to_join(&member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::UnknownMemberId)
             });
-            self.respond_to_sync(&member_id, context, || sync_error(ErrorCode::UnknownMemberId));
+            self.respond_to_sync(&member_id, context, || {
+                sync_error(ErrorCode::UnknownMemberId)
+            });
             self.remove(&member_id);
             self.cancel_session(&member_id, context);
         }

@@ -7,8 +7,8 @@ use milena_protocol::{JoinGroupResponse, Str};
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::Protocol;
 use crate::classic::{FollowUp, Write};
-use crate::join::{JoinAttempt, join_error, sync_error};
 use crate::context::ShardContext;
+use crate::join::{JoinAttempt, join_error, sync_error};
 
 /// The first version that can make a static leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_MIN_VERSION: i16 = 9;
@@ -42,14 +42,21 @@ impl ClassicGroup {
         self.fence(old, context);
         self.replace_member_id(&replacement.instance_id, old, new);
         let request_context = attempt.context;
-        self.set_client(new, (request_context.client_id.detached(), request_context.host()));
+        self.set_client(
+            new,
+            (request_context.client_id.detached(), request_context.host()),
+        );
         self.reschedule_session(new, context);
         self.update_from(attempt, new, context);
         match self.state {
             ClassicState::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.to_record(|member| member.assignment.clone());
                 let follow_up = FollowUp::StaticReplaced(Box::new(replacement));
-                Some(Write::new(vec![record]).without_replay().follow_up(follow_up))
+                Some(
+                    Write::new(vec![record])
+                        .without_replay()
+                        .follow_up(follow_up),
+                )
             }
             ClassicState::Stable => self.rebalance_or_complete_join(attempt.config, context),
             // The leader may be assigning to the old id right now.
@@ -60,7 +67,12 @@ impl ClassicGroup {
         }
     }
 
-    fn begin_replacement(&self, attempt: &JoinAttempt<'_>, old: &Str, new: &Str) -> Option<StaticReplacement> {
+    fn begin_replacement(
+        &self,
+        attempt: &JoinAttempt<'_>,
+        old: &Str,
+        new: &Str,
+    ) -> Option<StaticReplacement> {
         let member = self.members.get(old)?;
         Some(StaticReplacement {
             generation: self.generation,

@@ -10,8 +10,8 @@ use milena_protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::{FollowUp, Write};
 use crate::config::GroupConfig;
+use crate::context::{ShardContext, Timer};
 use crate::join::sync_error;
-use crate::context::{Timer, ShardContext};
 
 impl ClassicGroup {
     pub(crate) fn sync(
@@ -91,7 +91,11 @@ impl ClassicGroup {
             generation: self.generation,
             assignment,
         };
-        Some(Write::new(vec![record]).without_replay().follow_up(follow_up))
+        Some(
+            Write::new(vec![record])
+                .without_replay()
+                .follow_up(follow_up),
+        )
     }
 
     /// Handles the result of writing a generation's assignment, which may be stale by now.

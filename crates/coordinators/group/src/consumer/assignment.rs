@@ -25,7 +25,10 @@ pub(crate) fn to_current(owned: &OwnedPartitions) -> Vec<current::TopicPartition
 }
 
 /// Records that predate per-partition epochs use the member's epoch (KIP-1251).
-pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: i32) -> OwnedPartitions {
+pub(crate) fn from_current(
+    topics: Vec<current::TopicPartitions>,
+    member_epoch: i32,
+) -> OwnedPartitions {
     let default = member_epoch.max(0);
     let mut owned = OwnedPartitions::new();
     for topic in topics {
@@ -42,7 +45,9 @@ pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: 
 }
 
 /// The assignment for a heartbeat response.
-pub(crate) fn to_heartbeat(owned: &OwnedPartitions) -> consumer_group_heartbeat_response::Assignment {
+pub(crate) fn to_heartbeat(
+    owned: &OwnedPartitions,
+) -> consumer_group_heartbeat_response::Assignment {
     let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| {
         consumer_group_heartbeat_response::TopicPartitions {
             topic_id,

@@ -37,7 +37,10 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     /// Copies the retained data out of the input.
-    pub(crate) fn read(metadata: &Bytes, topics: &dyn Topics) -> Result<Subscription, EmbeddedError> {
+    pub(crate) fn read(
+        metadata: &Bytes,
+        topics: &dyn Topics,
+    ) -> Result<Subscription, EmbeddedError> {
         let decoded: ConsumerProtocolSubscription = read(metadata)?;
         let owned = decoded.owned_partitions.into_iter().filter_map(|owned| {
             Some(TopicPartitions {
@@ -98,7 +101,9 @@ pub(crate) fn write_assignment(
 }
 
 /// A member's owned partitions, for [`write_assignment`].
-pub(crate) fn owned_by_topic(owned: &OwnedPartitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
+pub(crate) fn owned_by_topic(
+    owned: &OwnedPartitions,
+) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = owned.iter();
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect()))
 }

@@ -9,8 +9,8 @@ use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::{ConsumerGroups, Write};
+use crate::context::{ShardContext, Timer, after_ms};
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::context::{Timer, ShardContext, after_ms};
 
 impl ConsumerGroups {
     /// Removes members and bumps the group epoch, so that their partitions are reassigned.
@@ -113,7 +113,11 @@ impl GroupChange {
 
 impl ConsumerGroup {
     /// The tombstones that delete the group. `renamed`: a member that already has a new id.
-    pub(crate) fn push_tombstones(&self, renamed: Option<(&Str, &Str)>, records: &mut Vec<GroupRecord>) {
+    pub(crate) fn push_tombstones(
+        &self,
+        renamed: Option<(&Str, &Str)>,
+        records: &mut Vec<GroupRecord>,
+    ) {
         let name = |id: &Str| match renamed {
             Some((old, new)) if old == id => new.clone(),
             _ => id.clone(),
@@ -163,7 +167,11 @@ fn schedule_session(
     context.schedule(timer, after_ms(context.now, timeout_ms));
 }
 
-pub(crate) fn cancel_member_timers(group_id: &Str, member_id: &Str, context: &mut ShardContext<'_>) {
+pub(crate) fn cancel_member_timers(
+    group_id: &Str,
+    member_id: &Str,
+    context: &mut ShardContext<'_>,
+) {
     let ids = || (group_id.clone(), member_id.clone());
     for timer in [
         Timer::Session,

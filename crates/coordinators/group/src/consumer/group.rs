@@ -577,7 +577,11 @@ pub(crate) fn count_regex(topics: &mut Subscriptions, names: &BTreeSet<Str>, inc
     }
 }
 
-fn update_subscribers(topics: &mut Subscriptions, name: &Str, change: impl FnOnce(&mut Subscribers)) {
+fn update_subscribers(
+    topics: &mut Subscriptions,
+    name: &Str,
+    change: impl FnOnce(&mut Subscribers),
+) {
     let mut subscribers = topics.get(name).copied().unwrap_or_default();
     change(&mut subscribers);
     if subscribers == Subscribers::default() {

@@ -13,11 +13,13 @@ use crate::consumer::group::{ConsumerGroup, Subscriptions};
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
 use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous};
-use crate::consumer::{FollowUp, ConsumerGroups, Refusal, ResolveRegexes, Write};
+use crate::consumer::{ConsumerGroups, FollowUp, Refusal, ResolveRegexes, Write};
+use crate::context::{ShardContext, Timer, after_ms, may_assign};
 pub(crate) use crate::kind::JOIN_EPOCH;
-use crate::kind::{check_group_size, instance_in_use, unknown_member, fenced_epoch, instance_mismatch};
+use crate::kind::{
+    check_group_size, fenced_epoch, instance_in_use, instance_mismatch, unknown_member,
+};
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// A pending change of a group: its current state and the records so far.
 pub(crate) struct GroupChange {
@@ -79,7 +81,11 @@ impl ConsumerGroups {
         Ok((old, new))
     }
 
-    pub(crate) fn build_write(&mut self, change: GroupChange, request_context: &RequestContext) -> Write {
+    pub(crate) fn build_write(
+        &mut self,
+        change: GroupChange,
+        request_context: &RequestContext,
+    ) -> Write {
         let write = Write::new(change.records);
         let Some(regexes) = change.regexes_to_resolve else {
             return write;
@@ -104,7 +110,8 @@ impl ConsumerGroups {
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
         let is_full_request =
             request.rebalance_timeout_ms != -1 && subscribes && request.topic_partitions.is_some();
-        let send_assignment = request.member_epoch == JOIN_EPOCH || is_full_request || old.assigned != new.assigned;
+        let send_assignment =
+            request.member_epoch == JOIN_EPOCH || is_full_request || old.assigned != new.assigned;
         ConsumerGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch,

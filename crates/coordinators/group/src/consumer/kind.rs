@@ -6,7 +6,7 @@ use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::ConsumerMember;
-use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
+use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
 use crate::record::GroupRecord;
 
 /// Which partitions a member may commit for.

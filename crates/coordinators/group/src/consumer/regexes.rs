@@ -12,8 +12,8 @@ use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
 use crate::consumer::{ConsumerGroups, Refusal, ResolveRegexes, Write, reject};
-use crate::record::{ConsumerRecord, ResolvedRegex};
 use crate::context::ShardContext;
+use crate::record::{ConsumerRecord, ResolvedRegex};
 
 /// The minimum interval between two resolutions for one group.
 const REFRESH_INTERVAL_MS_MIN: i64 = 10_000;
@@ -42,7 +42,9 @@ impl ConsumerGroups {
         if old.regex != new.regex {
             update.changed = true;
             let previous = old.subscribed_regex();
-            if let Some(previous) = previous.filter(|previous| group.regexes.get(*previous) == Some(&1)) {
+            if let Some(previous) =
+                previous.filter(|previous| group.regexes.get(*previous) == Some(&1))
+            {
                 let record = ConsumerRecord::Regex(previous.clone(), None);
                 change.records.push(group.record(record));
             }

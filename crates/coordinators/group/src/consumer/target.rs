@@ -99,9 +99,17 @@ impl TargetAssignmentBuilder<'_> {
         let instance_id = member.instance_id.as_ref();
         let previous = instance_id.and_then(|id| group.static_members.get(id));
         let replaced = previous.filter(|id| **id != member.id);
-        let remaining = group.members_in_order().filter(|each| Some(&each.id) != replaced);
+        let remaining = group
+            .members_in_order()
+            .filter(|each| Some(&each.id) != replaced);
         let mut all: Vec<&ConsumerMember> = remaining
-            .map(|each| if each.id == member.id { member } else { &**each })
+            .map(|each| {
+                if each.id == member.id {
+                    member
+                } else {
+                    &**each
+                }
+            })
             .collect();
         if group.member(&member.id).is_none() {
             all.push(member);

@@ -3,7 +3,7 @@
 use milena_base::{Plant, planted, reached};
 use milena_protocol::Str;
 
-use crate::kind::{RetentionStart, GroupKind};
+use crate::kind::{GroupKind, RetentionStart};
 use crate::offsets::{CommittedOffset, Offsets};
 use crate::record::GroupRecord;
 

@@ -19,7 +19,7 @@ use milena_protocol::{
     GroupCoordinatorValue, Str, consumer_group_target_assignment_member_value as target,
 };
 
-use super::{from_topics, to_topics, encode_value};
+use super::{encode_value, from_topics, to_topics};
 use crate::assignor::Partitions;
 
 /// The topics that a regular expression matched when it was last resolved.
@@ -173,7 +173,8 @@ impl ConsumerRecord {
                 (&key.group_id, record)
             }
             Key::ConsumerGroupRegularExpression(key) => {
-                let value = take!(value, ConsumerGroupRegularExpression).map(ResolvedRegex::from_record);
+                let value =
+                    take!(value, ConsumerGroupRegularExpression).map(ResolvedRegex::from_record);
                 let regex = key.regular_expression.detached();
                 (&key.group_id, ConsumerRecord::Regex(regex, value))
             }

@@ -52,7 +52,11 @@ pub(crate) struct SeenVersions {
 
 impl SeenVersions {
     pub(crate) fn observe(&mut self, record: &KeyValue) {
-        let version_of = |bytes: &[u8]| bytes.first_chunk().map(|prefix| i16::from_be_bytes(*prefix));
+        let version_of = |bytes: &[u8]| {
+            bytes
+                .first_chunk()
+                .map(|prefix| i16::from_be_bytes(*prefix))
+        };
         let value = record.value.as_deref().and_then(version_of);
         let (Some(kind), Some(version)) = (version_of(&record.key), value) else {
             return;

@@ -17,7 +17,7 @@ use milena_protocol::{
     share_group_target_assignment_member_value as target,
 };
 
-use super::{from_topics, to_topics, encode_value};
+use super::{encode_value, from_topics, to_topics};
 use crate::assignor::Partitions;
 
 /// Partitions of topics, by id, each with the topic's name.
@@ -63,15 +63,20 @@ impl ShareGroupRecord {
                     topic_id,
                     partitions,
                 };
-                let value = value
-                    .as_ref()
-                    .map(|assignment| ShareGroupTargetAssignmentMemberValue {
-                        topic_partitions: to_topics(assignment, topic),
-                    });
+                let value =
+                    value
+                        .as_ref()
+                        .map(|assignment| ShareGroupTargetAssignmentMemberValue {
+                            topic_partitions: to_topics(assignment, topic),
+                        });
                 encode_value(value.as_ref())
             }
-            ShareGroupRecord::Current(_, value) => encode_value(value.as_ref().map(to_current).as_ref()),
-            ShareGroupRecord::Topics(value) => encode_value(value.as_deref().map(to_states).as_ref()),
+            ShareGroupRecord::Current(_, value) => {
+                encode_value(value.as_ref().map(to_current).as_ref())
+            }
+            ShareGroupRecord::Topics(value) => {
+                encode_value(value.as_deref().map(to_states).as_ref())
+            }
         };
         Ok(KeyValue {
             key: self.key(group).encode()?,
@@ -117,7 +122,8 @@ impl ShareGroupRecord {
                 (&key.group_id, record)
             }
             Key::ShareGroupMemberMetadata(key) => {
-                let value = take!(value, ShareGroupMemberMetadata).map(|v| Box::new(detach_member(v)));
+                let value =
+                    take!(value, ShareGroupMemberMetadata).map(|v| Box::new(detach_member(v)));
                 let record = ShareGroupRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -128,7 +134,8 @@ impl ShareGroupRecord {
             Key::ShareGroupTargetAssignmentMember(key) => {
                 let topics = take!(value, ShareGroupTargetAssignmentMember);
                 let topics = topics.map(|v| v.topic_partitions);
-                let topics = topics.map(|topics| from_topics(topics, |t| (t.topic_id, t.partitions)));
+                let topics =
+                    topics.map(|topics| from_topics(topics, |t| (t.topic_id, t.partitions)));
                 let record = ShareGroupRecord::Target(key.member_id.detached(), topics);
                 (&key.group_id, record)
             }
@@ -203,10 +210,13 @@ fn to_states(share_topics: &ShareTopics) -> ShareGroupStatePartitionMetadataValu
         });
         topics.collect()
     };
-    let deleting = share_topics.deleting.iter().map(|(id, name)| states::TopicInfo {
-        topic_id: *id,
-        topic_name: name.clone(),
-    });
+    let deleting = share_topics
+        .deleting
+        .iter()
+        .map(|(id, name)| states::TopicInfo {
+            topic_id: *id,
+            topic_name: name.clone(),
+        });
     ShareGroupStatePartitionMetadataValue {
         initializing_topics: to_infos(&share_topics.initializing),
         initialized_topics: to_infos(&share_topics.initialized),

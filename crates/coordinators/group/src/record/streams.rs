@@ -15,9 +15,9 @@ use milena_protocol::{
     streams_group_target_assignment_member_value as target,
 };
 
+use super::encode_value;
 use super::tasks::{MemberTasks, TargetTasks, Task, from_lists, to_lists};
 use super::topology::RecordedTopology;
-use super::encode_value;
 
 /// A member's reconciliation state and current tasks.
 #[derive(Clone, Debug, PartialEq)]

@@ -49,7 +49,11 @@ impl RecordedTopology {
         let description = description(raw).ok().flatten();
         RecordedTopology {
             epoch: value.epoch,
-            subtopologies: value.subtopologies.into_iter().map(detach_subtopology).collect(),
+            subtopologies: value
+                .subtopologies
+                .into_iter()
+                .map(detach_subtopology)
+                .collect(),
             description: description.map(|bytes| Bytes::copy_from_slice(&bytes)),
         }
     }

@@ -21,12 +21,14 @@ use crate::config::MigrationPolicy;
 use crate::consumer::Refusal;
 use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
-use crate::consumer::heartbeat::{GroupChange, MemberChange, Target, dynamic_member, static_member};
+use crate::consumer::heartbeat::{
+    GroupChange, MemberChange, Target, dynamic_member, static_member,
+};
 use crate::consumer::member::{ConsumerMember, MemberState};
+use crate::context::{ShardContext, Timer, after_ms};
 use crate::join::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
 use crate::shard::migrate::Downgrade;
 use crate::shard::{FollowUp, GroupShard, Write};
-use crate::context::{Timer, ShardContext, after_ms};
 
 impl GroupShard {
     pub(crate) fn classic_join(
@@ -78,7 +80,8 @@ impl GroupShard {
             Some(id) => static_member(&mut change, &member_id, id, is_new, true),
         };
         let old = old.map_err(to_error)?;
-        self.add_classic_member(change, attempt, &old, context).map_err(to_error)
+        self.add_classic_member(change, attempt, &old, context)
+            .map_err(to_error)
     }
 
     fn add_classic_member(
@@ -102,7 +105,9 @@ impl GroupShard {
             new: updated_member(old, attempt, subscription),
             reported: Some(&owned),
         };
-        let epoch_update = self.consumer_manager.record_member_change(&mut change, &update, context)?;
+        let epoch_update =
+            self.consumer_manager
+                .record_member_change(&mut change, &update, context)?;
         if let Some(replaced) = replaced {
             let stale = group.assignment_epoch < epoch_update.epoch;
             let mut new = update.new;
@@ -112,9 +117,13 @@ impl GroupShard {
                     partitions: &group.target_of(&new.id, new.instance_id.as_ref()),
                     subscription_changed: epoch_update.subscription_changed,
                 };
-                new = self
-                    .consumer_manager
-                    .reconcile(&mut change, &new, &target, Some(&owned), context)?;
+                new = self.consumer_manager.reconcile(
+                    &mut change,
+                    &new,
+                    &target,
+                    Some(&owned),
+                    context,
+                )?;
             }
             let downgrade = Downgrade {
                 group: &group,
@@ -125,9 +134,15 @@ impl GroupShard {
             let write = self.downgrade(&downgrade, change.records, context)?;
             return Ok(write.respond(attempt.ticket, join_response(&new)));
         }
-        let new = self.consumer_manager.assign_and_reconcile(&mut change, &update, &epoch_update, context)?;
+        let new = self.consumer_manager.assign_and_reconcile(
+            &mut change,
+            &update,
+            &epoch_update,
+            context,
+        )?;
         context.cancel(&Timer::ClassicJoin(group.id.clone(), new.id.clone()));
-        self.consumer_manager.schedule_member_session(&group, &new, context);
+        self.consumer_manager
+            .schedule_member_session(&group, &new, context);
         let sync = Timer::ClassicSync(group.id.clone(), new.id.clone());
         context.schedule(sync, after_ms(context.now, attempt.rebalance_timeout_ms()));
         let write = self.consumer_manager.build_write(change, attempt.context);
@@ -148,14 +163,18 @@ impl GroupShard {
             return Err(ErrorCode::IllegalGeneration);
         }
         let protocol = first_protocol(member).ok_or(ErrorCode::UnknownServerError)?;
-        let differs = |requested: &Option<Str>, actual: &str| requested.as_ref().is_some_and(|a| *a != actual);
+        let differs = |requested: &Option<Str>, actual: &str| {
+            requested.as_ref().is_some_and(|a| *a != actual)
+        };
         if differs(&request.protocol_type, CONSUMER_PROTOCOL_TYPE)
             || differs(&request.protocol_name, &protocol.name)
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         // A member that is revoking partitions has already joined, and rejoins when it is done.
-        if self.is_behind(group, member, context) && member.state != MemberState::UnrevokedPartitions {
+        if self.is_behind(group, member, context)
+            && member.state != MemberState::UnrevokedPartitions
+        {
             await_join(group, member, context);
             return Err(ErrorCode::RebalanceInProgress);
         }
@@ -163,7 +182,8 @@ impl GroupShard {
         let assignment = embedded::write_assignment(owned, &protocol.metadata, &*self.topics);
         let assignment = assignment.map_err(|_| ErrorCode::UnknownServerError)?;
         context.cancel(&Timer::ClassicSync(group.id.clone(), member.id.clone()));
-        self.consumer_manager.schedule_member_session(group, member, context);
+        self.consumer_manager
+            .schedule_member_session(group, member, context);
         Ok(SyncGroupResponse {
             protocol_type: request.protocol_type.clone(),
             protocol_name: request.protocol_name.clone(),
@@ -186,7 +206,8 @@ impl GroupShard {
         if request.generation_id != member.epoch {
             return ErrorCode::IllegalGeneration;
         }
-        self.consumer_manager.schedule_member_session(group, member, context);
+        self.consumer_manager
+            .schedule_member_session(group, member, context);
         let must_rejoin = match member.state {
             _ if self.is_behind(group, member, context) => true,
             MemberState::UnrevokedPartitions => true,
@@ -202,10 +223,16 @@ impl GroupShard {
 
     /// Whether there is a newer target than the member has. If all members use the classic protocol, the next target is
     /// computed when one of them rejoins. (Kafka makes them wait.)
-    fn is_behind(&self, group: &ConsumerGroup, member: &ConsumerMember, context: &ShardContext<'_>) -> bool {
+    fn is_behind(
+        &self,
+        group: &ConsumerGroup,
+        member: &ConsumerMember,
+        context: &ShardContext<'_>,
+    ) -> bool {
         let all_classic = group.classic_members == group.members.len();
-        let due =
-            all_classic && group.epoch > group.assignment_epoch && self.consumer_manager.may_assign(group, context);
+        let due = all_classic
+            && group.epoch > group.assignment_epoch
+            && self.consumer_manager.may_assign(group, context);
         member.epoch < group.assignment_epoch || due
     }
 

@@ -9,10 +9,10 @@ use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatRespo
 use crate::consumer::fence::temporarily_left;
 use crate::consumer::heartbeat::{dynamic_member, known_static_member};
 use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberState, Refusal};
+use crate::context::ShardContext;
 use crate::record::ConsumerRecord;
 use crate::shard::migrate::Downgrade;
 use crate::shard::{FollowUp, GroupShard, Write};
-use crate::context::ShardContext;
 
 impl GroupShard {
     pub(crate) fn leave_consumer(
@@ -41,7 +41,10 @@ impl GroupShard {
             return Ok((Write::new(change.records), response));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves");
-        Ok((self.fence(&group, vec![Arc::new(member)], context), response))
+        Ok((
+            self.fence(&group, vec![Arc::new(member)], context),
+            response,
+        ))
     }
 
     /// Removes members, and downgrades the group when the last consumer protocol member leaves.

@@ -15,16 +15,16 @@ use milena_protocol::consumer_group_member_metadata_value::{
 
 use crate::classic::{ClassicGroup, Member, Protocol};
 use crate::consumer::assignment::{OwnedPartitions, Partitions};
-use crate::consumer::embedded::{self, Subscription, EmbeddedError};
+use crate::consumer::embedded::{self, EmbeddedError, Subscription};
 use crate::consumer::fence::cancel_member_timers;
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::{Refusal, reject};
+use crate::context::{ShardContext, Timer};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::shard::{FollowUp, Group, GroupShard, Write};
 use crate::topics::Topics;
-use crate::context::{Timer, ShardContext};
 
 /// The planned change to a consumer group.
 pub(crate) struct Downgrade<'a> {
@@ -39,7 +39,11 @@ impl GroupShard {
     // From classic to consumer.
 
     /// Returns the request's group, creating it if a member joins a group that does not exist.
-    pub(crate) fn consumer_group_for(&mut self, id: &Str, is_joining: bool) -> Result<GroupChange, Refusal> {
+    pub(crate) fn consumer_group_for(
+        &mut self,
+        id: &Str,
+        is_joining: bool,
+    ) -> Result<GroupChange, Refusal> {
         let mut records = Vec::new();
         let new = || Arc::new(ConsumerGroup::new(id.detached()));
         let group = match self.groups.get(id) {
@@ -108,7 +112,11 @@ impl GroupShard {
         Ok(self.build_upgrade(classic, members))
     }
 
-    fn build_upgrade(&mut self, classic: &ClassicGroup, members: Vec<ConsumerMember>) -> GroupChange {
+    fn build_upgrade(
+        &mut self,
+        classic: &ClassicGroup,
+        members: Vec<ConsumerMember>,
+    ) -> GroupChange {
         let mut group = ConsumerGroup::new(classic.id.clone());
         let mut records = vec![GroupRecord::classic_tombstone(&classic.id)];
         let mut apply = |group: &mut ConsumerGroup, record: ConsumerRecord| {
@@ -150,7 +158,11 @@ impl GroupShard {
 
     /// The upgrade will be written, so members that wait for a classic rebalance must rejoin. If the write fails, the
     /// classic group remains and its timers keep running.
-    pub(crate) fn announce_upgrade(&mut self, group: &ConsumerGroup, context: &mut ShardContext<'_>) {
+    pub(crate) fn announce_upgrade(
+        &mut self,
+        group: &ConsumerGroup,
+        context: &mut ShardContext<'_>,
+    ) {
         reached("a classic group becomes a consumer group");
         tracing::info!(group = %group.id, "converting a classic group to a consumer group");
         if let Some(classic) = self.classic_mut(&group.id) {
@@ -160,7 +172,8 @@ impl GroupShard {
             .members()
             .filter(|member| member.uses_classic_protocol())
         {
-            self.consumer_manager.schedule_member_session(group, member, context);
+            self.consumer_manager
+                .schedule_member_session(group, member, context);
         }
     }
 
@@ -259,7 +272,8 @@ impl GroupShard {
         context.cancel(&Timer::Join(group.id.clone()));
         self.remove_group(&group.id);
         for member in group.members() {
-            self.consumer_manager.schedule_member_session(&group, member, context);
+            self.consumer_manager
+                .schedule_member_session(&group, member, context);
         }
         self.insert_group(group.id.clone(), Group::Consumer(group));
     }

@@ -7,9 +7,9 @@
 mod classic_members;
 mod leave;
 pub(crate) mod migrate;
-mod summary;
 mod shares;
 pub(crate) mod streams;
+mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use milena_protocol::{GroupMetadataValue, JoinGroupResponse, Str};
 use crate::classic::{self, ClassicGroup};
 use crate::config::GroupConfig;
 use crate::consumer::{self, ConsumerGroup, ConsumerGroups};
+use crate::context::{ShardContext, StateTask, Timer};
 use crate::join::{join_error, sync_error};
 use crate::kind::GroupKind;
 use crate::offsets::{OffsetTable, Offsets};
@@ -30,7 +31,6 @@ use crate::record::{ConsumerRecord, GroupRecord, SeenVersions, ShareGroupRecord,
 use crate::share::{self, ShareGroup, ShareGroups};
 use crate::streams::{StreamsGroup, StreamsGroups};
 use crate::topics::Topics;
-use crate::context::{StateTask, Timer, ShardContext};
 
 pub use summary::GroupSummary;
 
@@ -405,14 +405,21 @@ impl Shard for GroupShard {
             Timer::ClassicJoin(id, member_id) => {
                 self.on_member_timeout(&id, &member_id, "it did not rejoin in time", context)
             }
-            Timer::ClassicSync(id, member_id) => {
-                self.on_member_timeout(&id, &member_id, "it did not send SyncGroup in time", context)
-            }
+            Timer::ClassicSync(id, member_id) => self.on_member_timeout(
+                &id,
+                &member_id,
+                "it did not send SyncGroup in time",
+                context,
+            ),
             Timer::Session(id, member_id) => self.with_classic(id, |group, config| {
                 group.on_session_timeout(&member_id, config, context)
             }),
-            Timer::Join(id) => self.with_classic(id, |group, config| group.on_join_timeout(config, context)),
-            Timer::Sync(id) => self.with_classic(id, |group, config| group.on_sync_timeout(config, context)),
+            Timer::Join(id) => {
+                self.with_classic(id, |group, config| group.on_join_timeout(config, context))
+            }
+            Timer::Sync(id) => {
+                self.with_classic(id, |group, config| group.on_sync_timeout(config, context))
+            }
             Timer::Expire => {
                 self.schedule_expiry(context);
                 let groups = &self.groups;
@@ -440,16 +447,19 @@ impl Shard for GroupShard {
                 self.on_create_failed(&group, ticket, replaced, error, context);
                 None
             }
-            FollowUp::Classic(id, follow_up) => {
-                self.with_classic(id, |group, config| group.on_write_complete(follow_up, result, config, context))
-            }
+            FollowUp::Classic(id, follow_up) => self.with_classic(id, |group, config| {
+                group.on_write_complete(follow_up, result, config, context)
+            }),
             FollowUp::Consumer(consumer::FollowUp::ResolveRegexes(resolve)) => {
                 let group = self.consumer_group(&resolve.group);
-                let write = self.consumer_manager.resolve_regexes(&resolve, group, result, context);
+                let write = self
+                    .consumer_manager
+                    .resolve_regexes(&resolve, group, result, context);
                 Some(write?.map_follow_up(FollowUp::Consumer))
             }
             FollowUp::Share(follow_up) => {
-                self.share_manager.on_write_complete(follow_up, result, context);
+                self.share_manager
+                    .on_write_complete(follow_up, result, context);
                 None
             }
             FollowUp::Downgraded(group) => {
@@ -548,7 +558,9 @@ impl Shard for GroupShard {
         if !self.topics.may_roll_back() {
             return GroupShard::encode(record);
         }
-        let versions = self.seen_versions.readable(self.config.offsets_retention_ms);
+        let versions = self
+            .seen_versions
+            .readable(self.config.offsets_retention_ms);
         let encoded = record.encode_as(versions);
         encoded.map_err(|error| error.to_string())
     }

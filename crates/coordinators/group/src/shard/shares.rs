@@ -7,12 +7,12 @@ use milena_coordinator::Ticket;
 use milena_protocol::Str;
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 
+use crate::context::{ShardContext, StateOperation};
 use crate::kind::{GroupKind, Refusal, reject};
 use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{ShareGroup, StateCallback, partition_ids};
 use crate::topics::DeletedTopic;
-use crate::context::{StateOperation, ShardContext};
 
 impl GroupShard {
     /// The latest state of a share group.
@@ -86,7 +86,9 @@ impl GroupShard {
             .into_iter()
             .map(|partition| (partition, StateOperation::Delete));
         let callback = StateCallback::GroupDeleted(ticket, id.clone());
-        let write = self.share_manager.request_after_commit(id, records, operations.collect(), callback);
+        let write =
+            self.share_manager
+                .request_after_commit(id, records, operations.collect(), callback);
         Some(write.map_follow_up(FollowUp::Share))
     }
 

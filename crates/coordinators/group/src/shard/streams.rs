@@ -6,11 +6,11 @@ use std::sync::Arc;
 use milena_base::ErrorCode;
 use milena_protocol::Str;
 
+use crate::context::ShardContext;
 use crate::kind::{Refusal, reject};
 use crate::record::GroupRecord;
 use crate::shard::{Group, GroupShard, Write};
 use crate::streams::{self, GroupChange, StreamsGroup};
-use crate::context::ShardContext;
 
 /// Streams group writes have no follow-up action.
 pub(crate) fn to_shard_write(write: streams::Write) -> Write {
@@ -24,7 +24,11 @@ impl GroupShard {
     }
 
     /// Returns the request's group. A join creates it if it does not exist or is an empty classic group.
-    pub(crate) fn streams_group_for(&self, id: &Str, is_joining: bool) -> Result<GroupChange, Refusal> {
+    pub(crate) fn streams_group_for(
+        &self,
+        id: &Str,
+        is_joining: bool,
+    ) -> Result<GroupChange, Refusal> {
         let new = |records| GroupChange {
             group: Arc::new(StreamsGroup::new(id.detached())),
             records,
@@ -57,7 +61,9 @@ impl GroupShard {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        let write = self.streams_manager.on_session_timeout(&group, member_id, context);
+        let write = self
+            .streams_manager
+            .on_session_timeout(&group, member_id, context);
         write.map(to_shard_write)
     }
 
@@ -68,12 +74,20 @@ impl GroupShard {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        let write = self.streams_manager.on_rebalance_timeout(&group, member_id, context);
+        let write = self
+            .streams_manager
+            .on_rebalance_timeout(&group, member_id, context);
         write.map(to_shard_write)
     }
 
-    pub(super) fn on_streams_delay_elapsed(&mut self, group_id: &Str, context: &ShardContext<'_>) -> Option<Write> {
+    pub(super) fn on_streams_delay_elapsed(
+        &mut self,
+        group_id: &Str,
+        context: &ShardContext<'_>,
+    ) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        self.streams_manager.on_initial_delay_elapsed(&group, context).map(to_shard_write)
+        self.streams_manager
+            .on_initial_delay_elapsed(&group, context)
+            .map(to_shard_write)
     }
 }

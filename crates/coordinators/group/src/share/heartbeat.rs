@@ -11,12 +11,12 @@ use milena_protocol::{
 };
 
 use crate::assignor::Partitions;
-use crate::kind::{Refusal, check_group_size, unknown_member, fenced_epoch};
+use crate::context::{ShardContext, Timer, after_ms, may_assign};
+use crate::kind::{Refusal, check_group_size, fenced_epoch, unknown_member};
 use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
 use crate::share::{JOIN_EPOCH, ShareGroups, Write, target};
-use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// The shorter heartbeat interval of a member whose partitions cannot be assigned yet.
 const SHORT_INTERVAL_MS: i32 = 500;
@@ -39,7 +39,8 @@ impl ShareGroups {
             let value = Some(Box::new(new.to_metadata()));
             records.push(group.record(ShareGroupRecord::Member(new.id.clone(), value)));
         }
-        let (epoch, subscriptions) = self.update_epoch(group, &old, &new, context.now, &mut records);
+        let (epoch, subscriptions) =
+            self.update_epoch(group, &old, &new, context.now, &mut records);
         let settings = self.settings_of(&group.id);
         let wait_ms = settings.assignment_interval_ms;
         let due = group.assignment_epoch < epoch
@@ -47,7 +48,8 @@ impl ShareGroups {
         let (target_epoch, target) = if due {
             let changed = (&new, &subscriptions);
             let topics = &*self.topics;
-            let member_target = target::assign(group, changed, epoch, topics, context.now, &mut records);
+            let member_target =
+                target::assign(group, changed, epoch, topics, context.now, &mut records);
             (epoch, member_target)
         } else {
             let target = group.targets.get(&new.id).cloned();

@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
-use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
+use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
 use crate::record::{GroupRecord, ShareGroupRecord};
 use crate::share::ShareGroup;
 

@@ -15,7 +15,9 @@ mod target;
 pub use group::ShareGroup;
 pub use member::ShareMember;
 pub use state_requests::{FollowUp, ShareProgress};
-pub(crate) use state_requests::{StateResults, StateCallback, PendingStateRequest, partition_ids, with_initializing};
+pub(crate) use state_requests::{
+    PendingStateRequest, StateCallback, StateResults, partition_ids, with_initializing,
+};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -14,14 +14,14 @@ use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
 };
 use milena_protocol::{
-    AlterShareGroupOffsetsResponse, Failable, DeleteShareGroupOffsetsResponse, Str,
+    AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse, Failable, Str,
 };
 
+use crate::context::{ShardContext, StateOperation, StateTask, StateTaskId};
 use crate::kind::GroupKind;
 use crate::record::{GroupRecord, NamedPartitions, ShareTopics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::{ShareGroups, Write};
-use crate::context::{StateOperation, StateTask, StateTaskId, ShardContext};
 
 /// The records are committed, so the request with this number can be sent to the share coordinator.
 #[derive(Debug)]
@@ -95,7 +95,9 @@ impl ShareGroups {
                 -1
             },
         };
-        let partitions = partition_ids(&missing).map(|partition_id| (partition_id, operation(&partition_id.topic_id))).collect();
+        let partitions = partition_ids(&missing)
+            .map(|partition_id| (partition_id, operation(&partition_id.topic_id)))
+            .collect();
         records.push(group.topics_record(with_initializing(topics, missing)));
         self.request_after_commit(&group.id, records, partitions, StateCallback::Initialized)
     }
@@ -126,12 +128,17 @@ impl ShareGroups {
     /// Whether partitions of a group are being initialized.
     pub(super) fn is_initializing(&self, group: &str) -> bool {
         let mut pending = self.pending.values();
-        pending.any(|request| *request.group == *group && matches!(request.callback, StateCallback::Initialized))
+        pending.any(|request| {
+            *request.group == *group && matches!(request.callback, StateCallback::Initialized)
+        })
     }
 
     /// The partitions of a group that have a pending request.
     fn in_flight_partitions(&self, group: &Str) -> BTreeSet<TopicIdPartition> {
-        let pending = self.pending.values().filter(|request| request.group == *group);
+        let pending = self
+            .pending
+            .values()
+            .filter(|request| request.group == *group);
         let partitions = pending.flat_map(|request| &request.partitions);
         partitions.map(|(partition_id, _)| *partition_id).collect()
     }
@@ -227,7 +234,8 @@ impl ShareGroups {
             StateCallback::Altered(ticket, mut response) => {
                 for topic in &mut response.responses {
                     for partition in &mut topic.partitions {
-                        let partition_id = TopicIdPartition::new(topic.topic_id, partition.partition_index);
+                        let partition_id =
+                            TopicIdPartition::new(topic.topic_id, partition.partition_index);
                         if let Some(Err(error)) = results.results.get(&partition_id) {
                             *partition = AlterShareGroupOffsetsResponsePartition {
                                 partition_index: partition.partition_index,
@@ -243,7 +251,9 @@ impl ShareGroups {
             StateCallback::OffsetsDeleted(ticket, response) => {
                 Some(complete_delete_offsets(group, results, response, ticket))
             }
-            StateCallback::GroupDeleted(ticket, _) => Some(complete_delete_group(group, results, ticket)),
+            StateCallback::GroupDeleted(ticket, _) => {
+                Some(complete_delete_group(group, results, ticket))
+            }
             StateCallback::Described(..) => unreachable!("it needs no group"),
         }
     }
@@ -278,7 +288,11 @@ impl ShareGroups {
         if partitions.is_empty() {
             return context.reply(ticket, response);
         }
-        let number = self.register(group, partitions, StateCallback::Described(ticket, response));
+        let number = self.register(
+            group,
+            partitions,
+            StateCallback::Described(ticket, response),
+        );
         self.on_write_complete(FollowUp(number), Ok(()), context);
     }
 }
@@ -287,8 +301,12 @@ impl StateCallback {
     fn fail(self, error: ErrorCode, context: &mut ShardContext<'_>) {
         match self {
             StateCallback::Initialized => {}
-            StateCallback::Altered(ticket, response) => context.reply(ticket, response.failed(error)),
-            StateCallback::OffsetsDeleted(ticket, response) => context.reply(ticket, response.failed(error)),
+            StateCallback::Altered(ticket, response) => {
+                context.reply(ticket, response.failed(error))
+            }
+            StateCallback::OffsetsDeleted(ticket, response) => {
+                context.reply(ticket, response.failed(error))
+            }
             StateCallback::GroupDeleted(ticket, group_id) => {
                 let response = DeletableGroupResult {
                     group_id,
@@ -296,12 +314,16 @@ impl StateCallback {
                 };
                 context.reply(ticket, response.failed(error));
             }
-            StateCallback::Described(ticket, response) => context.reply(ticket, response.failed(error)),
+            StateCallback::Described(ticket, response) => {
+                context.reply(ticket, response.failed(error))
+            }
         }
     }
 }
 
-pub(crate) fn partition_ids(topics: &NamedPartitions) -> impl Iterator<Item = TopicIdPartition> + '_ {
+pub(crate) fn partition_ids(
+    topics: &NamedPartitions,
+) -> impl Iterator<Item = TopicIdPartition> + '_ {
     let partitions = |(id, (_, partitions)): (&Uuid, &(Str, BTreeSet<i32>))| {
         let id = *id;
         let partitions: Vec<i32> = partitions.iter().copied().collect();
@@ -326,10 +348,16 @@ pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> S
 
 /// Records the initialized states; the others are retried. `all_or_nothing`: a new topic is initialized entirely or not at all,
 /// because all its partitions must start in the same way.
-fn with_initialized(group: &ShareGroup, results: &StateResults, all_or_nothing: bool) -> ShareTopics {
+fn with_initialized(
+    group: &ShareGroup,
+    results: &StateResults,
+    all_or_nothing: bool,
+) -> ShareTopics {
     let mut topics = ShareTopics::clone(&group.topics);
     let failed = results.results.iter().filter(|(_, result)| result.is_err());
-    let failed: BTreeSet<Uuid> = failed.map(|(partition_id, _)| partition_id.topic_id).collect();
+    let failed: BTreeSet<Uuid> = failed
+        .map(|(partition_id, _)| partition_id.topic_id)
+        .collect();
     let is_complete =
         |id| !all_or_nothing || group.topics.initialized.contains_key(&id) || !failed.contains(&id);
     for (partition, result) in &results.results {
@@ -367,7 +395,11 @@ fn complete_delete_offsets(
     ticket: Ticket<DeleteShareGroupOffsetsResponse>,
 ) -> Write {
     let mut topics = ShareTopics::clone(&group.topics);
-    let ids: BTreeSet<Uuid> = results.results.keys().map(|partition_id| partition_id.topic_id).collect();
+    let ids: BTreeSet<Uuid> = results
+        .results
+        .keys()
+        .map(|partition_id| partition_id.topic_id)
+        .collect();
     for topic_id in ids {
         let partition = |index| TopicIdPartition::new(topic_id, index);
         let error = deletion_error(results, partition(i32::MIN)..=partition(i32::MAX));
@@ -375,12 +407,14 @@ fn complete_delete_offsets(
         if error.is_none() {
             topics.deleting.remove(&topic_id);
         }
-        response.responses.push(DeleteShareGroupOffsetsResponseTopic {
-            topic_name: name.unwrap_or_default(),
-            topic_id,
-            error_code: error.code(),
-            error_message: None,
-        });
+        response
+            .responses
+            .push(DeleteShareGroupOffsetsResponseTopic {
+                topic_name: name.unwrap_or_default(),
+                topic_id,
+                error_code: error.code(),
+                error_message: None,
+            });
     }
     Write::new(vec![group.topics_record(topics)]).respond(ticket, response)
 }

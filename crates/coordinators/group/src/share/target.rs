@@ -23,7 +23,13 @@ pub(super) fn assign(
 ) -> Arc<Partitions> {
     let mut members: Vec<&ShareMember> = group
         .members_in_order()
-        .map(|each| if each.id == member.id { member } else { &**each })
+        .map(|each| {
+            if each.id == member.id {
+                member
+            } else {
+                &**each
+            }
+        })
         .collect();
     if !group.members.contains_key(&member.id) {
         members.push(member);

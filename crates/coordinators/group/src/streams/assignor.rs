@@ -38,7 +38,8 @@ pub fn assign(
     let tasks = |stateful_only: bool| {
         let selected = subtopologies.iter();
         let selected = selected.filter(move |s| s.is_stateful || !stateful_only);
-        selected.flat_map(|s| (0..s.tasks).map(|partition| (s.id.clone(), partition)))
+        selected
+            .flat_map(|s| (0..s.tasks).map(|partition| (s.id.clone(), partition)))
             .collect::<Vec<Task>>()
     };
     assignor.assign_active(tasks(false));
@@ -91,7 +92,9 @@ impl Load {
 impl Ord for Load {
     fn cmp(&self, other: &Load) -> Ordering {
         let (own_load, other_load) = (self.tasks * other.members, other.tasks * self.members);
-        own_load.cmp(&other_load).then(self.process.cmp(&other.process))
+        own_load
+            .cmp(&other_load)
+            .then(self.process.cmp(&other.process))
     }
 }
 
@@ -180,7 +183,11 @@ impl StickyAssignor {
 
     fn load(&self, process: usize) -> Load {
         let state = &self.processes[process];
-        let tasks = state.members.iter().map(|member| self.counts[*member]).sum();
+        let tasks = state
+            .members
+            .iter()
+            .map(|member| self.counts[*member])
+            .sum();
         Load {
             tasks,
             members: state.members.len(),
@@ -263,7 +270,10 @@ impl StickyAssignor {
             }
         }
         if shortfall > 0 {
-            tracing::warn!(short = shortfall, "there are too few processes for all standby tasks");
+            tracing::warn!(
+                short = shortfall,
+                "there are too few processes for all standby tasks"
+            );
         }
     }
 

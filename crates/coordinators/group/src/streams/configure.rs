@@ -140,7 +140,9 @@ impl<'a> TopologyConfigurer<'a> {
                 "Source topics {} are missing.",
                 summarize(missing.iter().copied())
             );
-            Err(ConfigureError::Topics(StatusCode::MissingSourceTopics.with_detail(reason)))
+            Err(ConfigureError::Topics(
+                StatusCode::MissingSourceTopics.with_detail(reason),
+            ))
         }
     }
 
@@ -208,7 +210,8 @@ impl<'a> TopologyConfigurer<'a> {
         let counts: BTreeMap<&'a Str, i32> = topics.iter().map(count).collect();
         let select = |predicate: &dyn Fn(&Str) -> bool| {
             let selected = counts.iter().filter(|(topic, _)| predicate(topic));
-            selected.map(|(topic, n)| (*topic, *n))
+            selected
+                .map(|(topic, n)| (*topic, *n))
                 .collect::<BTreeMap<_, _>>()
         };
         let external = select(&|topic| !fixed.contains_key(topic));

@@ -29,8 +29,14 @@ impl StreamsGroups {
             group_state: group.state().into(),
             group_epoch: group.epoch(),
             assignment_epoch: group.assignment_epoch,
-            topology: group.topology.as_ref().map(|it| describe_topology(it, soft_state)),
-            members: group.members().map(|it| describe_member(group, it, soft_state)).collect(),
+            topology: group
+                .topology
+                .as_ref()
+                .map(|it| describe_topology(it, soft_state)),
+            members: group
+                .members()
+                .map(|it| describe_member(group, it, soft_state))
+                .collect(),
             assignor_name: Some(self.settings_of(&group.id).assignor),
             ..Default::default()
         };
@@ -96,7 +102,11 @@ fn sorted(names: &[Str]) -> Vec<Str> {
     names
 }
 
-fn describe_member(group: &StreamsGroup, member: &StreamsMember, soft_state: Option<&SoftState>) -> Member {
+fn describe_member(
+    group: &StreamsGroup,
+    member: &StreamsMember,
+    soft_state: Option<&SoftState>,
+) -> Member {
     let target = group.targets.get(&member.id).cloned().unwrap_or_default();
     let assigned = &member.assigned;
     let tags = member.client_tags.iter().map(|(key, value)| KeyValue {

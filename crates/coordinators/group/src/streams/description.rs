@@ -40,7 +40,9 @@ impl StreamsGroups {
         }
         let epoch = topology.epoch();
         let requests = &mut self.soft_state_mut(group_id).description;
-        let previous = requests.as_ref().filter(|requests| requests.topology_epoch == epoch);
+        let previous = requests
+            .as_ref()
+            .filter(|requests| requests.topology_epoch == epoch);
         if previous.is_some_and(|requests| now.mono < requests.retry_at) {
             return false;
         }

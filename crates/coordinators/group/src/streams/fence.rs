@@ -8,6 +8,7 @@ use milena_protocol::{
     StreamsGroupTargetAssignmentMetadataValue,
 };
 
+use crate::context::{ShardContext, Timer, after_ms};
 use crate::kind::Refusal;
 use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
@@ -15,7 +16,6 @@ use crate::streams::heartbeat::{StreamsHeartbeatResult, dynamic_member, known_st
 use crate::streams::member::{MemberState, StreamsMember};
 use crate::streams::soft_state::StreamsGroups;
 use crate::streams::{GroupChange, LEAVE_STATIC_EPOCH, Write};
-use crate::context::{Timer, ShardContext, after_ms};
 
 impl StreamsGroups {
     pub(crate) fn leave(
@@ -128,7 +128,10 @@ impl StreamsGroups {
             if member.state == MemberState::UnrevokedTasks {
                 let (group_id, member_id) = ids();
                 let rebalance = Timer::Rebalance(group_id, member_id);
-                context.schedule(rebalance, after_ms(context.now, member.rebalance_timeout_ms));
+                context.schedule(
+                    rebalance,
+                    after_ms(context.now, member.rebalance_timeout_ms),
+                );
             }
         }
     }

@@ -10,13 +10,15 @@ use milena_protocol::streams_group_heartbeat_request::{TaskIds, TaskOffset};
 use milena_protocol::streams_group_heartbeat_response::{Status, TaskIds as AssignedTasks};
 use milena_protocol::streams_group_metadata_value::LastAssignmentConfig;
 use milena_protocol::{
-    Failable, EncodeError, Message, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
-    Writer,
+    EncodeError, Failable, Message, Str, StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse, Writer,
 };
 
 use crate::config::StreamsGroupSettings;
+use crate::context::{ShardContext, Timer, after_ms, may_assign};
 use crate::kind::{
-    Refusal, check_group_size, instance_in_use, reject, unknown_member, fenced_epoch, instance_mismatch,
+    Refusal, check_group_size, fenced_epoch, instance_in_use, instance_mismatch, reject,
+    unknown_member,
 };
 use crate::record::{StreamsRecord, TargetTasks, Task, to_lists};
 use crate::streams::configure::{ConfiguredTopology, configure};
@@ -28,7 +30,6 @@ use crate::streams::status::StatusCode;
 use crate::streams::target::TargetAssignmentBuilder;
 use crate::streams::topology::{Topology, from_request};
 use crate::streams::{GroupChange, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
-use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// A heartbeat response, with the internal topics to create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -121,7 +122,10 @@ impl StreamsGroups {
         let (target_epoch, target) = self.update_target(&mut state, &configured, epoch, context);
         state.reconcile(target_epoch, &target, context)?;
         let timer = Timer::Session(state.change.group.id.clone(), state.new.id.clone());
-        context.schedule(timer, after_ms(context.now, state.settings.session_timeout_ms));
+        context.schedule(
+            timer,
+            after_ms(context.now, state.settings.session_timeout_ms),
+        );
         let response = self.build_response(&mut state, &topology, &configured, context);
         Ok((Write::new(state.change.records), response))
     }
@@ -153,28 +157,41 @@ impl StreamsGroups {
             .and_then(|soft_state| soft_state.configured.clone());
         let cached = cached.filter(|it| it.epoch == topology.epoch() && group.topology.is_some());
         if let Some(cached) = &cached
-            && !self.metadata.is_stale(&group.id, group.epoch(), context.now)
+            && !self
+                .metadata
+                .is_stale(&group.id, group.epoch(), context.now)
         {
             return Ok(cached.hash != recorded);
         }
-        let hash = self.metadata.metadata_hash(&*topics, topology.topics.iter());
+        let hash = self
+            .metadata
+            .metadata_hash(&*topics, topology.topics.iter());
         if cached.is_none_or(|cached| cached.hash != hash) {
             let configured = configure(topology, hash, &*topics)?;
             self.soft_state_mut(&group.id).configured = Some(Arc::new(configured));
         }
-        self.metadata.mark_fresh(&group.id, group.epoch(), context.now);
+        self.metadata
+            .mark_fresh(&group.id, group.epoch(), context.now);
         Ok(hash != recorded)
     }
 
     fn configured(&mut self, state: &HeartbeatState<'_>) -> Arc<ConfiguredTopology> {
-        let configured = self.soft_state_mut(&state.change.group.id).configured.clone();
+        let configured = self
+            .soft_state_mut(&state.change.group.id)
+            .configured
+            .clone();
         configured.expect("it was looked at just now")
     }
 
     /// Stores the task offsets that a member reports, ignoring unknown tasks.
-    fn store_offsets(&mut self, state: &HeartbeatState<'_>, configured: &ConfiguredTopology) -> Result<(), Refusal> {
+    fn store_offsets(
+        &mut self,
+        state: &HeartbeatState<'_>,
+        configured: &ConfiguredTopology,
+    ) -> Result<(), Refusal> {
         let soft_state = self.soft_state_mut(&state.change.group.id);
-        let (reported, reported_end_offsets) = (&state.request.task_offsets, &state.request.task_end_offsets);
+        let (reported, reported_end_offsets) =
+            (&state.request.task_offsets, &state.request.task_end_offsets);
         for (reported, stored) in [
             (reported, &mut soft_state.offsets),
             (reported_end_offsets, &mut soft_state.end_offsets),
@@ -236,7 +253,9 @@ impl StreamsGroups {
         let group = state.change.group.clone();
         if context.deadline(&Timer::Join(group.id.clone())).is_some() {
             let reason = "Assignment delayed due to the configured initial rebalance delay.";
-            state.status.push(StatusCode::AssignmentDelayed.with_detail(reason));
+            state
+                .status
+                .push(StatusCode::AssignmentDelayed.with_detail(reason));
             return (group.assignment_epoch, Arc::default());
         }
         let current = || {
@@ -251,7 +270,9 @@ impl StreamsGroups {
         if !may_assign(group.assignment_timestamp, interval, context.now) {
             let current = current();
             let reason = "Assignment delayed due to the configured assignment interval.";
-            state.status.push(StatusCode::AssignmentDelayed.with_detail(reason));
+            state
+                .status
+                .push(StatusCode::AssignmentDelayed.with_detail(reason));
             return current;
         }
         let builder = TargetAssignmentBuilder {
@@ -346,7 +367,9 @@ impl StreamsGroups {
             let reason = format!(
                 "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
             );
-            state.status.push(StatusCode::ShutdownApplication.with_detail(reason));
+            state
+                .status
+                .push(StatusCode::ShutdownApplication.with_detail(reason));
         }
         let tags = state.settings.rack_tags.iter();
         let missing = tags.filter(|tag| !state.new.client_tags.contains_key(*tag));
@@ -357,7 +380,9 @@ impl StreamsGroups {
                 "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>'.",
                 missing.join(", ")
             );
-            state.status.push(StatusCode::MissingClientTags.with_detail(reason));
+            state
+                .status
+                .push(StatusCode::MissingClientTags.with_detail(reason));
         }
     }
 }
@@ -383,7 +408,9 @@ impl HeartbeatState<'_> {
         };
         let topology = match (&group.topology, provided) {
             (Some(existing), None) => existing.clone(),
-            (Some(existing), Some(provided)) if existing.epoch() > provided.epoch => existing.clone(),
+            (Some(existing), Some(provided)) if existing.epoch() > provided.epoch => {
+                existing.clone()
+            }
             (Some(existing), Some(provided)) if existing.is_same(&provided) => existing.clone(),
             (Some(_), Some(_)) => {
                 let reason = "Topology updates are not supported yet.";
@@ -405,14 +432,16 @@ impl HeartbeatState<'_> {
                 self.new.topology_epoch,
                 topology.epoch()
             );
-            self.status.push(StatusCode::StaleTopology.with_detail(reason));
+            self.status
+                .push(StatusCode::StaleTopology.with_detail(reason));
         }
         Ok(topology)
     }
 
     /// A member cannot own tasks that do not exist.
     fn check_tasks(&self, configured: &ConfiguredTopology) -> Result<(), Refusal> {
-        let Some(reported) = ReportedTasks::from_request(self.request).filter(|_| configured.status.is_none())
+        let Some(reported) =
+            ReportedTasks::from_request(self.request).filter(|_| configured.status.is_none())
         else {
             return Ok(());
         };
@@ -481,7 +510,10 @@ fn check_lists(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(),
     Ok(())
 }
 
-fn parse_offsets(reported: &[TaskOffset], configured: &ConfiguredTopology) -> Result<BTreeMap<Task, i64>, Refusal> {
+fn parse_offsets(
+    reported: &[TaskOffset],
+    configured: &ConfiguredTopology,
+) -> Result<BTreeMap<Task, i64>, Refusal> {
     let mut offsets = BTreeMap::new();
     let exists = |reported: &&TaskOffset| {
         let subtopology = configured.subtopologies.get(&reported.subtopology_id);
@@ -578,7 +610,8 @@ fn check_epoch(
         return Ok(());
     }
     let is_subset = |reported: ReportedTasks<'_>| reported.is_subset_of(&member.assigned);
-    let missed_response = epoch == member.previous_epoch && ReportedTasks::from_request(request).is_some_and(is_subset);
+    let missed_response = epoch == member.previous_epoch
+        && ReportedTasks::from_request(request).is_some_and(is_subset);
     if epoch < member.epoch && missed_response {
         reached("a member of a streams group did not hear of its new epoch");
         return Ok(());

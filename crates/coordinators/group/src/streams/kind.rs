@@ -6,7 +6,7 @@ use milena_base::ErrorCode;
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
-use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
+use crate::kind::{CommitAttempt, GroupKind, RetentionStart};
 use crate::record::{GroupRecord, StreamsRecord};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;

@@ -22,7 +22,9 @@ pub(crate) struct ReportedTasks<'a> {
 
 impl<'a> ReportedTasks<'a> {
     /// `None` if the member did not report its tasks and may own any.
-    pub(crate) fn from_request(request: &'a StreamsGroupHeartbeatRequest) -> Option<ReportedTasks<'a>> {
+    pub(crate) fn from_request(
+        request: &'a StreamsGroupHeartbeatRequest,
+    ) -> Option<ReportedTasks<'a>> {
         Some(ReportedTasks {
             active: request.active_tasks.as_deref()?,
             standby: request.standby_tasks.as_deref()?,
@@ -104,7 +106,9 @@ impl Reconciler<'_> {
     pub(crate) fn step(&self, member: &StreamsMember) -> Result<StreamsMember, ErrorCode> {
         Ok(match member.state {
             MemberState::Stable if member.epoch == self.target_epoch => member.clone(),
-            MemberState::Stable | MemberState::UnreleasedTasks => self.next_assignment(member, member.epoch),
+            MemberState::Stable | MemberState::UnreleasedTasks => {
+                self.next_assignment(member, member.epoch)
+            }
             MemberState::UnrevokedTasks if self.still_owns(&member.pending_revocation) => {
                 member.clone()
             }
@@ -129,7 +133,8 @@ impl Reconciler<'_> {
     fn next_assignment(&self, member: &StreamsMember, epoch: i32) -> StreamsMember {
         let assigned = &*member.assigned;
         let (mut active, mut standby, mut warmup) = self.differences(member);
-        assigned.active
+        assigned
+            .active
             .keys()
             .for_each(|task| _ = standby.switch_role(task));
         for task in &assigned.standby {
@@ -147,7 +152,11 @@ impl Reconciler<'_> {
         standby.revoked.retain(|task| !becomes_active(task));
         warmup.revoked.retain(|task| !becomes_active(task));
         let with_epoch = |task: Task| {
-            let with_epoch = assigned.active.get(&task).copied().unwrap_or(self.target_epoch);
+            let with_epoch = assigned
+                .active
+                .get(&task)
+                .copied()
+                .unwrap_or(self.target_epoch);
             (task, with_epoch)
         };
         let revoked = MemberTasks {
@@ -159,10 +168,15 @@ impl Reconciler<'_> {
             warmup: std::mem::take(&mut warmup.revoked),
         };
         let must_revoke = !revoked.is_empty() && self.still_owns(&revoked);
-        for (copies, role) in [(&assigned.standby, &mut standby), (&assigned.warmup, &mut warmup)] {
-            let is_deferred =
-                |task: &&Task| becomes_active(task) && (must_revoke || !active.free.contains(*task));
-            role.retained.extend(copies.iter().filter(is_deferred).cloned());
+        for (copies, role) in [
+            (&assigned.standby, &mut standby),
+            (&assigned.warmup, &mut warmup),
+        ] {
+            let is_deferred = |task: &&Task| {
+                becomes_active(task) && (must_revoke || !active.free.contains(*task))
+            };
+            role.retained
+                .extend(copies.iter().filter(is_deferred).cloned());
         }
         let unreleased = active.unreleased || standby.unreleased || warmup.unreleased;
         if !must_revoke {

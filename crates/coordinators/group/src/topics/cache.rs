@@ -25,7 +25,8 @@ impl MetadataCache {
     /// Whether a group's topics may have changed since its last refresh.
     pub(crate) fn is_stale(&self, group_id: &Str, epoch: i32, now: Now) -> bool {
         let fresh = self.fresh.get(group_id);
-        fresh.is_none_or(|(refresh_epoch, deadline)| epoch < *refresh_epoch || now.mono >= *deadline)
+        fresh
+            .is_none_or(|(refresh_epoch, deadline)| epoch < *refresh_epoch || now.mono >= *deadline)
     }
 
     pub(crate) fn mark_fresh(&mut self, group_id: &Str, epoch: i32, now: Now) {

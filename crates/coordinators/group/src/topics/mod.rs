@@ -1,16 +1,16 @@
 //! The cluster's topic metadata, and the groups' cached view of it.
 
+mod cache;
 mod hash;
 mod ids;
-mod cache;
 
 use milena_base::Uuid;
 use milena_protocol::Str;
 
 use crate::config::{ConsumerGroupSettings, StreamsGroupSettings};
 
-pub(crate) use ids::TopicIdResolver;
 pub(crate) use cache::MetadataCache;
+pub(crate) use ids::TopicIdResolver;
 
 /// A view of the topics in the current metadata image.
 pub trait Topics {

@@ -58,14 +58,19 @@ fn random_requests_get_a_response_in_their_version() {
         for _ in 0..300 {
             let (version, request) = fuzzer.request();
             let (_, mut outputs) = world.request(version, "c", request);
-            while let Some(Output::Task(task)) = outputs.pop_if(|output| matches!(output, Output::Task(_))) {
+            while let Some(Output::Task(task)) =
+                outputs.pop_if(|output| matches!(output, Output::Task(_)))
+            {
                 let fails = fuzzer.prng.chance(1, 4);
                 let result = if fails {
                     Err(ErrorCode::CoordinatorNotAvailable)
                 } else {
                     Ok(None)
                 };
-                let results = task.partitions.iter().map(|(partition, _)| (*partition, result));
+                let results = task
+                    .partitions
+                    .iter()
+                    .map(|(partition, _)| (*partition, result));
                 outputs.extend(world.deliver_results(StateTaskResults {
                     task_id: task.id,
                     results: results.collect(),

@@ -25,7 +25,12 @@ fn consumer() {
 
 /// Parses `beat member=a epoch=0 topics=t,u`. In `owns=t-0,t-1`, topics are given by the number of their id;
 /// `owns=none` is the empty set. A joining member gets all required fields.
-pub fn heartbeat_request(c: &Command, group_id: Str, member_id: Str, instance: Option<Str>) -> GroupRequest {
+pub fn heartbeat_request(
+    c: &Command,
+    group_id: Str,
+    member_id: Str,
+    instance: Option<Str>,
+) -> GroupRequest {
     let epoch: i32 = c.get("epoch");
     let is_joining = epoch == 0 && !c.find("bare").unwrap_or(false);
     let text = |key: &str| c.find::<String>(key).map(|text| Str::from(unquoted(&text)));
@@ -47,7 +52,9 @@ pub fn heartbeat_request(c: &Command, group_id: Str, member_id: Str, instance: O
         subscribed_topic_names: topics,
         subscribed_topic_regex: text("regex"),
         server_assignor: text("assignor"),
-        topic_partitions: owns.map(|owns| parse_owned(&owns)).or(is_joining.then(Vec::new)),
+        topic_partitions: owns
+            .map(|owns| parse_owned(&owns))
+            .or(is_joining.then(Vec::new)),
     }
     .into()
 }
@@ -141,7 +148,8 @@ fn format_partition(id: Uuid, partition: i32) -> String {
 }
 
 fn format_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> String {
-    let items = topics.flat_map(|(id, partitions)| partitions.iter().map(move |p| format_partition(id, *p)));
+    let items = topics
+        .flat_map(|(id, partitions)| partitions.iter().map(move |p| format_partition(id, *p)));
     format!("[{}]", items.collect::<Vec<_>>().join(" "))
 }
 

@@ -111,7 +111,9 @@ fn a_large_group_moves_only_the_affected_members() {
     }
     let total = TOPICS as usize * PARTITIONS as usize;
     let (heartbeats, records) = large.converge(total);
-    println!("{MEMBERS} members, {total} partitions: settled by {heartbeats} beats, {records} records");
+    println!(
+        "{MEMBERS} members, {total} partitions: settled by {heartbeats} beats, {records} records"
+    );
 
     let (lost, _) = large.members.pop_first().expect("one of them");
     let request = ConsumerGroupHeartbeatRequest {

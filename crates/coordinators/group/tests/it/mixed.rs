@@ -138,7 +138,9 @@ impl MixedGroup {
     }
 
     fn leave(&mut self) {
-        let Some(at) = self.random_client() else { return };
+        let Some(at) = self.random_client() else {
+            return;
+        };
         let client = &self.clients[&at];
         if client.id.is_empty() {
             return;

@@ -372,8 +372,12 @@ impl Run {
             .map(|(_, generation, members)| (generation, members));
         let (token, outputs) = self.world.request(8, "c", request);
         if self.world.logs.log_end(0) > before && generation >= 0 {
-            let (current_generation, members) = current.expect("only a group takes a member's commit");
-            assert_eq!(generation, current_generation, "a commit of another generation");
+            let (current_generation, members) =
+                current.expect("only a group takes a member's commit");
+            assert_eq!(
+                generation, current_generation,
+                "a commit of another generation"
+            );
             assert!(members.contains(&member_id), "a commit of a stranger");
         }
         self.commits.insert(token, value);
@@ -407,7 +411,10 @@ impl Run {
             match output {
                 Output::Appended(record) => self.on_record(&record),
                 Output::Refused(_) => self.rejected += 1,
-                Output::AppendedInTransaction(..) | Output::Marker(..) | Output::Task(_) | Output::TransactionEnded(..) => {
+                Output::AppendedInTransaction(..)
+                | Output::Marker(..)
+                | Output::Task(_)
+                | Output::TransactionEnded(..) => {
                     unreachable!("the model uses no transactions")
                 }
                 Output::Loading(_) => {}

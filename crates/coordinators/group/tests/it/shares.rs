@@ -60,7 +60,10 @@ impl TranscriptRunner {
             },
             _ => world.request(1, "c", request(&c)).1,
         };
-        let lines: Vec<String> = outputs.into_iter().map(|output| self.print(output)).collect();
+        let lines: Vec<String> = outputs
+            .into_iter()
+            .map(|output| self.print(output))
+            .collect();
         lines.join("\n")
     }
 
@@ -72,7 +75,11 @@ impl TranscriptRunner {
             Output::Task(task) => {
                 let mut line = format!("ask the store for {}:", task.group);
                 for (partition, operation) in &task.partitions {
-                    let partition = format!("{}-{}", topic_number(partition.topic_id), partition.partition);
+                    let partition = format!(
+                        "{}-{}",
+                        topic_number(partition.topic_id),
+                        partition.partition
+                    );
                     let _ = match operation {
                         StateOperation::Initialize {
                             state_epoch,
@@ -103,7 +110,11 @@ fn task_results(c: &Command, task: &StateTask) -> StateTaskResults {
             leader_epoch: 1,
             lag: 7,
         };
-        let failed = format!("{}-{}", topic_number(partition.topic_id), partition.partition) == failed;
+        let failed = format!(
+            "{}-{}",
+            topic_number(partition.topic_id),
+            partition.partition
+        ) == failed;
         let result = if failed {
             Err(ErrorCode::CoordinatorNotAvailable)
         } else {
@@ -186,7 +197,10 @@ fn request(c: &Command) -> GroupRequest {
 }
 
 /// A record of a share group as one line.
-pub fn format_record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) -> Option<String> {
+pub fn format_record(
+    key: &GroupCoordinatorKey,
+    value: Option<&GroupCoordinatorValue>,
+) -> Option<String> {
     use GroupCoordinatorKey as Key;
     use GroupCoordinatorValue as Value;
     let label = match key {

@@ -69,7 +69,10 @@ impl TranscriptRunner {
                 world.request(version, "c", request).1
             }
         };
-        let lines: Vec<String> = outputs.into_iter().map(|output| self.print(output)).collect();
+        let lines: Vec<String> = outputs
+            .into_iter()
+            .map(|output| self.print(output))
+            .collect();
         lines.join("\n")
     }
 
@@ -266,11 +269,13 @@ fn subtopology(text: &str) -> heartbeat_request::Subtopology {
             ("!", name) => subtopology.state_changelog_topics.push(info(name)),
             ("&", _) => {
                 let all = |len: usize| (0..len as i16).collect();
-                subtopology.copartition_groups.push(heartbeat_request::CopartitionGroup {
-                    source_topics: all(subtopology.source_topics.len()),
-                    source_topic_regex: Vec::new(),
-                    repartition_source_topics: all(subtopology.repartition_source_topics.len()),
-                });
+                subtopology
+                    .copartition_groups
+                    .push(heartbeat_request::CopartitionGroup {
+                        source_topics: all(subtopology.source_topics.len()),
+                        source_topic_regex: Vec::new(),
+                        repartition_source_topics: all(subtopology.repartition_source_topics.len()),
+                    });
             }
             _ => subtopology.source_topics.push(Str::copy(topic)),
         }
@@ -320,7 +325,10 @@ macro_rules! lists {
 }
 
 /// A record of a streams group as one line.
-pub fn format_record(key: &GroupCoordinatorKey, value: Option<&GroupCoordinatorValue>) -> Option<String> {
+pub fn format_record(
+    key: &GroupCoordinatorKey,
+    value: Option<&GroupCoordinatorValue>,
+) -> Option<String> {
     use GroupCoordinatorKey as Key;
     use GroupCoordinatorValue as Value;
     let label = match key {
@@ -496,7 +504,9 @@ fn describe_lines(g: &described::DescribedGroup) -> String {
     }
     if g.topology_description_status != 0 {
         let subtopologies = g.topology_description.iter().flat_map(|d| &d.subtopologies);
-        let nodes = subtopologies.flat_map(|s| &s.nodes).map(|node| node.name.as_str());
+        let nodes = subtopologies
+            .flat_map(|s| &s.nodes)
+            .map(|node| node.name.as_str());
         let nodes = nodes.collect::<Vec<_>>().join(" ");
         let _ = write!(
             line,

@@ -385,7 +385,10 @@ impl TranscriptRunner {
                 }
                 .into(),
             ),
-            "beat" => (1, consumer::heartbeat_request(c, group, member_id, instance)),
+            "beat" => (
+                1,
+                consumer::heartbeat_request(c, group, member_id, instance),
+            ),
             "describe_consumer" => (1, consumer::describe(positional_args(c))),
             "delete" => (3, delete(c)),
             other => panic!("not recognized: {other:?}"),

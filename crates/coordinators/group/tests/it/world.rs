@@ -9,7 +9,8 @@ use milena_coordinator::{FakeLogs, any_request};
 use milena_group::{
     Batch, ConsumerGroupSettings, DeletedTopic, Effect, Event, GroupConfig, GroupCoordinator,
     GroupShard, GroupShared, KeyValue, Marker, Payload, RequestContext, StateTask,
-    StateTaskResults, StreamsGroupSettings, StreamsHeartbeatResult, Topics, TopicsChanged, TopicsDeleted,
+    StateTaskResults, StreamsGroupSettings, StreamsHeartbeatResult, Topics, TopicsChanged,
+    TopicsDeleted,
 };
 use milena_protocol::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupDescribeRequest,
@@ -305,7 +306,9 @@ impl World {
         let data = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
         for effect in effects {
             match effect {
-                Effect::Respond { to, response } => outputs.push(Output::Reply(to, response.into())),
+                Effect::Respond { to, response } => {
+                    outputs.push(Output::Reply(to, response.into()))
+                }
                 Effect::LargeResponse { to, response } => {
                     outputs.push(Output::Reply(to, response.build().into()));
                 }

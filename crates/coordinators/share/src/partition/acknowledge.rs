@@ -41,11 +41,18 @@ impl Acknowledgement<'_> {
             let last = match self.types.len() {
                 1 => self.last,
                 _ => {
-                    let same_type = self.types[at..].iter().take_while(|t| **t == ack_type).count();
+                    let same_type = self.types[at..]
+                        .iter()
+                        .take_while(|t| **t == ack_type)
+                        .count();
                     (first + same_type as i64 - 1).min(self.last)
                 }
             };
-            let part = Run { first, last, value: ack_type };
+            let part = Run {
+                first,
+                last,
+                value: ack_type,
+            };
             first = last + 1;
             Some(part)
         })

@@ -87,7 +87,10 @@ impl Deliveries {
     fn first_ready(&mut self) -> Option<i64> {
         while let Some(from) = self.index.pop_ready() {
             let last = *offsets_of(block_of(from)).end();
-            let ready = self.runs.within(from, last).find(|run| run.value.is_ready());
+            let ready = self
+                .runs
+                .within(from, last)
+                .find(|run| run.value.is_ready());
             if let Some(run) = ready {
                 self.index.add(run.first, NEW);
                 return Some(run.first);

@@ -33,7 +33,10 @@ impl Outcome {
 
     /// Whether no dead letter remains to be written.
     pub fn is_final(self) -> bool {
-        matches!(self, Outcome::Acknowledged | Outcome::Archived | Outcome::Dead)
+        matches!(
+            self,
+            Outcome::Acknowledged | Outcome::Archived | Outcome::Dead
+        )
     }
 
     /// Whether the group has abandoned the record.

@@ -259,7 +259,11 @@ impl Deliveries {
     fn set_range(&mut self, first: i64, last: i64, cell: Cell) {
         // The neighbours are included: the size of a run depends on its predecessor, and a split run is indexed again.
         let before: Vec<Run<Cell>> = self.runs.within(first - 1, last + 1).collect();
-        let run = Run { first, last, value: cell };
+        let run = Run {
+            first,
+            last,
+            value: cell,
+        };
         let neighbour = |old: &Run<Cell>, at: i64| {
             let cell = old.value;
             (old.first..=old.last).contains(&at).then_some(Run {
@@ -307,7 +311,8 @@ impl Deliveries {
 
     /// Moves the start offset past the finished records at the front of the window.
     fn advance(&mut self) {
-        let is_finished = |run: &Run<Cell>| matches!(run.value, Cell::Ended { end, .. } if end.is_final());
+        let is_finished =
+            |run: &Run<Cell>| matches!(run.value, Cell::Ended { end, .. } if end.is_final());
         if let Some(last) = self.runs.from(self.start()).take_while(is_finished).last() {
             self.remove_below(last.last + 1);
             self.needs_wakeup = true;

@@ -140,7 +140,13 @@ impl Deliveries {
 
     /// Reports the result of a write. On success its acknowledgements take effect, and on failure the members hold
     /// their records again.
-    pub fn on_write_complete(&mut self, number: u64, is_stored: bool, rules: &DeliveryRules, now: Now) {
+    pub fn on_write_complete(
+        &mut self,
+        number: u64,
+        is_stored: bool,
+        rules: &DeliveryRules,
+        now: Now,
+    ) {
         let Some(writing) = self.writing.take_if(|writing| writing.number == number) else {
             return;
         };

@@ -85,12 +85,20 @@ impl<R: StateHandler> ShardOperation<ShareShard> for PartitionOperation<R> {
 }
 
 /// Passes each partition to its shard. If the group id is empty or a topic has no partitions, the response is empty.
-pub(super) fn dispatch<R: StateHandler, Destination>(request: R, dispatcher: &mut Dispatcher<ShareShard, Destination>, to: Destination, now: Now) {
+pub(super) fn dispatch<R: StateHandler, Destination>(
+    request: R,
+    dispatcher: &mut Dispatcher<ShareShard, Destination>,
+    to: Destination,
+    now: Now,
+) {
     let (group, topics) = request.parts();
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         return dispatcher.respond(to, R::response(Vec::new()));
     }
-    let counts: Vec<_> = topics.iter().map(|(id, partitions)| (*id, partitions.len())).collect();
+    let counts: Vec<_> = topics
+        .iter()
+        .map(|(id, partitions)| (*id, partitions.len()))
+        .collect();
     let mut operations = Vec::new();
     for (topic_id, partitions) in topics {
         for data in partitions {

@@ -11,7 +11,7 @@ use super::api::{PartitionError, check_exists, check_numbers, state_api};
 use super::record::Snapshot;
 use super::shard::ShareShard;
 use super::state::ShareState;
-use crate::{SharePartition, RecordCount};
+use crate::{RecordCount, SharePartition};
 
 state_api! {
     InitializeShareGroupStateRequest requests::InitializeStateData =>

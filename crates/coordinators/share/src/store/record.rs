@@ -7,7 +7,7 @@ use milena_protocol::{
 };
 
 use crate::batches::StateBatch;
-use crate::{SharePartition, RecordCount};
+use crate::{RecordCount, SharePartition};
 
 /// The version in which both values are written.
 const VERSION: i16 = 0;

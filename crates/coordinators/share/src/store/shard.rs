@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use imbl::OrdMap;
 use milena_base::{ErrorCode, Offset, Plant, Uuid, planted, reached};
-use milena_coordinator::{KeyValue, Options, ShardOperation, Shard, Ticket};
+use milena_coordinator::{KeyValue, Options, Shard, ShardOperation, Ticket};
 use tracing::warn;
 
 use super::record::{ShareRecord, Snapshot, Update};

@@ -10,7 +10,7 @@ use super::api::{PartitionError, check_exists, check_numbers, state_api};
 use super::shard::ShareShard;
 use super::state::LeaderWrite;
 use crate::batches::StateBatch;
-use crate::{SharePartition, RecordCount};
+use crate::{RecordCount, SharePartition};
 
 state_api! {
     WriteShareGroupStateRequest requests::WriteStateData =>

@@ -12,8 +12,8 @@ use milena_protocol::{
 };
 use milena_share::acknowledge_type::{ACCEPT, REJECT, RELEASE};
 use milena_share::{
-    Acknowledgement, AcquireRequest, Batches, Deliveries, DeliveryRules, LogBatch, ShareConfig,
-    SharePartition, StateBatch, StateRequest, RecordCount, state_bytes_max,
+    Acknowledgement, AcquireRequest, Batches, Deliveries, DeliveryRules, LogBatch, RecordCount,
+    ShareConfig, SharePartition, StateBatch, StateRequest, state_bytes_max,
 };
 use milena_testkit::retained_memory;
 
@@ -95,13 +95,16 @@ impl Store {
     /// Moves the coordinator and the leader.
     fn load(&mut self, now: Now) -> Deliveries {
         self.world.elect();
-        let request = ReadShareGroupStateRequest::for_partition(&self.key, read::PartitionData::default());
+        let request =
+            ReadShareGroupStateRequest::for_partition(&self.key, read::PartitionData::default());
         let Some(Output::Reply(StateResponse::Read(response))) =
             self.world.request(request.into()).pop()
         else {
             panic!("no response");
         };
-        let state = ReadShareGroupStateRequest::single_result(response).unwrap().unwrap();
+        let state = ReadShareGroupStateRequest::single_result(response)
+            .unwrap()
+            .unwrap();
         let batches = Batches::new(
             state.state_batches.iter().map(Into::into),
             state.start_offset,
@@ -165,12 +168,14 @@ impl Queue {
                 .acquire(&request, from, &log, &rules, self.now)
                 .acquired
             {
-                (range.first..=range.last).for_each(|offset| self.process(offset, range.deliveries));
+                (range.first..=range.last)
+                    .for_each(|offset| self.process(offset, range.deliveries));
             }
             while let Some(write) = self.leader.next_write(self.now) {
                 self.store
                     .write(write.start_offset, &write.batches, write.dead);
-                self.leader.on_write_complete(write.number, true, &rules, self.now);
+                self.leader
+                    .on_write_complete(write.number, true, &rules, self.now);
             }
         }
         panic!("the queue does not come to rest");
@@ -289,7 +294,8 @@ fn a_million_delayed_jobs_fit_into_64_mib_and_block_no_other_job() {
     let mut leader = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
     // Each has its own due time, and the last one is due first.
     let wait = |offset: i64| Duration::from_secs((JOBS - offset) as u64);
-    let bytes = retained_memory(|| (0..JOBS).for_each(|at| leader.delay(at, wait(at), &rules, now)));
+    let bytes =
+        retained_memory(|| (0..JOBS).for_each(|at| leader.delay(at, wait(at), &rules, now)));
     assert!(bytes < 32 << 20, "{bytes} bytes");
     assert_eq!(leader.next_fetch_offset(&rules, now), Some(JOBS));
     assert_eq!(

@@ -9,7 +9,7 @@ use milena_config::ReleaseDelays;
 use milena_protocol::Str;
 use milena_share::{
     Acknowledgement, AcquireRequest, Acquired, Acquisition, Batches, Deliveries, DeliveryRules,
-    LogBatch, StateWrite, RecordCount, acknowledge_type,
+    LogBatch, RecordCount, StateWrite, acknowledge_type,
 };
 use milena_testkit::retained_memory;
 
@@ -86,7 +86,9 @@ impl World {
         let visible = log.iter().filter(|batch| !batch.is_hidden);
         let offsets = visible.flat_map(|batch| batch.first..=batch.last);
         World {
-            histories: offsets.map(|offset| (offset, RecordHistory::default())).collect(),
+            histories: offsets
+                .map(|offset| (offset, RecordHistory::default()))
+                .collect(),
             log_start: log[0].first,
             start: log[0].first,
             deliveries: Deliveries::load(
@@ -122,14 +124,18 @@ impl World {
                 self.seconds += seconds;
                 self.deliveries.expire(&self.rules, self.now());
             }
-            Step::Stored { succeeded, persisted } => self.stored(succeeded, persisted),
+            Step::Stored {
+                succeeded,
+                persisted,
+            } => self.stored(succeeded, persisted),
             Step::Elect { persisted } => self.elect(persisted),
             Step::Leave { member } => {
                 let now = self.now();
                 self.deliveries
                     .release_all_of(MEMBERS[member], &self.rules, now);
                 let owned = self.histories.values_mut();
-                let owned = owned.filter(|history| history.holder.is_some_and(|(owner, _)| owner == member));
+                let owned = owned
+                    .filter(|history| history.holder.is_some_and(|(owner, _)| owner == member));
                 owned.for_each(|history| history.holder = None);
             }
             Step::WriteDeadLetters => {
@@ -141,7 +147,8 @@ impl World {
             }
             Step::Trim => {
                 self.log_start += 1;
-                self.deliveries.advance_log_start(self.log_start, self.now());
+                self.deliveries
+                    .advance_log_start(self.log_start, self.now());
             }
         }
         if self.writing.is_none() {
@@ -189,7 +196,10 @@ impl World {
         if history.same_leader {
             assert_eq!(count, history.last_count + 1, "{offset}");
         } else {
-            assert!((1..=history.last_count + 1).contains(&count), "{offset}: {count}");
+            assert!(
+                (1..=history.last_count + 1).contains(&count),
+                "{offset}: {count}"
+            );
         }
         assert!(count <= self.rules.deliveries_max);
         *history = RecordHistory {
@@ -204,11 +214,17 @@ impl World {
         let mut owned = self.histories.iter().filter(|(offset, history)| {
             **offset >= self.log_start && history.holder.is_some_and(|(owner, _)| owner == member)
         });
-        let chosen = if first { owned.next() } else { owned.next_back() };
+        let chosen = if first {
+            owned.next()
+        } else {
+            owned.next_back()
+        };
         let Some((&offset, history)) = chosen else {
             return;
         };
-        let holds = history.holder.is_some_and(|(_, until)| until > self.seconds);
+        let holds = history
+            .holder
+            .is_some_and(|(_, until)| until > self.seconds);
         // The record is never delivered again, regardless of later acknowledgements.
         let is_past = offset < self.deliveries.start();
         let ack = Acknowledgement {
@@ -218,9 +234,7 @@ impl World {
         };
         let name = Str::from(MEMBERS[member]);
         let now = self.now();
-        let result = self
-            .deliveries
-            .acknowledge(&name, &[ack], &self.rules, now);
+        let result = self.deliveries.acknowledge(&name, &[ack], &self.rules, now);
         assert_eq!(result.is_ok(), holds || is_past, "{offset}: {result:?}");
         let history = self.histories.get_mut(&offset).expect("there");
         let Some(write) = result.ok().filter(|_| holds) else {
@@ -420,8 +434,14 @@ fn any_step(prng: &mut Prng) -> Step {
         8 => Step::Wait {
             seconds: prng.below(40),
         },
-        9 => Step::Stored { succeeded, persisted },
-        10 if succeeded => Step::Stored { succeeded, persisted },
+        9 => Step::Stored {
+            succeeded,
+            persisted,
+        },
+        10 if succeeded => Step::Stored {
+            succeeded,
+            persisted,
+        },
         10 => Step::Elect { persisted },
         11 => Step::WriteDeadLetters,
         _ if succeeded => Step::Leave { member },
@@ -508,7 +528,8 @@ fn delayed_records_do_not_hold_up_others() {
         ..DeliveryRules::default()
     };
     let mut store = Batches::default();
-    let mut deliveries = Deliveries::load(0, &store, RecordCount::default(), &rules, Now::default());
+    let mut deliveries =
+        Deliveries::load(0, &store, RecordCount::default(), &rules, Now::default());
     let mut write = |deliveries: &mut Deliveries, now| {
         while let Some(write) = deliveries.next_write(now) {
             store.merge(write.batches, write.start_offset);
@@ -604,7 +625,13 @@ fn a_million_locked_records_are_small() {
 fn a_lease_counts_from_the_start_of_a_successful_write() {
     let (rules, lease) = (DeliveryRules::default(), Duration::from_secs(4));
     let at = |seconds: u64| Now::from_millis(seconds * 1000, 0);
-    let mut deliveries = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, at(0));
+    let mut deliveries = Deliveries::load(
+        0,
+        &Batches::default(),
+        RecordCount::default(),
+        &rules,
+        at(0),
+    );
     assert!(!deliveries.confirm(lease, at(0)));
     let write = deliveries.next_write(at(0)).expect("the store is asked");
     assert!(!deliveries.confirm(lease, at(1)));
@@ -629,7 +656,8 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
 #[test]
 fn a_repeatedly_failing_batch_is_delivered_in_halves_and_then_record_by_record() {
     let (rules, now) = (DeliveryRules::default(), Now::default());
-    let mut deliveries = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
+    let mut deliveries =
+        Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
     let half = [&[50][..], &[1; 50]].concat();
     for expected in [&[100; 3][..], &half, &half].concat() {
         let acquisition = acquire(&mut deliveries, &rules, 100, now);

@@ -137,7 +137,11 @@ fn record_text(record: &KeyValue) -> String {
         ShareCoordinatorKey::ShareSnapshot(k) => (k.topic_id, k.partition),
         ShareCoordinatorKey::ShareUpdate(k) => (k.topic_id, k.partition),
     };
-    let partition = format!("{}-{}", if partition.0 == T { "t" } else { "u" }, partition.1);
+    let partition = format!(
+        "{}-{}",
+        if partition.0 == T { "t" } else { "u" },
+        partition.1
+    );
     let Some(value) = &record.value else {
         return format!("{partition} tombstone");
     };

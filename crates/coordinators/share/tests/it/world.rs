@@ -143,7 +143,9 @@ impl World {
         while let Some(effect) = self.coordinator.poll() {
             match effect {
                 Effect::Task(prune) => outputs.push(Output::Prune(prune)),
-                Effect::Respond { response: result, .. } => outputs.push(Output::Reply(result.into())),
+                Effect::Respond {
+                    response: result, ..
+                } => outputs.push(Output::Reply(result.into())),
                 Effect::Load { .. } => {}
                 Effect::Append {
                     shard,

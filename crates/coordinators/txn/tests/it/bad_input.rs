@@ -73,7 +73,11 @@ impl Run {
     }
 
     fn producer(&mut self, id: &Str) -> Producer {
-        let known = self.producers.get(id).and_then(|issued| issued.last()).copied();
+        let known = self
+            .producers
+            .get(id)
+            .and_then(|issued| issued.last())
+            .copied();
         let mut producer = known.unwrap_or(Producer { id: -1, epoch: -1 });
         match self.prng.below(10) {
             0 => producer.epoch = producer.epoch.wrapping_sub(1),
@@ -133,7 +137,11 @@ impl Run {
                     committed: self.prng.chance(2, 3),
                 };
                 let old_version = self.prng.below(5) as i16;
-                let version = if self.prng.chance(2, 3) { 5 } else { old_version };
+                let version = if self.prng.chance(2, 3) {
+                    5
+                } else {
+                    old_version
+                };
                 (version, request.into())
             }
             10 => {
@@ -230,7 +238,9 @@ impl Run {
     fn move_shard(&mut self) -> Vec<Output> {
         // Uncommitted records may or may not survive a move; here they do.
         let shard = self.prng.below(2) as i32;
-        self.world.pending_markers.retain(|markers| markers.shard != shard);
+        self.world
+            .pending_markers
+            .retain(|markers| markers.shard != shard);
         let mut outputs = self.world.resign(shard);
         outputs.extend(self.world.elect(shard));
         outputs
@@ -322,7 +332,11 @@ impl Run {
             let outputs = self.world.write_markers();
             self.check(outputs);
         }
-        assert!(self.in_flight.is_empty(), "not answered: {:?}", self.in_flight);
+        assert!(
+            self.in_flight.is_empty(),
+            "not answered: {:?}",
+            self.in_flight
+        );
         assert!(self.world.pending_markers.is_empty());
         let (token, outputs) = self.world.request(
             2,

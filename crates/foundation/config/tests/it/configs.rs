@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_config::alter::{self, AlterOp, ConfigValues, Context, AlterError, ResourceType};
+use milena_config::alter::{self, AlterError, AlterOp, ConfigValues, Context, ResourceType};
 use milena_config::{ConfigEntry, Layers, NodeConfig, Properties};
 use milena_testkit::check;
 

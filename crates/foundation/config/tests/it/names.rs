@@ -61,7 +61,10 @@ fn each_source(dir: &Path, visit: &mut impl FnMut(&str)) {
 
 /// The names that are read so, where they stand in the call.
 fn names<'a>(text: &'a str, accessor: &str) -> impl Iterator<Item = &'a str> {
-    let calls = text.split(&format!(".{accessor}(")).skip(1).collect::<Vec<_>>();
+    let calls = text
+        .split(&format!(".{accessor}("))
+        .skip(1)
+        .collect::<Vec<_>>();
     let name = |call: &'a str| Some(call.trim_start().strip_prefix('"')?.split_once('"')?.0);
     calls.into_iter().filter_map(name)
 }

@@ -54,7 +54,8 @@ impl Content {
                 .pages
                 .entry(page)
                 .or_insert_with(|| Arc::new([0; PAGE as usize]));
-            Arc::make_mut(stored)[at..at + count].copy_from_slice(&bytes[copied as usize..][..count]);
+            Arc::make_mut(stored)[at..at + count]
+                .copy_from_slice(&bytes[copied as usize..][..count]);
             copied += count as u64;
         }
         self.len = self.len.max(position + bytes.len() as u64);
@@ -242,7 +243,13 @@ impl SimFileData {
 
 /// The size after a power cut, for a file that has grown from `old` to `new` without a sync. If it is larger than the
 /// surviving content, the rest is zeros, as on a file system whose journal does not order data.
-fn surviving_length(old: u64, new: u64, surviving_end: u64, survival: SurvivalChance, prng: &mut Prng) -> u64 {
+fn surviving_length(
+    old: u64,
+    new: u64,
+    surviving_end: u64,
+    survival: SurvivalChance,
+    prng: &mut Prng,
+) -> u64 {
     if new <= old || survival.0 == 0 {
         return old;
     }

@@ -6,7 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::state::{MachineState, Completion, with_context, stopped_error};
+use super::state::{Completion, MachineState, stopped_error, with_context};
 use crate::{Advice, DirLock, File, FileSystem, Op};
 
 /// After this many calls, on average, the kernel writes some pages to the disk without a sync.
@@ -117,14 +117,17 @@ impl SimFile {
 
 impl File for SimFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.read(buf, position).map_err(with_context(Op::Read, &self.path))
+        self.read(buf, position)
+            .map_err(with_context(Op::Read, &self.path))
     }
 
     fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         if self.read_at(buf, position)? == buf.len() {
             Ok(())
         } else {
-            Err(with_context(Op::Read, &self.path)(ErrorKind::UnexpectedEof.into()))
+            Err(with_context(Op::Read, &self.path)(
+                ErrorKind::UnexpectedEof.into(),
+            ))
         }
     }
 
@@ -134,7 +137,8 @@ impl File for SimFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.resize(len).map_err(with_context(Op::SetLen, &self.path))
+        self.resize(len)
+            .map_err(with_context(Op::SetLen, &self.path))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -208,7 +212,8 @@ impl SimFileSystem {
 
 impl FileSystem for SimFileSystem {
     fn sync(&self) -> io::Result<()> {
-        self.sync_all().map_err(with_context(Op::SyncAll, &self.path))
+        self.sync_all()
+            .map_err(with_context(Op::SyncAll, &self.path))
     }
 }
 

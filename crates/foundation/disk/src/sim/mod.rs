@@ -19,8 +19,8 @@ use milena_base::Timestamp;
 
 use crate::{DirEntry, DirLock, Disk, File, FileSystem, Op, OpenFiles, OpenMode, Space, Stat};
 use content::SurvivalChance;
-use file::{SimFile, SimLock, SimFileSystem};
-use state::{MachineState, Completion, PlannedFault, with_context};
+use file::{SimFile, SimFileSystem, SimLock};
+use state::{Completion, MachineState, PlannedFault, with_context};
 
 /// The space of a disk without a quota.
 const SPACE_WITHOUT_QUOTA: u64 = 1 << 40;
@@ -250,7 +250,9 @@ impl Disk for SimDisk {
 
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>> {
         let mut state = self.state();
-        state.begin_read(Op::Stat, path).map_err(with_context(Op::Stat, path))?;
+        state
+            .begin_read(Op::Stat, path)
+            .map_err(with_context(Op::Stat, path))?;
         let id = match state.tree.find(path) {
             Ok(id) => id,
             Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
@@ -333,7 +335,9 @@ fn open_node(state: &mut MachineState, path: &Path, mode: OpenMode) -> io::Resul
                 created = Some(state.tree.add_file(path, state.now)?);
                 Ok(())
             })?;
-            created.map(|id| (id, boot)).ok_or_else(state::stopped_error)
+            created
+                .map(|id| (id, boot))
+                .ok_or_else(state::stopped_error)
         }
         (Err(e), _) => {
             state.begin_read(Op::Open, path)?;
@@ -377,7 +381,9 @@ fn lock_node(state: &mut MachineState, path: &Path) -> io::Result<u64> {
         }
         Err(_) => {
             let result = state.begin_mutation(Op::Lock, path)?;
-            if let (Completion::Nothing | Completion::Part, Some(error)) = (result.completion, result.error) {
+            if let (Completion::Nothing | Completion::Part, Some(error)) =
+                (result.completion, result.error)
+            {
                 return Err(error);
             }
             state.tree.add_file(path, state.now)?

@@ -156,7 +156,9 @@ impl Tree {
             }
         }
         self.dir_mut(source).current.remove(old_name);
-        self.dir_mut(target).current.insert(new_name.to_string(), id);
+        self.dir_mut(target)
+            .current
+            .insert(new_name.to_string(), id);
         self.changes.push(NameChange::Rename(
             (source, old_name.to_string()),
             (target, new_name.to_string()),

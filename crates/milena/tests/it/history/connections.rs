@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use milena_base::ErrorCode;
 use milena_protocol::{FindCoordinatorRequest, Request, Str};
 
-use super::{WAIT_TIMEOUT, TOPIC, World};
+use super::{TOPIC, WAIT_TIMEOUT, World};
 use crate::wire::Wire;
 
 const PAUSE: Duration = Duration::from_millis(5);
@@ -38,7 +38,12 @@ impl<'a> Connections<'a> {
     }
 
     /// Makes one attempt. Returns `None` if the node is unreachable or disconnects before responding.
-    pub fn call<R: Request>(&mut self, to: &Destination, request: &R, version: i16) -> Option<R::Response> {
+    pub fn call<R: Request>(
+        &mut self,
+        to: &Destination,
+        request: &R,
+        version: i16,
+    ) -> Option<R::Response> {
         if !self.wires.contains_key(to) {
             let Some(wire) = self.find(to) else {
                 std::thread::sleep(PAUSE);
@@ -74,7 +79,10 @@ impl<'a> Connections<'a> {
                     ..Default::default()
                 };
                 let response = client.call(&find, 4)?;
-                let found = response.coordinators.first().filter(|c| c.error_code == 0)?;
+                let found = response
+                    .coordinators
+                    .first()
+                    .filter(|c| c.error_code == 0)?;
                 Wire::try_connect(&format!("{}:{}", found.host, found.port))
             }
         }

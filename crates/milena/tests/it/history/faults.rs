@@ -154,8 +154,14 @@ fn apply(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &Worl
 fn cut_off(namespaces: &Namespaces, id: i32, both_ways: bool, meanwhile: impl Fn()) {
     let others = (1..=3).filter(|other| *other != id);
     let directions = others.flat_map(|other| [(id, other), (other, id)]);
-    let directions: Vec<(i32, i32)> = directions.filter(|(from, _)| both_ways || *from == id).collect();
-    directions.iter().for_each(|(from, to)| namespaces.cut(*from, *to));
+    let directions: Vec<(i32, i32)> = directions
+        .filter(|(from, _)| both_ways || *from == id)
+        .collect();
+    directions
+        .iter()
+        .for_each(|(from, to)| namespaces.cut(*from, *to));
     meanwhile();
-    directions.iter().for_each(|(from, to)| namespaces.repair(*from, *to));
+    directions
+        .iter()
+        .for_each(|(from, to)| namespaces.repair(*from, *to));
 }

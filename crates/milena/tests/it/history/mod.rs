@@ -3,8 +3,8 @@
 //!
 //! `cargo xtask history` runs a longer test, and `cargo xtask faults` adds network faults.
 
-pub mod faults;
 mod connections;
+pub mod faults;
 pub mod nodes;
 mod readers;
 mod writers;
@@ -18,8 +18,8 @@ use milena_base::{Prng, Uuid};
 use milena_testkit::history::{Op, Outcome, Rules, Step, check};
 
 use crate::replication::cluster::Client;
-use crate::replication::network::{Network, Namespaces};
-use crate::transactional::{TV2, TV1};
+use crate::replication::network::{Namespaces, Network};
+use crate::transactional::{TV1, TV2};
 use faults::Faults;
 use nodes::Nodes;
 
@@ -249,11 +249,15 @@ pub fn run(
         for writer in writer_threads {
             writer.join().expect("a writer comes to its end");
         }
-        *world.end_offsets.lock().expect("no thread panics") = Some(readers::stable_end_offsets(world));
+        *world.end_offsets.lock().expect("no thread panics") =
+            Some(readers::stable_end_offsets(world));
         for reader in reader_threads {
             reader.join().expect("a reader comes to its end");
         }
     });
-    println!("history: {} answers lost", world.lost_responses.into_inner());
+    println!(
+        "history: {} answers lost",
+        world.lost_responses.into_inner()
+    );
     world.ops.into_inner().expect("no thread panics")
 }

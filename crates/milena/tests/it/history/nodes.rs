@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 
 use super::{PARTITIONS, TOPIC};
 use crate::cluster::until;
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::replication::cluster::{Client, Cluster};
-use crate::replication::network::{Network, Namespaces};
+use crate::replication::network::{Namespaces, Network};
 
 /// Lets a killed node rejoin quickly, and keeps internal topics small.
 const KEYS: &[(&str, &str)] = &[

@@ -12,7 +12,7 @@ use milena_records::batches;
 use milena_testkit::history::{Outcome, Step};
 
 use super::connections::{Connections, Destination};
-use super::{WAIT_TIMEOUT, PARTITIONS, TOPIC, World};
+use super::{PARTITIONS, TOPIC, WAIT_TIMEOUT, World};
 use crate::transactional::READ_COMMITTED;
 
 /// Polls all partitions until writing has ended and it has read everything. It occasionally rewinds.
@@ -33,11 +33,17 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
         steps.extend(positions.poll(&mut connections, world, &all));
         world.record(process, started_at, Outcome::Ok, steps);
         if let Some(end_offsets) = end_offsets {
-            if (0..).zip(&end_offsets).all(|(at, end)| positions.position(at) >= *end) {
+            if (0..)
+                .zip(&end_offsets)
+                .all(|(at, end)| positions.position(at) >= *end)
+            {
                 return;
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + WAIT_TIMEOUT);
-            assert!(Instant::now() < deadline, "{positions:?} of {end_offsets:?}");
+            assert!(
+                Instant::now() < deadline,
+                "{positions:?} of {end_offsets:?}"
+            );
         }
         if world.is_aborted() {
             return;
@@ -94,7 +100,12 @@ impl Positions {
     }
 
     /// Fetches each partition once, skipping those whose response was lost.
-    pub fn poll(&mut self, connections: &mut Connections<'_>, world: &World, partitions: &[u32]) -> Vec<Step> {
+    pub fn poll(
+        &mut self,
+        connections: &mut Connections<'_>,
+        world: &World,
+        partitions: &[u32],
+    ) -> Vec<Step> {
         let polled = partitions.iter().filter_map(|partition| {
             let to = Destination::Leader(*partition);
             let response = connections.call(&to, &self.fetch(world, *partition), 17)?;

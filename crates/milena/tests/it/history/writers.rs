@@ -130,11 +130,13 @@ impl<'a> Producer<'a> {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         let request = self.produce(partition, self.batch(sequence, values));
         let (to, version) = (Destination::Leader(partition), self.versions.0);
-        let (code, base) = self.connections.call_until(&to, &request, version, |response| {
-            let partition = &response.responses[0].partition_responses[0];
-            let code = partition.error_code;
-            (!is_retriable(code)).then_some((code, partition.base_offset))
-        });
+        let (code, base) = self
+            .connections
+            .call_until(&to, &request, version, |response| {
+                let partition = &response.responses[0].partition_responses[0];
+                let code = partition.error_code;
+                (!is_retriable(code)).then_some((code, partition.base_offset))
+            });
         if code == 0 {
             let next = sequence + values.len() as i32;
             self.sequences.insert(partition, next);
@@ -230,9 +232,11 @@ impl<'a> Producer<'a> {
             committed,
         };
         let (to, version) = (self.coordinator(), self.versions.1);
-        let response = self.connections.call_until(&to, &request, version, |response| {
-            (!is_retriable(response.error_code)).then_some(response)
-        });
+        let response = self
+            .connections
+            .call_until(&to, &request, version, |response| {
+                (!is_retriable(response.error_code)).then_some(response)
+            });
         if response.error_code != 0 {
             return Outcome::Unknown;
         }
@@ -258,11 +262,12 @@ impl<'a> Producer<'a> {
         if prng.chance(1, 2) {
             let started_at = world.now();
             let (to, version) = (Destination::Leader(partition), self.versions.0);
-            self.connections.call_until(&to, &late, version, |response| {
-                let code = response.responses[0].partition_responses[0].error_code;
-                assert_ne!(code, 0, "a fenced producer appends");
-                (!is_retriable(code)).then_some(())
-            });
+            self.connections
+                .call_until(&to, &late, version, |response| {
+                    let code = response.responses[0].partition_responses[0].error_code;
+                    assert_ne!(code, 0, "a fenced producer appends");
+                    (!is_retriable(code)).then_some(())
+                });
             // Record this as a separate process, because its sends are unordered relative to the others.
             let steps = send_steps(partition, &values, None);
             world.record(process + 100, started_at, Outcome::Failed, steps);

@@ -20,7 +20,7 @@ use milena_protocol::{
 };
 
 use crate::cluster::{node_dir, static_voters, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::wire::Wire;
 
 use super::network::Network;
@@ -193,7 +193,11 @@ impl Client {
             .filter_map(|address| Wire::try_connect(&address))
     }
 
-    fn responses<R: Request>(&self, request: &R, version: i16) -> impl Iterator<Item = R::Response> {
+    fn responses<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+    ) -> impl Iterator<Item = R::Response> {
         let known: Vec<String> = self.0.lock().unwrap().iter().flatten().cloned().collect();
         known.into_iter().filter_map(move |address| {
             let wire = Wire::try_connect(&address)?;
@@ -291,7 +295,8 @@ impl Client {
             }],
         };
         let responses = self.responses(&request, 2);
-        let partitions = responses.filter_map(|mut response| response.topics.pop()?.partitions.pop());
+        let partitions =
+            responses.filter_map(|mut response| response.topics.pop()?.partitions.pop());
         let with_leader = partitions.filter(|p| p.error_code == 0 && p.leader_id > 0);
         let latest = with_leader.max_by_key(|p| p.leader_epoch);
         latest.map(|partition| partition.leader_id)

@@ -31,7 +31,8 @@ fn leaders_move_away_from_a_failed_directory() {
         let second = node_dir.path().join("second");
         fs::create_dir(&second).expect("a second directory");
         let log_dirs = format!("{},{}", node_dir.data().display(), second.display());
-        node_dir.with("log.dirs", &log_dirs)
+        node_dir
+            .with("log.dirs", &log_dirs)
             .with("metadata.log.dir", &metadata_dir(&log_dirs))
             .with("log.segment.bytes", &SEGMENT_BYTES.to_string())
     });

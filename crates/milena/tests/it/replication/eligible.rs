@@ -12,7 +12,7 @@ use milena_protocol::{DescribeTopicPartitionsRequest, UpdateFeaturesRequest};
 use super::cluster::Client;
 use super::write;
 use crate::cluster::{node_dir, static_voters, until};
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 
 const TOPIC: &str = "eligible";
 const TOPIC_RESOURCE: i8 = 2;
@@ -35,7 +35,9 @@ impl Brokers {
                 .with("controller.quorum.voters", &static_voters(&ports))
                 .with("broker.session.timeout.ms", "2000")
                 .with("broker.heartbeat.interval.ms", "300");
-            let node_dir = keys.iter().fold(node_dir, |node_dir, (k, v)| node_dir.with(k, v));
+            let node_dir = keys
+                .iter()
+                .fold(node_dir, |node_dir, (k, v)| node_dir.with(k, v));
             node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
             node_dir
         });
@@ -88,7 +90,12 @@ fn partition_state(client: &Client) -> Option<PartitionState> {
 }
 
 fn wait_for_state(client: &Client, expected: (i32, &[i32], &[i32], &[i32])) {
-    let expected: PartitionState = (expected.0, expected.1.into(), expected.2.into(), expected.3.into());
+    let expected: PartitionState = (
+        expected.0,
+        expected.1.into(),
+        expected.2.into(),
+        expected.3.into(),
+    );
     let mut last = None;
     let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         until("the partition's replicas", || {

@@ -63,7 +63,8 @@ fn a_consumer_fetches_from_the_replica_in_its_rack() {
         let id = node_dir.properties.get("node.id").expect("it has one");
         let rack = format!("rack-{id}");
         let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-        node_dir.with("broker.rack", &rack)
+        node_dir
+            .with("broker.rack", &rack)
             .with("replica.selector.class", selector)
     };
     let mut cluster = Cluster::start_each(Network::Loopback, with_rack);
@@ -134,7 +135,8 @@ fn configure(client: &Client, resource: (i8, &str), key: &str, value: Option<&st
 fn throttled_replicas_do_not_catch_up() {
     let (slow, quick) = ("slow", "quick");
     let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
-        node_dir.with("replica.fetch.max.bytes", "5000")
+        node_dir
+            .with("replica.fetch.max.bytes", "5000")
             .with("replica.fetch.response.max.bytes", "10000")
     });
     let client = cluster.client();

@@ -5,8 +5,8 @@ pub mod cluster;
 mod disks;
 mod elections;
 mod eligible;
-mod moves;
 mod follower_fetching;
+mod moves;
 pub mod network;
 pub mod records;
 mod shards;
@@ -77,7 +77,12 @@ fn assert_kept_once(cluster: &Cluster, topic: &str, acked: &[i64]) -> i64 {
         }
         let found = numbers(first);
         let all: Vec<i64> = (0..*acked).collect();
-        let differs = || found.iter().zip(&all).find(|(found, expected)| found != expected);
+        let differs = || {
+            found
+                .iter()
+                .zip(&all)
+                .find(|(found, expected)| found != expected)
+        };
         assert!(
             found == all,
             "partition {partition}: {} of {acked}, {:?}",

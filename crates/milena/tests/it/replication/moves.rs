@@ -39,7 +39,12 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn start(cluster: &Cluster, topic: &str, group: &'static str, extra_args: &[&str]) -> Reader {
+    pub fn start(
+        cluster: &Cluster,
+        topic: &str,
+        group: &'static str,
+        extra_args: &[&str],
+    ) -> Reader {
         let addresses = [1, 2, 3].map(|id| cluster.node(id).address.as_str());
         let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
         command.args(["kafka-verifiable-consumer", "--verbose"]);
@@ -55,7 +60,10 @@ impl Reader {
             for line in stdout.lines().map_while(Result::ok) {
                 if let Some((partition, offset, number)) = record(&line) {
                     let mut consumed = consumed.lock().unwrap();
-                    consumed.entry(partition).or_default().push((offset, number));
+                    consumed
+                        .entry(partition)
+                        .or_default()
+                        .push((offset, number));
                 }
             }
         }));
@@ -190,7 +198,8 @@ fn elect_preferred(client: &Client) {
 fn a_group_continues_when_its_coordinator_moves() {
     // Use Kafka's default session timeout, since a dead broker is detected sooner.
     let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
-        node_dir.with("broker.session.timeout.ms", "9000")
+        node_dir
+            .with("broker.session.timeout.ms", "9000")
             .with("broker.heartbeat.interval.ms", "2000")
     });
     let client = cluster.client();

@@ -109,7 +109,9 @@ impl Namespaces {
     /// Closes all of the node's connections, so that its peers notice.
     pub fn close_connections(&self, id: i32) -> bool {
         let namespace = self.namespace(id);
-        succeeds(&format!("ip netns exec {namespace} ss -K state established"))
+        succeeds(&format!(
+            "ip netns exec {namespace} ss -K state established"
+        ))
     }
 }
 

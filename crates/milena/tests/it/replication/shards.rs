@@ -12,7 +12,7 @@ use milena_protocol::{
 use super::cluster::{Client, Cluster};
 use super::{Workload, assert_kept_once};
 use crate::cluster::until;
-use crate::node::{NodeDir, Node};
+use crate::node::{Node, NodeDir};
 use crate::wire::Wire;
 
 const TOPIC: &str = "sharded";
@@ -154,7 +154,9 @@ fn settings_of_network_threads_are_applied_or_reported() {
         let changed = wire.alter_config(BROKER, "", key, Some(value));
         assert_eq!(changed.0, 0, "{changed:?}");
         let line = format!("changed: {threads} threads process requests");
-        until(&line, || node_dir.log()[before..].contains(&line).then_some(()));
+        until(&line, || {
+            node_dir.log()[before..].contains(&line).then_some(())
+        });
     }
     assert!(wire.is_served());
 }

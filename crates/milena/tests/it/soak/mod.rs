@@ -1,8 +1,8 @@
 //! A soak test that runs all workloads together with shortened expiry times. Afterwards, no acknowledged record may be
 //! missing, and memory, open files and disk usage must be back at their baseline. `cargo xtask soak` runs it.
 
-mod usage;
 mod table;
+mod usage;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -134,7 +134,10 @@ fn load(
         is_stopped.store(true, Ordering::Relaxed);
         for (workload, count) in WORKLOADS.iter().zip(threads) {
             let (completed, failed) = count.join().expect("they come and go");
-            println!("soak: {completed} times, and {failed} in vain: {}", workload.description);
+            println!(
+                "soak: {completed} times, and {failed} in vain: {}",
+                workload.description
+            );
             assert!(completed > 3, "{}: {completed} times", workload.description);
         }
         println!("soak: {}", injected.summary());
@@ -172,7 +175,16 @@ fn assert_nothing_is_listed(client: &Client) {
             (response.error_code == 0).then_some(response.transaction_states)
         });
         remaining.extend(groups.into_iter().map(|group| group.group_id));
-        remaining.extend(transactions.into_iter().map(|transaction| transaction.transactional_id));
+        remaining.extend(
+            transactions
+                .into_iter()
+                .map(|transaction| transaction.transactional_id),
+        );
     }
-    assert!(remaining.is_empty(), "{} are left: {:?}", remaining.len(), remaining[0]);
+    assert!(
+        remaining.is_empty(),
+        "{} are left: {:?}",
+        remaining.len(),
+        remaining[0]
+    );
 }

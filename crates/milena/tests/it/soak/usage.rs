@@ -19,7 +19,12 @@ pub struct Sample {
 impl Sample {
     pub fn of_all(nodes: &Nodes) -> BTreeMap<i32, Sample> {
         let node_dirs = nodes.node_dirs().into_iter();
-        let samples = node_dirs.map(|(id, node_dir)| (id, Sample::of_process(nodes.node(id).pid(), &node_dir.data())));
+        let samples = node_dirs.map(|(id, node_dir)| {
+            (
+                id,
+                Sample::of_process(nodes.node(id).pid(), &node_dir.data()),
+            )
+        });
         samples.collect()
     }
 
@@ -53,7 +58,8 @@ impl Sample {
         let grown = all
             .into_iter()
             .filter(|(_, now, before, slack)| *now > before + before / 5 + slack);
-        let grown = grown.map(|(resource, now, before, _)| format!("{before} {resource} became {now}"));
+        let grown =
+            grown.map(|(resource, now, before, _)| format!("{before} {resource} became {now}"));
         let grown: Vec<String> = grown.collect();
         (!grown.is_empty()).then(|| grown.join(", "))
     }

@@ -38,7 +38,11 @@ pub struct Workload {
     pub run: fn(&Client, u64) -> Option<()>,
 }
 
-const fn workload(description: &'static str, pause_ms: u64, run: fn(&Client, u64) -> Option<()>) -> Workload {
+const fn workload(
+    description: &'static str,
+    pause_ms: u64,
+    run: fn(&Client, u64) -> Option<()>,
+) -> Workload {
     Workload {
         description,
         pause: Duration::from_millis(pause_ms),
@@ -116,7 +120,10 @@ fn coordinator(client: &Client, key_type: i8, key: &str) -> Option<Wire> {
         ..Default::default()
     };
     let response = client.call(&find, 4)?;
-    let found = response.coordinators.first().filter(|c| c.error_code == 0)?;
+    let found = response
+        .coordinators
+        .first()
+        .filter(|c| c.error_code == 0)?;
     connect(&format!("{}:{}", found.host, found.port))
 }
 
@@ -307,7 +314,10 @@ fn fetch(number: u64) -> FetchRequest {
         session_epoch: 0,
         topics: vec![FetchTopic {
             topic: FEED.into(),
-            partitions: (unknown..unknown + 100).chain([0]).map(fetch_partition).collect(),
+            partitions: (unknown..unknown + 100)
+                .chain([0])
+                .map(fetch_partition)
+                .collect(),
             ..Default::default()
         }],
         ..Default::default()

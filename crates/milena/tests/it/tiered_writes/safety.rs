@@ -119,7 +119,8 @@ fn a_missing_object_is_reported() {
 #[test]
 fn a_refused_topic_is_reported_and_does_not_delay_the_others() {
     let (bucket, node_dir, node) = node_with_uploads(|node_dir| {
-        node_dir.with("remote.log.manager.task.retry.backoff.ms", "600000")
+        node_dir
+            .with("remote.log.manager.task.retry.backoff.ms", "600000")
             .with("remote.log.manager.task.retry.backoff.max.ms", "600000")
     });
     let mut wire = Wire::connect(&node.address);
@@ -211,8 +212,9 @@ fn records_without_a_leader_epoch_stay_readable() {
 
 #[test]
 fn retention_keeps_the_log_start_while_uploads_and_deletions_are_disabled() {
-    let (bucket, node_dir, node) =
-        without_local_retention(|node_dir| node_dir.with("remote.storage.deletion.enable", "false"));
+    let (bucket, node_dir, node) = without_local_retention(|node_dir| {
+        node_dir.with("remote.storage.deletion.enable", "false")
+    });
     produce(&node.address, 3);
     bucket.wait_for(&node_dir, 0..2);
     alter(

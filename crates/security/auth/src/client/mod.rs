@@ -103,7 +103,10 @@ impl Logins {
                 let tickets = TicketRenewer::from_config(keys, &ticket.identity, kerberos)?;
                 (Kind::Kerberos(Arc::new(ticket)), tickets.map(Arc::new))
             }
-            _ => (kind(&mechanism, entry, fetches_tokens).map_err(jaas_error)?, None),
+            _ => (
+                kind(&mechanism, entry, fetches_tokens).map_err(jaas_error)?,
+                None,
+            ),
         };
         Ok(Some(Logins {
             kind,
@@ -262,7 +265,8 @@ fn ticket(
             )
         })?,
     };
-    let identity = Identity::from_entry(entry).map_err(|cause| SaslConfigError::jaas(jaas::KEY, cause))?;
+    let identity =
+        Identity::from_entry(entry).map_err(|cause| SaslConfigError::jaas(jaas::KEY, cause))?;
     Ok(Ticket {
         kerberos: kerberos.clone(),
         identity,

@@ -2,8 +2,8 @@
 //! tickets and the KDC are behind the [`Kerberos`] trait.
 
 mod identity;
-mod renewer;
 mod names;
+mod renewer;
 mod replays;
 
 use std::fmt;
@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use identity::Identity;
-pub(crate) use renewer::TicketRenewer;
 pub(crate) use names::ShortNames;
+pub(crate) use renewer::TicketRenewer;
 pub(crate) use replays::Replays;
 
 /// Java's login module for Kerberos.

@@ -186,7 +186,10 @@ impl Rule {
             return None;
         }
         let base = fill(format, &name.parts);
-        if pattern.as_ref().is_some_and(|pattern| !pattern.is_match(&base)) {
+        if pattern
+            .as_ref()
+            .is_some_and(|pattern| !pattern.is_match(&base))
+        {
             return None;
         }
         let Some(change) = change else {

@@ -24,7 +24,14 @@ pub fn each_in_list(
     names: &[&str],
     on_item: &mut dyn FnMut(Map<String, Value>) -> serde_json::Result<()>,
 ) -> serde_json::Result<bool> {
-    read(text, WithList { list, names, on_item })
+    read(
+        text,
+        WithList {
+            list,
+            names,
+            on_item,
+        },
+    )
 }
 
 fn read<'de, S: DeserializeSeed<'de>>(text: &'de [u8], seed: S) -> serde_json::Result<S::Value> {

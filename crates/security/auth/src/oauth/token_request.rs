@@ -114,7 +114,10 @@ impl TokenRequest {
                 };
                 request.authorization =
                     Some(format!("Basic {}", BASE64_STANDARD.encode(pair)).into());
-                format!("grant_type=client_credentials{}", scope(credentials.url_encodes))
+                format!(
+                    "grant_type=client_credentials{}",
+                    scope(credentials.url_encodes)
+                )
             }
             Proof::Assertion(assertion, id) => {
                 let token = form_encode(&assertion.token(now, read)?);

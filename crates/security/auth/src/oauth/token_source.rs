@@ -86,7 +86,8 @@ impl TokenSource {
         let location = Location::parse(URL, &url, &system.oauth_urls)?;
         let class = text(keys, CLASS).unwrap_or_else(|| format!("{PACKAGE}DefaultJwtRetriever"));
         let server = |url, is_jwt_bearer| {
-            let request = TokenRequest::from_config(url, is_jwt_bearer, keys, entry, system, random);
+            let request =
+                TokenRequest::from_config(url, is_jwt_bearer, keys, entry, system, random);
             request.map(|request| Retriever::Server(Box::new(request)))
         };
         let retriever = match (class.strip_prefix(PACKAGE).unwrap_or_default(), &location) {
@@ -155,8 +156,8 @@ impl TokenSource {
 
     /// Stores a new token, or records the failure, and schedules the next attempt.
     fn update(&self, token: Result<String, OAuthError>, now: Now) {
-        let token =
-            token.and_then(|token| Lifetime::from_token(&token, now).map(|lifetime| (token, lifetime)));
+        let token = token
+            .and_then(|token| Lifetime::from_token(&token, now).map(|lifetime| (token, lifetime)));
         let mut state = self.state();
         state.is_in_flight = false;
         match token {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use milena_base::Timestamp;
 use serde_json::Value;
 
-use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step};
+use super::exchange::{Authenticated, Exchange, ExchangeContext, Failure, Step};
 use super::tokens::{TokenRejection, Validator};
 use crate::{Principal, bearer};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step};
+use super::exchange::{Authenticated, Exchange, ExchangeContext, Failure, Step};
 use crate::Principal;
 use crate::kerberos::{
     Context, Identity, Kerberos, KerberosError, LAYERS, Replays, ShortNames, has_no_layer,
@@ -40,7 +40,11 @@ impl KerberosExchange {
 
     /// Verifies the client's ticket. With mutual authentication, the client receives the server's proof and responds
     /// with an empty message.
-    fn accept_ticket(&mut self, token: &[u8], exchange: &ExchangeContext<'_>) -> Result<Step, Failure> {
+    fn accept_ticket(
+        &mut self,
+        token: &[u8],
+        exchange: &ExchangeContext<'_>,
+    ) -> Result<Step, Failure> {
         let Tickets {
             kerberos,
             identity,

@@ -25,7 +25,7 @@ use crate::oauth::Refresher;
 use crate::oauth::settings::{Keys, list};
 use crate::{GSSAPI, OAUTHBEARER, PLAIN, SaslConfigError};
 use bearer::BearerExchange;
-pub(crate) use exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step};
+pub(crate) use exchange::{Authenticated, Exchange, ExchangeContext, Failure, Step};
 use failures::Failures;
 use kerberos::{KerberosExchange, Tickets};
 use plain::{PlainExchange, Users};
@@ -291,7 +291,8 @@ fn tickets(
 fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, SaslConfigError> {
     let handler = listener_key(listener, OAUTHBEARER, HANDLER);
     let handler = config.originals().get(&handler);
-    let checks_signatures = handler.is_some_and(|class| CHECKS_SIGNATURES.contains(&class.as_str()));
+    let checks_signatures =
+        handler.is_some_and(|class| CHECKS_SIGNATURES.contains(&class.as_str()));
     if !checks_signatures {
         reject_handler(config, listener, OAUTHBEARER)?;
     }
@@ -309,7 +310,8 @@ fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, 
     if checks_signatures || signed::is_configured(config, listener) {
         return Ok(Arc::new(Signed::from_config(config, listener, &entry)?));
     }
-    let unsecured = Unsecured::from_entry(&entry).map_err(|cause| SaslConfigError::jaas(&key, cause))?;
+    let unsecured =
+        Unsecured::from_entry(&entry).map_err(|cause| SaslConfigError::jaas(&key, cause))?;
     tracing::warn!(
         listener,
         "OAUTHBEARER accepts unsigned tokens: any client that reaches this listener can log in as any user"

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step, check_authorization_id};
+use super::exchange::{
+    Authenticated, Exchange, ExchangeContext, Failure, Step, check_authorization_id,
+};
 use super::passwords::Fit;
 use crate::jaas::Entry;
 use crate::{Principal, Secret};
@@ -27,7 +29,11 @@ impl Users {
     }
 
     pub(super) fn fit(&self, user: &str, password: &str) -> Fit {
-        Fit::from_check(self.0.get(user).map(|stored| stored.matches(password.as_bytes())))
+        Fit::from_check(
+            self.0
+                .get(user)
+                .map(|stored| stored.matches(password.as_bytes())),
+        )
     }
 }
 

@@ -52,11 +52,13 @@ impl ServerLogins {
         let applies = |key: &str| {
             let rest = key.strip_prefix(&prefix).unwrap_or(key);
             let is_other_listener = rest.starts_with("listener.name.");
-            !is_other_listener && (rest.contains("sasl.") || rest.contains("connections.max.reauth.ms"))
+            !is_other_listener
+                && (rest.contains("sasl.") || rest.contains("connections.max.reauth.ms"))
         };
         let sasl_settings = |config: &NodeConfig| -> Vec<(String, String)> {
             let prefix = config.originals().iter().filter(|(key, _)| applies(key));
-            prefix.map(|(key, value)| (key.clone(), value.clone()))
+            prefix
+                .map(|(key, value)| (key.clone(), value.clone()))
                 .collect()
         };
         sasl_settings(old) == sasl_settings(new)

@@ -3,7 +3,9 @@
 use milena_base::{ScramMechanism, Timestamp};
 use milena_protocol::Str;
 
-use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step, check_authorization_id};
+use super::exchange::{
+    Authenticated, Exchange, ExchangeContext, Failure, Step, check_authorization_id,
+};
 use crate::Principal;
 use crate::scram::{self, TOKEN_AUTH};
 use crate::secret::constant_time_eq;
@@ -95,7 +97,11 @@ impl ScramExchange {
         })
     }
 
-    fn user_credential(&self, name: &str, context: &ExchangeContext<'_>) -> Result<Credential, Failure> {
+    fn user_credential(
+        &self,
+        name: &str,
+        context: &ExchangeContext<'_>,
+    ) -> Result<Credential, Failure> {
         let key = (self.mechanism.id(), Str::copy(name));
         let missing = || Failure::generic(format!("there is no user {name:?} for this mechanism"));
         let record = context.security.scram.get(&key).ok_or_else(missing)?;
@@ -111,7 +117,11 @@ impl ScramExchange {
 
     /// A token's password is derived from its id and the secret that all nodes share. An expired token is rejected even
     /// if it has not been removed yet.
-    fn token_credential(&self, id: &str, context: &ExchangeContext<'_>) -> Result<Credential, Failure> {
+    fn token_credential(
+        &self,
+        id: &str,
+        context: &ExchangeContext<'_>,
+    ) -> Result<Credential, Failure> {
         let missing = || Failure::generic(format!("there is no delegation token {id:?}"));
         let secret = context.logins.token_secret.as_ref().ok_or_else(missing)?;
         let token = context.security.tokens.get(id).ok_or_else(missing)?;

@@ -8,7 +8,7 @@ use milena_config::NodeConfig;
 use serde_json::{Map, Value};
 
 use super::at_mechanism;
-use super::tokens::{TokenRejection, Token, Validator};
+use super::tokens::{Token, TokenRejection, Validator};
 use crate::jaas::Entry;
 use crate::oauth::jwt::{self, Jwt};
 use crate::oauth::settings::{Keys, flag, list, millis, number, text};
@@ -132,7 +132,9 @@ impl Signed {
         if claims.contains_key("nbf") {
             let not_before = required_time("nbf")?;
             if now_seconds.saturating_add(self.skew_seconds) < not_before || until < not_before {
-                return Err(TokenRejection::new("the token is not valid yet (nbf claim)"));
+                return Err(TokenRejection::new(
+                    "the token is not valid yet (nbf claim)",
+                ));
             }
         }
         let issuer = claims.get("iss").and_then(Value::as_str);
@@ -171,7 +173,8 @@ impl Signed {
     fn matches_audience(&self, audience: Option<&Value>) -> bool {
         let is_expected = |audience: &Value| {
             let audience = audience.as_str();
-            audience.is_some_and(|audience| self.audiences.iter().any(|expected| expected == audience))
+            audience
+                .is_some_and(|audience| self.audiences.iter().any(|expected| expected == audience))
         };
         match audience {
             Some(Value::Array(all)) => all.iter().any(is_expected),
@@ -200,9 +203,12 @@ fn check_scopes(claim: Option<&Value>) -> Option<()> {
 impl Validator for Signed {
     fn check(&self, token: &str, now: Now) -> Result<Token, TokenRejection> {
         let token = Jwt::parse(token.trim());
-        let token = token.ok_or_else(|| TokenRejection::new("the token is not a JSON Web Token"))?;
+        let token =
+            token.ok_or_else(|| TokenRejection::new("the token is not a JSON Web Token"))?;
         if token.header.contains_key("crit") {
-            return Err(TokenRejection::new("the token has an unsupported critical header"));
+            return Err(TokenRejection::new(
+                "the token has an unsupported critical header",
+            ));
         }
         let verified = self.keys.verify(&token, now.mono);
         verified.map_err(|error| TokenRejection::new(error.to_string()))?;
@@ -216,7 +222,8 @@ impl Validator for Signed {
             &self.scope,
         ];
         let claims = token.claims(&names);
-        let claims = claims.ok_or_else(|| TokenRejection::new("the token's claims are malformed"))?;
+        let claims =
+            claims.ok_or_else(|| TokenRejection::new("the token's claims are malformed"))?;
         self.check_claims(&claims, now)
     }
 

@@ -58,10 +58,11 @@ impl ClaimRules {
         let name = &self.subject;
         let subject = claims.get(name).and_then(Value::as_str);
         let subject = subject.filter(|subject| !subject.trim().is_empty());
-        let subject = subject
-            .ok_or_else(|| TokenRejection::new(format!("the token's {name} claim is missing or empty")))?;
-        let until_ms =
-            time(claims, "exp")?.ok_or_else(|| TokenRejection::new("the token has no exp claim"))?;
+        let subject = subject.ok_or_else(|| {
+            TokenRejection::new(format!("the token's {name} claim is missing or empty"))
+        })?;
+        let until_ms = time(claims, "exp")?
+            .ok_or_else(|| TokenRejection::new("the token has no exp claim"))?;
         if until_ms <= now.wall.0.saturating_sub(self.skew_ms) {
             return Err(TokenRejection::new("the token has expired"));
         }
@@ -106,8 +107,9 @@ fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, TokenRej
         return Ok(None);
     };
     let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0);
-    let seconds = seconds
-        .ok_or_else(|| TokenRejection::new(format!("the token's {name} claim is not a valid time")))?;
+    let seconds = seconds.ok_or_else(|| {
+        TokenRejection::new(format!("the token's {name} claim is not a valid time"))
+    })?;
     Ok(Some((seconds * 1000.0) as i64))
 }
 

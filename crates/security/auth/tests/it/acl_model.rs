@@ -88,7 +88,9 @@ impl ModelRequest<'_> {
 
     fn decide(&self, acls: &Acls, default: bool) -> bool {
         let covering = acls.values().filter(|acl| acl.resource_type == self.kind);
-        let covering: Vec<_> = covering.filter(|acl| Self::covers(acl, self.name)).collect();
+        let covering: Vec<_> = covering
+            .filter(|acl| Self::covers(acl, self.name))
+            .collect();
         let matching = covering
             .iter()
             .filter(|acl| self.matches_principal(acl) && self.matches_operation(acl));

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_auth::jaas::JaasError;
-use milena_auth::{AuthResult, Context, Identity, Kerberos, KerberosError, Logins, SaslConfigError};
+use milena_auth::{
+    AuthResult, Context, Identity, Kerberos, KerberosError, Logins, SaslConfigError,
+};
 use milena_base::Now;
 
 use crate::host::{ALL, Host, error, logins};
@@ -181,7 +183,9 @@ fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
     host.handshake("GSSAPI", 1);
     let first = token("bob@EXAMPLE.COM");
     assert!(matches!(host.authenticate(&first), AuthResult::Next(..)));
-    assert!(matches!(host.authenticate(b""), AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0"));
+    assert!(
+        matches!(host.authenticate(b""), AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0")
+    );
     let unsupported_layer = host.authenticate(b"S\x04\0\0\0");
     assert!(
         matches!(unsupported_layer, AuthResult::Refused(_)),

@@ -1,6 +1,7 @@
 //! Both sides of logins, and ACLs against a model.
 
 mod acl_model;
+mod arbitrary_input;
 mod forwarded;
 mod host;
 mod kerberos;
@@ -8,4 +9,3 @@ mod own_tokens;
 mod sessions;
 mod signed;
 mod start;
-mod arbitrary_input;

@@ -123,13 +123,21 @@ fn a_token_is_refreshed_before_it_expires() {
         now
     };
     assert!(source.begin(advance(0), &no_file).is_some());
-    source.token(advance(0).wall).expect_err("there is none yet");
-    source.end(response(json!({"access_token": token(1000, 4600)})), advance(0));
+    source
+        .token(advance(0).wall)
+        .expect_err("there is none yet");
+    source.end(
+        response(json!({"access_token": token(1000, 4600)})),
+        advance(0),
+    );
     assert_eq!(source.status(advance(0)), TokenStatus::Ready);
     // 80 % of an hour.
     assert!(source.begin(advance(2879), &no_file).is_none());
     assert!(source.begin(advance(1), &no_file).is_some());
-    source.end(Err(OAuthError::Transport("no connection".into())), advance(0));
+    source.end(
+        Err(OAuthError::Transport("no connection".into())),
+        advance(0),
+    );
     assert_eq!(
         source.token(advance(0).wall).unwrap(),
         token(1000, 4600),

@@ -46,7 +46,8 @@ fn execute(host: &mut Host, line: &str) -> String {
                 _ => "ScramLoginModule",
             };
             let line = format!("{module} required {options};");
-            host.log_in(mechanism, &line).unwrap_or_else(|reason| reason)
+            host.log_in(mechanism, &line)
+                .unwrap_or_else(|reason| reason)
         }
         "takes" => {
             let api = [
@@ -98,7 +99,10 @@ fn keys_limit_a_login_and_its_session() {
          sasl.server.max.receive.size=900\n\
          connection.failed.authentication.delay.ms=250\n",
     );
-    assert_eq!(host.session.expects(), ExpectedFrame::Login { bytes_max: 900 });
+    assert_eq!(
+        host.session.expects(),
+        ExpectedFrame::Login { bytes_max: 900 }
+    );
     assert_eq!(host.session.delay(), Duration::from_millis(250));
     let bob = "PlainLoginModule required username=bob password=bob-pw;";
     assert_eq!(host.log_in("PLAIN", bob).unwrap(), "User:bob, 7000 ms");

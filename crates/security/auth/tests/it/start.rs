@@ -91,7 +91,8 @@ fn users_and_mechanisms_change_while_the_node_runs() {
         let session = Session::with_login(logins.clone(), PEER);
         session.handshake("PLAIN", 1, Instant::ZERO);
         let message = format!("\0{user}\0pw");
-        let response = session.authenticate(message.as_bytes(), &Security::default(), Now::default());
+        let response =
+            session.authenticate(message.as_bytes(), &Security::default(), Now::default());
         matches!(response, AuthResult::Next(..))
     };
     let after = with("PLAIN,SCRAM-SHA-512", "bob");

@@ -54,7 +54,8 @@ pub fn accept(listener: &TcpListener) -> TcpStream {
 
 /// Accepts one connection for each list of responses, and closes it after the last one.
 pub fn scripted(connections: &[&[&str]]) -> (Url, JoinHandle<Vec<Received>>) {
-    let to_strings = |responses: &&[&str]| responses.iter().map(|text| (*text).to_owned()).collect();
+    let to_strings =
+        |responses: &&[&str]| responses.iter().map(|text| (*text).to_owned()).collect();
     let connections: Vec<Vec<String>> = connections.iter().map(to_strings).collect();
     let (port, server) = serve(move |listener| {
         let mut received = Vec::new();
@@ -84,8 +85,9 @@ pub struct Identity {
 
 impl Identity {
     pub fn new() -> Identity {
-        let self_signed = rcgen::generate_simple_self_signed([REMOTE.to_owned(), "127.0.0.1".to_owned()])
-            .unwrap();
+        let self_signed =
+            rcgen::generate_simple_self_signed([REMOTE.to_owned(), "127.0.0.1".to_owned()])
+                .unwrap();
         let certificate = self_signed.cert.pem();
         let keys = |key: &str| match key {
             "ssl.keystore.key" => Some(self_signed.signing_key.serialize_pem()),

@@ -181,7 +181,9 @@ fn is_host_name(text: &str) -> bool {
 
 /// The subject and the subject alternative names (SANs). Without SANs, email addresses in the subject are included.
 fn names(link: &Link<'_>) -> Vec<Name> {
-    let mut names: Vec<Name> = alternative_names(&link.certificate).map(Name::from_general_name).collect();
+    let mut names: Vec<Name> = alternative_names(&link.certificate)
+        .map(Name::from_general_name)
+        .collect();
     if names.is_empty() {
         let emails = link
             .certificate

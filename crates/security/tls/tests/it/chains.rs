@@ -257,8 +257,18 @@ fn policy_constraints_are_enforced() {
         (&[&require(), &policy], &[&any], &[&other], false),
         (&[&require(), &policy], &[&any], &[&policy], true),
         (&[&require(), &policy, &no_any], &[&any], &[&policy], false),
-        (&[&require(), &policy], &[&policy, &mapping], &[&other], true),
-        (&[&no_mapping, &policy], &[&policy, &mapping], &[&other], false),
+        (
+            &[&require(), &policy],
+            &[&policy, &mapping],
+            &[&other],
+            true,
+        ),
+        (
+            &[&no_mapping, &policy],
+            &[&policy, &mapping],
+            &[&other],
+            false,
+        ),
         (
             &[&Extension::policy_constraints(Some(3), None)],
             &[],

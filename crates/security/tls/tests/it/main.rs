@@ -359,7 +359,9 @@ fn a_handshake_enforces_the_name_constraints_of_a_root() {
         permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName("example.com".into())],
         excluded_subtrees: Vec::new(),
     });
-    let (server, client) = issued_by(root, |params| params.custom_extensions.push(critical(&POLICIES)));
+    let (server, client) = issued_by(root, |params| {
+        params.custom_extensions.push(critical(&POLICIES))
+    });
     let result = handshake(&server, &client, "localhost");
     let Err(Failure::Client(rustls::Error::InvalidCertificate(CertificateError::Other(cause)))) =
         result

@@ -9,7 +9,9 @@ use milena_protocol::add_partitions_to_txn_response::{
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::to_coordinator;
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
+use super::{
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+};
 use crate::view::View;
 use crate::view::topics::is_internal;
 
@@ -35,7 +37,13 @@ pub(super) fn handle(
         }
     };
     match result {
-        Ok(()) => to_coordinator(Action::Transactions, caller, request, ResponseFilters::default(), out),
+        Ok(()) => to_coordinator(
+            Action::Transactions,
+            caller,
+            request,
+            ResponseFilters::default(),
+            out,
+        ),
         Err(result) => caller.respond(&result),
     }
 }

@@ -5,7 +5,7 @@ use milena_protocol::alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{AlterConfigsRequest, Str};
 
 use super::config_changes::{AlterConfigsApi, LocalResult, alter, check_replacement, common_parts};
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, milena_keys};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 

@@ -2,7 +2,7 @@
 
 use milena_protocol::AlterReplicaLogDirsRequest;
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::maintenance::MovesEvent;
 use crate::maintenance::moves::response_for_each;
 

@@ -9,7 +9,7 @@ use milena_protocol::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRespo
 use tracing::info;
 
 use super::group_acls::authorize_offset_change;
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, to_coordinator};
+use super::{Action, Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -36,7 +36,9 @@ pub(super) fn handle(
         Ok(filters) => filters,
         Err(code) => return caller.reject(&request, code),
     };
-    filters.add(move |response: &mut AlterShareGroupOffsetsResponse| log_altered(&group, response, &principal));
+    filters.add(move |response: &mut AlterShareGroupOffsetsResponse| {
+        log_altered(&group, response, &principal)
+    });
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 

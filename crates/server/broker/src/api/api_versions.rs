@@ -14,7 +14,7 @@ use milena_protocol::api_versions_response::{
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResponse, Str};
 
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::view::View;
 
 pub(super) const API: Api = Api {
@@ -86,18 +86,22 @@ fn finalized_features(features: &Features, kraft_version: i16) -> Vec<FinalizedF
     let separate = separate.map(|(name, level)| (Str::from_static(name), level));
     let all: BTreeMap<Str, i16> = others.chain(separate).collect();
     let enabled = all.into_iter().filter(|(_, level)| *level > 0);
-    enabled.map(|(name, level)| FinalizedFeatureKey {
-        name,
-        max_version_level: level,
-        min_version_level: level,
-    })
-    .collect()
+    enabled
+        .map(|(name, level)| FinalizedFeatureKey {
+            name,
+            max_version_level: level,
+            min_version_level: level,
+        })
+        .collect()
 }
 
 /// Responds to an unsupported version with a version 0 response that lists the supported versions.
 pub(crate) fn unsupported(caller: &Caller) -> Reply {
     let mut body = ApiVersionsRequest::default().error_response(ErrorCode::UnsupportedVersion);
-    body.api_keys = vec![api_version(ApiKey::ApiVersions, ApiKey::ApiVersions.max_version())];
+    body.api_keys = vec![api_version(
+        ApiKey::ApiVersions,
+        ApiKey::ApiVersions.max_version(),
+    )];
     let frame = Frame::response(
         ApiKey::ApiVersions,
         0,

@@ -3,7 +3,7 @@
 
 use milena_protocol::BrokerRegistrationRequest;
 
-use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, to_controller};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, ServedOn, to_controller};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Controllers,

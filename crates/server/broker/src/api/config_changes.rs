@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 
 use milena_base::ErrorCode;
-use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, AlterError, ResourceType};
+use milena_config::alter::{self, AlterError, AlterOp, ConfigChanges, ConfigValues, ResourceType};
 use milena_controller::ControllerRequest;
 use milena_metadata::ConfigResource;
 use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
 use milena_protocol::{ApiKey, ErrorResponse, Str};
 
-use super::{ResponseFilters, Broker, Caller, Operation, Outbox, Reply, Resource};
+use super::{Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters};
 use super::{controller_call, remove_unauthorized};
 use crate::view::View;
 use crate::view::configs::overrides;
@@ -31,7 +31,8 @@ pub(super) trait AlterConfigsApi: ErrorResponse + Into<ControllerRequest> {
 
     /// The type of a resource, and its name.
     fn resource(entry: &Self::Entry) -> (i8, &Str);
-    fn entry_result(entry: &Self::Entry, error_code: i16, reason: Option<Str>) -> Self::EntryResult;
+    fn entry_result(entry: &Self::Entry, error_code: i16, reason: Option<Str>)
+    -> Self::EntryResult;
 
     /// Whether a broker makes this change by itself, so that its CLUSTER_ACTION permission is enough.
     fn is_broker_initiated(_: &Self::Entry) -> bool {
@@ -39,7 +40,12 @@ pub(super) trait AlterConfigsApi: ErrorResponse + Into<ControllerRequest> {
     }
 
     /// Handles a resource locally. Returns `None` if the controller must handle it.
-    fn decide(&self, entry: &Self::Entry, view: &View, listener: ListenerKind) -> Option<LocalResult>;
+    fn decide(
+        &self,
+        entry: &Self::Entry,
+        view: &View,
+        listener: ListenerKind,
+    ) -> Option<LocalResult>;
 }
 
 /// The parts of an [`AlterConfigsApi`] that are identical for AlterConfigs and IncrementalAlterConfigs apart from their
@@ -235,7 +241,11 @@ fn invalid_node_id_message(name: &str) -> String {
 }
 
 /// Changes this node's log levels.
-pub(super) fn alter_loggers(view: &View, resource: &Altered, validate_only: bool) -> Result<(), Refusal> {
+pub(super) fn alter_loggers(
+    view: &View,
+    resource: &Altered,
+    validate_only: bool,
+) -> Result<(), Refusal> {
     let (name, node_id) = (&resource.resource_name, view.node().0);
     match name.parse::<i32>() {
         Err(_) => return invalid_request(invalid_node_id_message(name)),

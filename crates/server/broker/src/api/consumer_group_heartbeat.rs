@@ -6,7 +6,8 @@ use milena_protocol::ConsumerGroupHeartbeatRequest;
 
 use super::disabled_protocols::warn_if_disabled;
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -30,5 +31,11 @@ pub(super) fn handle(
         return caller.reject(&request, code);
     }
     warn_if_disabled(broker, &WARNED, "the consumer protocol", &request.group_id);
-    to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
+    to_coordinator(
+        Action::Groups,
+        caller,
+        request,
+        ResponseFilters::default(),
+        out,
+    )
 }

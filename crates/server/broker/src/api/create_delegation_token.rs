@@ -5,8 +5,8 @@ use milena_base::ErrorCode;
 use milena_protocol::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, Str};
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, controller_call,
-    may_request_tokens,
+    Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    controller_call, may_request_tokens,
 };
 
 pub(super) const API: Api = Api {
@@ -33,7 +33,13 @@ pub(super) fn handle(
     if let Err(code) = authorized {
         return caller.respond(&error_response(code, owner, caller));
     }
-    let call = controller_call(&broker.view, caller, request, None, ResponseFilters::default());
+    let call = controller_call(
+        &broker.view,
+        caller,
+        request,
+        None,
+        ResponseFilters::default(),
+    );
     out.actions.push(broker.view.route(call));
     Reply::Parked
 }
@@ -44,7 +50,11 @@ fn owner(request: &CreateDelegationTokenRequest) -> Option<Principal> {
     Principal::parse(&format!("{kind}:{name}"))
 }
 
-fn error_response(code: ErrorCode, owner: &Principal, caller: &Caller) -> CreateDelegationTokenResponse {
+fn error_response(
+    code: ErrorCode,
+    owner: &Principal,
+    caller: &Caller,
+) -> CreateDelegationTokenResponse {
     let mut response = CreateDelegationTokenResponse {
         error_code: code.code(),
         principal_type: Str::copy(owner.kind()),

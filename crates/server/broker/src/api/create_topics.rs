@@ -4,13 +4,16 @@
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
-use milena_controller::{ControllerResponse, ControllerRequest};
+use milena_controller::{ControllerRequest, ControllerResponse};
 use milena_metadata::Image;
 use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::milena_keys::extract_from_new_topics;
-use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{
+    Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters,
+    ServedOn,
+};
 use super::{controller_call, remove_unauthorized_for_controller};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
@@ -42,7 +45,12 @@ pub(super) fn authorize_creation(caller: &Caller, topic: &str) -> Result<(), Err
     }
 }
 
-fn authorize(caller: &Caller, _: &Image, request: &mut ControllerRequest, filters: &mut ResponseFilters) {
+fn authorize(
+    caller: &Caller,
+    _: &Image,
+    request: &mut ControllerRequest,
+    filters: &mut ResponseFilters,
+) {
     let ControllerRequest::CreateTopics(request) = request else {
         return;
     };
@@ -66,7 +74,11 @@ fn authorize(caller: &Caller, _: &Image, request: &mut ControllerRequest, filter
     // Kafka uses a specific message here, which its tools print.
     filters.add(|response: &mut CreateTopicsResponse| {
         let denied = ErrorCode::TopicAuthorizationFailed.code();
-        for topic in response.topics.iter_mut().filter(|t| t.error_code == denied) {
+        for topic in response
+            .topics
+            .iter_mut()
+            .filter(|t| t.error_code == denied)
+        {
             topic.error_message = Some("Authorization failed.".into());
         }
     });

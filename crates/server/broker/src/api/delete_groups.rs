@@ -4,7 +4,9 @@ use milena_controller::list_items;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use tracing::info;
 
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
+use super::{
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+};
 use super::{remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -33,7 +35,10 @@ pub(super) fn handle(
 }
 
 fn log_deleted(response: &DeleteGroupsResponse, principal: &str) {
-    let deleted = response.results.iter().filter(|group| group.error_code == 0);
+    let deleted = response
+        .results
+        .iter()
+        .filter(|group| group.error_code == 0);
     let names: Vec<&str> = deleted.map(|group| &*group.group_id).collect();
     if !names.is_empty() {
         info!("groups were deleted: {} ({principal})", list_items(&names));

@@ -8,7 +8,7 @@ use milena_protocol::delete_records_response::{
 };
 use milena_protocol::{DeleteRecordsRequest, DeleteRecordsResponse, Str};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
@@ -32,7 +32,8 @@ pub(super) fn handle(
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            let Some(before_offset) = offsets.remove(&(&topic.name, partition.partition_index)) else {
+            let Some(before_offset) = offsets.remove(&(&topic.name, partition.partition_index))
+            else {
                 continue;
             };
             let result = delete(

@@ -7,7 +7,7 @@ use milena_protocol::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRes
 use tracing::info;
 
 use super::group_acls::authorize_offset_change;
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, to_coordinator};
+use super::{Action, Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -34,7 +34,9 @@ pub(super) fn handle(
         Ok(filters) => filters,
         Err(code) => return caller.reject(&request, code),
     };
-    filters.add(move |response: &mut DeleteShareGroupOffsetsResponse| log_deleted(&group, response, &principal));
+    filters.add(move |response: &mut DeleteShareGroupOffsetsResponse| {
+        log_deleted(&group, response, &principal)
+    });
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 

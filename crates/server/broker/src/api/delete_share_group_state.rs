@@ -2,7 +2,7 @@
 
 use milena_protocol::DeleteShareGroupStateRequest;
 
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, to_share_state};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, to_share_state};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,

@@ -5,7 +5,10 @@ use milena_controller::ControllerRequest;
 use milena_metadata::Image;
 use milena_protocol::DeleteTopicsRequest;
 
-use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{
+    Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ResponseFilters,
+    ServedOn,
+};
 use super::{remove_unauthorized_for_controller, to_controller};
 
 pub(super) const API: Api = Api {
@@ -19,10 +22,21 @@ pub(super) fn handle(
     request: DeleteTopicsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    to_controller(broker, caller, request, RequiredAcls::PerResource(authorize), out)
+    to_controller(
+        broker,
+        caller,
+        request,
+        RequiredAcls::PerResource(authorize),
+        out,
+    )
 }
 
-fn authorize(caller: &Caller, image: &Image, request: &mut ControllerRequest, filters: &mut ResponseFilters) {
+fn authorize(
+    caller: &Caller,
+    image: &Image,
+    request: &mut ControllerRequest,
+    filters: &mut ResponseFilters,
+) {
     let ControllerRequest::DeleteTopics(request) = request else {
         return;
     };

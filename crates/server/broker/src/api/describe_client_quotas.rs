@@ -6,9 +6,11 @@ use milena_base::ErrorCode;
 use milena_metadata::{Image, QuotaEntity};
 use milena_protocol::describe_client_quotas_request::ComponentData;
 use milena_protocol::describe_client_quotas_response::{EntityData, EntryData, ValueData};
-use milena_protocol::{DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, authorization_message};
+use milena_protocol::{
+    DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, authorization_message,
+};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 
 const TYPES: [&str; 3] = ["user", "client-id", "ip"];
 const MATCH_EXACT: i8 = 0;
@@ -38,7 +40,8 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let authorized = caller.authorize(Operation::DescribeConfigs, Resource::Cluster);
-    let authorized = authorized.map_err(|code| (code, authorization_message(code).unwrap_or_default().into()));
+    let authorized =
+        authorized.map_err(|code| (code, authorization_message(code).unwrap_or_default().into()));
     let response = match authorized.and_then(|()| filter(&request.components)) {
         Ok(filter) => DescribeClientQuotasResponse {
             entries: Some(matching(&broker.view.image(), &filter, request.strict)),
@@ -99,7 +102,9 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
 fn matching(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
     let is_match = |entity: &QuotaEntity| {
         let all_match = filter.iter().all(|(kind, name_match)| {
-            let part = entity.iter().find(|(entity_type, _)| entity_type.as_str() == *kind);
+            let part = entity
+                .iter()
+                .find(|(entity_type, _)| entity_type.as_str() == *kind);
             part.is_some_and(|(_, name)| match name_match {
                 NameMatch::Any => true,
                 NameMatch::Named(name_match) => name == name_match,

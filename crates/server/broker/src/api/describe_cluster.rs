@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::survey::SurveyEvent;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
@@ -111,7 +111,12 @@ fn reject(caller: &Caller, code: ErrorCode, reason: String) -> Reply {
     })
 }
 
-fn brokers(view: &View, caller: &Caller, include_fenced: bool, response: &mut DescribeClusterResponse) {
+fn brokers(
+    view: &View,
+    caller: &Caller,
+    include_fenced: bool,
+    response: &mut DescribeClusterResponse,
+) {
     let image = view.image();
     response.controller_id = view.any_alive_broker(&image);
     let included = image

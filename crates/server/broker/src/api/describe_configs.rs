@@ -9,10 +9,12 @@ use milena_protocol::describe_configs_request::DescribeConfigsResource;
 use milena_protocol::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use milena_protocol::{DescribeConfigsRequest, DescribeConfigsResponse, Str, authorization_message};
+use milena_protocol::{
+    DescribeConfigsRequest, DescribeConfigsResponse, Str, authorization_message,
+};
 
 use super::config_changes::authorize_resource;
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, milena_keys};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, milena_keys};
 use crate::view::View;
 use crate::view::configs::overrides;
 use crate::view::loggers::Refusal;
@@ -40,9 +42,12 @@ pub(super) fn handle(
             Ok(entries) => {
                 let keys = resource.configuration_keys.iter().flatten();
                 let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
-                let is_requested = |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
+                let is_requested =
+                    |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
                 let selected = entries.into_iter().filter(is_requested);
-                result.configs = selected.map(|entry| config_result(entry, &request)).collect();
+                result.configs = selected
+                    .map(|entry| config_result(entry, &request))
+                    .collect();
             }
             Err((code, reason)) => {
                 result.error_code = code.code();
@@ -71,7 +76,10 @@ fn describe(
     match kind {
         ConfigResource::TOPIC => {
             if !topics::is_legal(name) {
-                return Err((ErrorCode::InvalidTopicException, topics::illegal_name_message(name)));
+                return Err((
+                    ErrorCode::InvalidTopicException,
+                    topics::illegal_name_message(name),
+                ));
             }
             if image.topics.named(name).is_none() {
                 return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
@@ -149,7 +157,10 @@ fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     Err((ErrorCode::InvalidRequest, reason))
 }
 
-fn config_result(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn config_result(
+    entry: ConfigEntry,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResourceResult {
     let synonyms = if request.include_synonyms {
         entry
             .synonyms

@@ -13,7 +13,9 @@ use milena_protocol::{
     DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, Str,
 };
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, may_request_tokens};
+use super::{
+    Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, may_request_tokens,
+};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,

@@ -4,7 +4,7 @@ use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{DescribeGroupsRequest, Str};
 
 use super::group_acls::{GroupDescription, authorize_describe};
-use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
+use super::{Action, Api, Broker, Caller, Outbox, Reply, ServedOn, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,

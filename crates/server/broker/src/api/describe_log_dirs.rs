@@ -13,7 +13,7 @@ use milena_protocol::describe_log_dirs_response::{
 use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use milena_tiered::store::StoreHealth;
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::partitions::hosted::Hosted;
 
 type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
@@ -61,7 +61,9 @@ pub(super) fn handle(
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
-            stray_directories: filter.as_ref().map_or_else(|| count_strays(&dir.log_dir), |_| 0),
+            stray_directories: filter
+                .as_ref()
+                .map_or_else(|| count_strays(&dir.log_dir), |_| 0),
             ..DescribeLogDirsResult::default()
         }
     });
@@ -120,7 +122,8 @@ fn topics(
     for (_, hosted) in hosted {
         let name = &hosted.partition.name;
         let is_requested = |filter: &BTreeMap<String, BTreeSet<i32>>| {
-            filter.get(&name.topic)
+            filter
+                .get(&name.topic)
                 .is_some_and(|p| p.contains(&name.partition))
         };
         if !filter.as_ref().is_none_or(is_requested) {

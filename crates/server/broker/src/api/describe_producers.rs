@@ -7,7 +7,7 @@ use milena_protocol::describe_producers_response::{
 };
 use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, share_backlog};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, share_backlog};
 use crate::partitions::Partitions;
 use crate::view::topics;
 

@@ -6,13 +6,16 @@ use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as RequestTopic;
 use milena_protocol::describe_share_group_offsets_response::{
-    DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
+    DescribeShareGroupOffsetsResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
 use milena_protocol::{
-    Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Str,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Failable, Str,
 };
 
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
+use super::{
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+};
 use super::{remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -33,7 +36,8 @@ pub(super) fn handle(
         let Some(topics) = &mut group.topics else {
             continue;
         };
-        let is_denied = |topic: &mut RequestTopic| caller.authorize_describe(&topic.topic_name).is_err();
+        let is_denied =
+            |topic: &mut RequestTopic| caller.authorize_describe(&topic.topic_name).is_err();
         let denied = topics.extract_if(.., is_denied).map(unauthorized_topic);
         unauthorized
             .entry(group.group_id.clone())

@@ -11,7 +11,7 @@ use milena_protocol::describe_topic_partitions_response::{
 use milena_protocol::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, Str};
 
 use super::metadata::{leader_error, offline_replicas};
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Outbox, Reply, Resource, ServedOn};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::topics;
 
@@ -131,7 +131,9 @@ impl Page<'_> {
             .take(self.remaining)
             .map(|(index, partition)| self.row(*index, partition))
             .collect();
-        let end = rows.last().map_or(first_partition, |row| row.partition_index + 1);
+        let end = rows
+            .last()
+            .map_or(first_partition, |row| row.partition_index + 1);
         self.remaining -= rows.len();
         self.push(topic, rows);
         if topic.partitions.range(end..).next().is_some() {

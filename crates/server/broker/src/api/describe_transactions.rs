@@ -3,7 +3,9 @@
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
+use super::{
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+};
 use super::{remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {

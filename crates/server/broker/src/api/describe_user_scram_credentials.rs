@@ -12,7 +12,7 @@ use milena_protocol::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, Str,
 };
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,

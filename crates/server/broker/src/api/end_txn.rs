@@ -3,7 +3,8 @@
 use milena_protocol::EndTxnRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -21,5 +22,11 @@ pub(super) fn handle(
     if let Err(code) = caller.authorize(Operation::Write, id) {
         return caller.reject(&request, code);
     }
-    to_coordinator(Action::Transactions, caller, request, ResponseFilters::default(), out)
+    to_coordinator(
+        Action::Transactions,
+        caller,
+        request,
+        ResponseFilters::default(),
+        out,
+    )
 }

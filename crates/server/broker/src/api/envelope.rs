@@ -9,7 +9,7 @@ use milena_base::ErrorCode;
 use milena_connection::{Incoming, call};
 use milena_protocol::{ApiKey, EnvelopeRequest, EnvelopeResponse};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::reply::EnvelopeHeader;
 
 pub(super) const API: Api = Api {

@@ -3,7 +3,10 @@
 use milena_base::ErrorCode;
 use milena_protocol::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Outbox, Reply, controller_call, may_request_tokens};
+use super::{
+    Api, Broker, Caller, Outbox, Reply, ResponseFilters, ServedOn, controller_call,
+    may_request_tokens,
+};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -23,7 +26,13 @@ pub(super) fn handle(
             ..ExpireDelegationTokenResponse::default()
         });
     }
-    let call = controller_call(&broker.view, caller, request, None, ResponseFilters::default());
+    let call = controller_call(
+        &broker.view,
+        caller,
+        request,
+        None,
+        ResponseFilters::default(),
+    );
     out.actions.push(broker.view.route(call));
     Reply::Parked
 }

@@ -18,10 +18,10 @@ use milena_protocol::fetch_response::{
 use milena_protocol::{FetchRequest, FetchResponse, Records, Str};
 use milena_raft::RaftRequest;
 use milena_replica::{
-    FollowerFetch, Isolation, Offsets, PartitionRead, ReadResult, ReadFrom, ReadFailure,
+    FollowerFetch, Isolation, Offsets, PartitionRead, ReadFailure, ReadFrom, ReadResult,
 };
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, to_quorum};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
 use crate::events::caller::Resource;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
@@ -30,14 +30,14 @@ use crate::partitions::permit::ReadPermit;
 use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
 use crate::stripes::StripedArc;
 use crate::view::View;
-use crate::view::quotas::{Kind, ClientQuota};
+use crate::view::quotas::{ClientQuota, Kind};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
 use crate::waiting::expedite::wait_after;
-use crate::waiting::parked::{WatchKey, DelayedOperation, Parked, ParkedSlot};
+use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WatchKey};
 use crate::waiting::sessions::{
-    RequestedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchAuthState, PartitionResult, NextRead,
-    SessionOwner,
+    Cursor, FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PartitionResult,
+    RequestedPartition, SessionOwner,
 };
 
 pub(super) const API: Api = Api {
@@ -105,7 +105,9 @@ pub(super) fn handle(
     }
     let deadline = caller.now.mono + wait;
     let (connection, watch_keys) = (Some(caller.to.connection), fetch.watch_keys(&broker.view));
-    broker.waiting.park(fetch, connection, watch_keys, deadline, out);
+    broker
+        .waiting
+        .park(fetch, connection, watch_keys, deadline, out);
     Reply::Parked
 }
 
@@ -318,13 +320,17 @@ impl Fetch {
     ) {
         let image = waiting.partitions.view.borrow_image();
         let find = |requested: &RequestedPartition| {
-            let (id, permit) = self.reader.authorize(&self.caller, &image, &requested.key)?;
+            let (id, permit) = self
+                .reader
+                .authorize(&self.caller, &image, &requested.key)?;
             let hosted = waiting.partitions.find(id)?;
             Ok(HostedPartition { id, hosted, permit })
         };
-        let found: Vec<Result<HostedPartition<'_>, ErrorCode>> = requested.iter().map(find).collect();
+        let found: Vec<Result<HostedPartition<'_>, ErrorCode>> =
+            requested.iter().map(find).collect();
         let hosted_partitions = requested.iter().zip(&found);
-        let hosted_partitions = hosted_partitions.filter_map(|(requested, found)| Some((requested, found.as_ref().ok()?.id)));
+        let hosted_partitions = hosted_partitions
+            .filter_map(|(requested, found)| Some((requested, found.as_ref().ok()?.id)));
         waiting.sessions.watch(&self.context, hosted_partitions);
         attempt.results.reserve(requested.len());
         for (requested, found) in requested.into_iter().zip(found) {
@@ -349,8 +355,12 @@ impl Fetch {
                     let bytes_max = requested.parameters.max_bytes.max(0) as usize;
                     attempt.add_remote_result(partition, result, read, bytes_max, hosted)
                 }
-                Ok((Read::MovedToRemote(log_start), _)) => attempt.moved_to_remote(partition, log_start),
-                Ok((Read::PreferredReplica(replica, offsets), _)) => attempt.redirect(partition, replica, offsets),
+                Ok((Read::MovedToRemote(log_start), _)) => {
+                    attempt.moved_to_remote(partition, log_start)
+                }
+                Ok((Read::PreferredReplica(replica, offsets), _)) => {
+                    attempt.redirect(partition, replica, offsets)
+                }
                 Err(code) => {
                     attempt.must_respond = true;
                     error_data(partition, code)
@@ -394,7 +404,8 @@ impl Fetch {
     /// Updates the metrics for outgoing bytes.
     fn record_metrics(&self, attempt: &Attempt) {
         for (hosted, key, bytes) in &attempt.remote {
-            self.remote.record_sent(hosted, *key, *bytes, self.caller.now);
+            self.remote
+                .record_sent(hosted, *key, *bytes, self.caller.now);
         }
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.slice_partitions) {
             match self.reader {
@@ -409,7 +420,10 @@ impl Fetch {
         let mut results = attempt.results;
         self.context.record_sent(&mut results);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
-        for PartitionResult { requested, data, .. } in results {
+        for PartitionResult {
+            requested, data, ..
+        } in results
+        {
             let key = &*requested.key;
             let is_same_topic = |topic: &FetchableTopicResponse| {
                 topic.topic_id == key.topic_id && topic.topic == key.topic
@@ -630,7 +644,8 @@ fn preferred_replica(
     image.topics.partition(id.topic_id, id.partition)?;
     let readable = hosted.partition.readable_at(offset).into_iter();
     let candidates = readable.filter(|(id, _)| in_rack(*id).is_some());
-    candidates.max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
+    candidates
+        .max_by_key(|(id, end)| (*end, std::cmp::Reverse(*id)))
         .map(|(id, _)| id)
 }
 
@@ -688,7 +703,12 @@ impl Attempt {
         data
     }
 
-    fn add_result(&mut self, partition: i32, result: ReadResult, hosted: Arc<Hosted>) -> PartitionData {
+    fn add_result(
+        &mut self,
+        partition: i32,
+        result: ReadResult,
+        hosted: Arc<Hosted>,
+    ) -> PartitionData {
         let mut data = PartitionData {
             partition_index: partition,
             high_watermark: result.high_watermark.0,

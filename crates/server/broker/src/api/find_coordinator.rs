@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use milena_base::ErrorCode;
 use milena_protocol::find_coordinator_response::Coordinator;
-use milena_protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str, authorization_message};
+use milena_protocol::{
+    FindCoordinatorRequest, FindCoordinatorResponse, Str, authorization_message,
+};
 use milena_share::SharePartition;
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
-use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
+use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -43,7 +45,9 @@ pub(super) fn handle(
     };
     let deadline = caller.now.mono + TIMEOUT;
     let (connection, watch_keys) = (Some(caller.to.connection), vec![WatchKey::InternalTopic]);
-    broker.waiting.park(delayed, connection, watch_keys, deadline, out);
+    broker
+        .waiting
+        .park(delayed, connection, watch_keys, deadline, out);
     Reply::Parked
 }
 
@@ -56,7 +60,8 @@ fn missing_topic(
     let keys = keys(caller, request);
     let kind = request.key_type;
     let name = internal_topic(kind)?;
-    let is_allowed = |key: &Str| is_valid_key(caller, kind, key) && authorize(caller, kind, key).is_ok();
+    let is_allowed =
+        |key: &Str| is_valid_key(caller, kind, key) && authorize(caller, kind, key).is_ok();
     (view.topic_id(name).is_none() && keys.iter().any(is_allowed)).then_some(name)
 }
 
@@ -72,7 +77,10 @@ impl Parked for DelayedFindCoordinator {
         let view = &slot.waiting.partitions.view;
         let is_complete = slot.expired || view.topic_id(self.missing).is_some();
         if is_complete && slot.unpark() {
-            out.reply(self.caller.to, &build_response(view, &self.caller, &self.request));
+            out.reply(
+                self.caller.to,
+                &build_response(view, &self.caller, &self.request),
+            );
         }
     }
 }

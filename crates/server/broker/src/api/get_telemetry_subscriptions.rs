@@ -5,7 +5,7 @@ use milena_base::ErrorCode;
 use milena_protocol::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, Str};
 use milena_records::Compression;
 
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::telemetry::client;
 
 pub(super) const API: Api = Api {
@@ -33,10 +33,11 @@ pub(super) fn handle(
     let telemetry = &broker.telemetry;
     telemetry.update_subscriptions(&broker.view.image());
     let (client, now) = (client(caller, session), caller.now.mono);
-    let subscription = match { &telemetry.clients }.subscription(request.client_instance_id, &client, now) {
-        Ok(subscription) => subscription,
-        Err(code) => return caller.reject(&request, code),
-    };
+    let subscription =
+        match { &telemetry.clients }.subscription(request.client_instance_id, &client, now) {
+            Ok(subscription) => subscription,
+            Err(code) => return caller.reject(&request, code),
+        };
     caller.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id: subscription.instance,
         subscription_id: subscription.subscription,

@@ -4,7 +4,9 @@ use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{ErrorResponse, Str};
 
-use super::{ResponseFilters, Caller, Operation, Resource, remove_unauthorized, remove_unauthorized_with};
+use super::{
+    Caller, Operation, Resource, ResponseFilters, remove_unauthorized, remove_unauthorized_with,
+};
 
 /// Kafka's message for a group that is hidden because of its topics.
 pub(super) const UNAUTHORIZED_TOPICS_MESSAGE: &str =

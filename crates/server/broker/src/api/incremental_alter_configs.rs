@@ -8,9 +8,10 @@ use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::storage::MARKER_ID;
 
 use super::config_changes::{
-    AlterConfigsApi, LocalResult, alter, alter_loggers, check_incremental, check_incremental_entries, common_parts,
+    AlterConfigsApi, LocalResult, alter, alter_loggers, check_incremental,
+    check_incremental_entries, common_parts,
 };
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, milena_keys};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn, milena_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 

@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_protocol::InitProducerIdRequest;
 
 use super::routing::client_request;
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn};
 use crate::events::coordinators::TxnEvent;
 use crate::waiting::producer_ids;
 
@@ -32,7 +32,9 @@ pub(super) fn handle(
     }
     if transactional_id.is_none() {
         let may_write = caller.may(Operation::IdempotentWrite, Resource::Cluster)
-            || caller.authorize(Operation::Write, Resource::SomeTopic).is_ok();
+            || caller
+                .authorize(Operation::Write, Resource::SomeTopic)
+                .is_ok();
         if may_write {
             broker
                 .waiting

@@ -5,7 +5,8 @@ use milena_group::join_error_response;
 use milena_protocol::JoinGroupRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -22,5 +23,11 @@ pub(super) fn handle(
     if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.respond(&join_error_response(code, caller.version()));
     }
-    to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
+    to_coordinator(
+        Action::Groups,
+        caller,
+        request,
+        ResponseFilters::default(),
+        out,
+    )
 }

@@ -3,7 +3,8 @@
 use milena_protocol::LeaveGroupRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -20,5 +21,11 @@ pub(super) fn handle(
     if let Err(code) = caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.reject(&request, code);
     }
-    to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
+    to_coordinator(
+        Action::Groups,
+        caller,
+        request,
+        ResponseFilters::default(),
+        out,
+    )
 }

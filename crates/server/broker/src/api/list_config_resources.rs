@@ -7,7 +7,7 @@ use milena_metadata::{ConfigResource, Image};
 use milena_protocol::list_config_resources_response::ConfigResource as Row;
 use milena_protocol::{ListConfigResourcesRequest, ListConfigResourcesResponse, Str};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, milena_keys};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn, milena_keys};
 
 const SUPPORTED: [i8; 5] = [
     ConfigResource::TOPIC,
@@ -66,8 +66,9 @@ fn names(image: &Image, kind: i8) -> Vec<Str> {
         _ => {
             let all = image.configs.iter();
             let matching = all.filter(|(resource, _)| resource.kind == kind);
-            let mut names: BTreeSet<Str> =
-                matching.map(|(resource, _)| resource.name.clone()).collect();
+            let mut names: BTreeSet<Str> = matching
+                .map(|(resource, _)| resource.name.clone())
+                .collect();
             if kind == ConfigResource::GROUP {
                 names.extend(milena_keys::groups(image));
             }

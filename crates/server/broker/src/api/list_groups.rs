@@ -3,7 +3,8 @@
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse};
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -22,8 +23,11 @@ pub(super) fn handle(
     if !caller.may(Operation::Describe, Resource::Cluster) {
         let caller = caller.clone();
         filters.add(move |response: &mut ListGroupsResponse| {
-            let may_describe = |group: &str| caller.may(Operation::Describe, Resource::Group(group));
-            response.groups.retain(|group| may_describe(&group.group_id));
+            let may_describe =
+                |group: &str| caller.may(Operation::Describe, Resource::Group(group));
+            response
+                .groups
+                .retain(|group| may_describe(&group.group_id));
         });
     }
     to_coordinator(Action::Groups, caller, request, filters, out)

@@ -14,9 +14,9 @@ use milena_protocol::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use milena_protocol::{ListOffsetsRequest, ListOffsetsResponse, Str};
-use milena_replica::{Isolation, LookupRequester, Lookup, ReadFailure};
+use milena_replica::{Isolation, Lookup, LookupRequester, ReadFailure};
 
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::metadata::log_ends::DEBUGGING_REPLICA;
 use crate::partitions::Partitions;
 use crate::remote::lookups::{LookupOutcome, RemoteLookup};
@@ -51,7 +51,14 @@ pub(super) fn handle(
             let found = match duplicates.contains(&key) {
                 true if !rejected_duplicates.insert(key) => continue,
                 true => Err(ErrorCode::InvalidRequest),
-                false => look_up(&broker.partitions, caller, &topic.name, partition, requester, out),
+                false => look_up(
+                    &broker.partitions,
+                    caller,
+                    &topic.name,
+                    partition,
+                    requester,
+                    out,
+                ),
             };
             let response = match found {
                 Ok(PartitionLookup::Local(response)) => response,
@@ -110,8 +117,8 @@ impl DelayedRemoteListOffsets {
         let index = topic.partitions[position.1].partition_index;
         // The ACL may have been removed during the search.
         let allowed = self.caller.authorize_describe(&topic.name);
-        let found =
-            allowed.and_then(|()| partition_response(index, outcome, &self.caller, partitions, out));
+        let found = allowed
+            .and_then(|()| partition_response(index, outcome, &self.caller, partitions, out));
         topic.partitions[position.1] = found.unwrap_or_else(|code| error_response(index, code));
         *unfinished -= 1;
         *unfinished == 0
@@ -126,8 +133,7 @@ impl DelayedRemoteListOffsets {
 impl Parked for DelayedRemoteListOffsets {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         if slot.expired && slot.unpark() {
-            slot
-                .waiting
+            slot.waiting
                 .partitions
                 .view
                 .counts
@@ -223,9 +229,8 @@ fn look_up(
     let found = hosted.partition.look_up(lookup, requester, epoch);
     match RemoteLookup::if_needed(&hosted, lookup, requester, epoch) {
         Some(search) => Ok(PartitionLookup::Remote(search)),
-        None => {
-            partition_response(requested.partition_index, found, caller, partitions, out).map(PartitionLookup::Local)
-        }
+        None => partition_response(requested.partition_index, found, caller, partitions, out)
+            .map(PartitionLookup::Local),
     }
 }
 

@@ -3,7 +3,8 @@
 use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse};
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -22,7 +23,8 @@ pub(super) fn handle(
     if caller.authorizer.is_some() {
         let caller = caller.clone();
         filters.add(move |response: &mut ListTransactionsResponse| {
-            let may_describe = |id: &str| caller.may(Operation::Describe, Resource::TransactionalId(id));
+            let may_describe =
+                |id: &str| caller.may(Operation::Describe, Resource::TransactionalId(id));
             response
                 .transaction_states
                 .retain(|state| may_describe(&state.transactional_id));

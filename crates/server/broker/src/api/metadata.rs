@@ -15,7 +15,7 @@ use milena_protocol::metadata_response::{
 use milena_protocol::{MetadataRequest, MetadataResponse, Str};
 
 use super::create_topics::{IgnoreResult, authorize_creation, auto_create};
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::auto_create::creation_request;
 use crate::view::topics;
@@ -167,7 +167,9 @@ impl MetadataView<'_> {
             (_, None) => ErrorCode::UnknownTopicId,
             _ if by_id => ErrorCode::UnknownTopicId,
             (_, Some(name)) if !topics::is_legal(name) => ErrorCode::InvalidTopicException,
-            (_, Some(name)) if self.auto_create && authorize_creation(self.caller, name).is_err() => {
+            (_, Some(name))
+                if self.auto_create && authorize_creation(self.caller, name).is_err() =>
+            {
                 ErrorCode::TopicAuthorizationFailed
             }
             _ => ErrorCode::UnknownTopicOrPartition,

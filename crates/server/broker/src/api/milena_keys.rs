@@ -22,7 +22,7 @@ use milena_protocol::{
 };
 
 use super::config_changes::authorize_resource;
-use super::{ResponseFilters, Caller, Operation, Resource};
+use super::{Caller, Operation, Resource, ResponseFilters};
 use crate::view::View;
 use crate::view::configs::{Overrides, overrides};
 use crate::view::loggers::Refusal;
@@ -56,8 +56,10 @@ pub(super) fn redirect(
         let Some(owner) = owner(resource.resource_type, &resource.resource_name) else {
             continue;
         };
-        let is_milena_key = |config: &mut AlterableConfig| ExtensionKey::find(owner, &config.name).is_some();
-        let milena_configs: Vec<AlterableConfig> = resource.configs.extract_if(.., is_milena_key).collect();
+        let is_milena_key =
+            |config: &mut AlterableConfig| ExtensionKey::find(owner, &config.name).is_some();
+        let milena_configs: Vec<AlterableConfig> =
+            resource.configs.extract_if(.., is_milena_key).collect();
         if milena_configs.is_empty() {
             continue;
         }
@@ -108,7 +110,8 @@ pub(super) fn redirect(
 fn may_see_error(caller: &Caller, resource: &AlterConfigsResource) -> bool {
     let (kind, name) = (resource.resource_type, &resource.resource_name);
     let operation = Operation::AlterConfigs;
-    authorize_resource(caller, operation, kind, name).is_ok() || caller.authorize(operation, Resource::Cluster).is_ok()
+    authorize_resource(caller, operation, kind, name).is_ok()
+        || caller.authorize(operation, Resource::Cluster).is_ok()
 }
 
 /// Returns true if the request did not already contain the cluster-wide broker resource.
@@ -119,7 +122,11 @@ fn add_to_cluster_defaults(
     let is_cluster_default = |resource: &AlterConfigsResource| {
         resource.resource_type == ConfigResource::BROKER && resource.resource_name.is_empty()
     };
-    match request.resources.iter_mut().find(|resource| is_cluster_default(resource)) {
+    match request
+        .resources
+        .iter_mut()
+        .find(|resource| is_cluster_default(resource))
+    {
         Some(all) => {
             all.configs.extend(moved);
             false
@@ -257,7 +264,10 @@ fn copy_results_to_owners(
         let (resource_type, resource_name) = resource;
         let (error_code, error_message) = match (has_other_configs, &cluster_result) {
             (Err((code, reason)), _) => (code.code(), Some(reason.into())),
-            (Ok(_), Some(cluster_result)) => (cluster_result.error_code, cluster_result.error_message.clone()),
+            (Ok(_), Some(cluster_result)) => (
+                cluster_result.error_code,
+                cluster_result.error_message.clone(),
+            ),
             (Ok(_), None) => (0, None),
         };
         let result = AlterConfigsResourceResponse {
@@ -276,7 +286,11 @@ fn copy_results_to_owners(
 
 /// AlterConfigs replaces all configs of a resource, usually with values that the client read earlier, including
 /// Milena-specific ones. Those are left unchanged.
-pub(super) fn strip_milena_keys(view: &View, caller: &Caller, request: &mut AlterConfigsRequest) -> ResponseFilters {
+pub(super) fn strip_milena_keys(
+    view: &View,
+    caller: &Caller,
+    request: &mut AlterConfigsRequest,
+) -> ResponseFilters {
     let image = view.image();
     let mut rejected = Vec::new();
     request.resources.retain_mut(|resource| {

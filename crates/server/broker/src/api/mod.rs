@@ -14,12 +14,12 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
-mod config_changes;
 mod api_versions;
 mod assign_replicas_to_dirs;
 mod begin_quorum_epoch;
 mod broker_heartbeat;
 mod broker_registration;
+mod config_changes;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod controller_registration;
@@ -46,6 +46,7 @@ mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
+mod disabled_protocols;
 mod elect_leaders;
 mod end_quorum_epoch;
 mod end_txn;
@@ -61,7 +62,6 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod initialize_share_group_state;
 mod join_group;
-mod disabled_protocols;
 mod leave_group;
 mod list_config_resources;
 mod list_groups;
@@ -69,17 +69,18 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
+mod milena_keys;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
-mod milena_keys;
 mod produce;
 mod push_telemetry;
 mod read_share_group_state;
 mod read_share_group_state_summary;
 mod remove_raft_voter;
 mod renew_delegation_token;
+mod routing;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod share_acknowledge;
@@ -97,7 +98,6 @@ mod unregister_controller;
 mod update_features;
 mod update_raft_voter;
 mod vote;
-mod routing;
 mod write_share_group_state;
 mod write_txn_markers;
 
@@ -105,15 +105,16 @@ use milena_connection::Incoming;
 use milena_protocol::{ApiKey, Message};
 
 use crate::broker::Broker;
+use crate::events::caller::{Caller, Operation, Resource, ResponseFilters};
 use crate::events::controller_call::RequiredAcls;
-use crate::events::caller::{ResponseFilters, Caller, Operation, Resource};
 use crate::events::mailbox::Action;
 use crate::events::reply::{Outbox, Reply};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 use routing::{
-    controller_call, may_request_tokens, remove_unauthorized, remove_unauthorized_with, remove_unauthorized_for_controller, to_controller,
-    to_coordinator, to_quorum, to_share_state, authorize_topic,
+    authorize_topic, controller_call, may_request_tokens, remove_unauthorized,
+    remove_unauthorized_for_controller, remove_unauthorized_with, to_controller, to_coordinator,
+    to_quorum, to_share_state,
 };
 
 /// An API's listeners and handler.

@@ -3,8 +3,10 @@
 
 use milena_protocol::OffsetCommitRequest;
 
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
-use super::{remove_unauthorized, to_coordinator, authorize_topic};
+use super::{
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+};
+use super::{authorize_topic, remove_unauthorized, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,

@@ -11,8 +11,10 @@ use milena_protocol::offset_fetch_response::{
 };
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
-use super::{to_coordinator, authorize_topic};
+use super::{
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+};
+use super::{authorize_topic, to_coordinator};
 use crate::events::survey::SurveyEvent;
 use crate::view::View;
 
@@ -45,7 +47,9 @@ pub(super) fn handle(
         });
         let hidden: Vec<OffsetFetchResponseGroup> = hidden.collect();
         let all_topics_groups = request.groups.iter().filter(|group| group.topics.is_none());
-        let all_topics_groups: BTreeSet<Str> = all_topics_groups.map(|group| group.group_id.clone()).collect();
+        let all_topics_groups: BTreeSet<Str> = all_topics_groups
+            .map(|group| group.group_id.clone())
+            .collect();
         let requests_all = request.topics.is_none();
         let (view, caller) = (broker.view.clone(), caller.clone());
         filters.add(move |response: &mut OffsetFetchResponse| {
@@ -62,7 +66,12 @@ pub(super) fn handle(
 
 /// Adds the lag history of each topic for which the client receives an offset, so the same ACLs apply to both. A topic
 /// that is listed repeatedly gets it once.
-fn add_lag_history(broker: &Broker, response: &mut OffsetFetchResponse, now: Now, out: &mut Outbox) {
+fn add_lag_history(
+    broker: &Broker,
+    response: &mut OffsetFetchResponse,
+    now: Now,
+    out: &mut Outbox,
+) {
     let mut included = BTreeSet::new();
     for group in &mut response.groups {
         for topic in &mut group.topics {
@@ -80,7 +89,11 @@ fn add_lag_history(broker: &Broker, response: &mut OffsetFetchResponse, now: Now
 }
 
 /// Before version 2, errors can only be returned per partition.
-fn error_response(request: &OffsetFetchRequest, version: i16, code: ErrorCode) -> OffsetFetchResponse {
+fn error_response(
+    request: &OffsetFetchRequest,
+    version: i16,
+    code: ErrorCode,
+) -> OffsetFetchResponse {
     let partition = |&partition_index: &i32| OffsetFetchResponsePartition {
         partition_index,
         committed_offset: -1,
@@ -124,9 +137,11 @@ fn hide_topics(
             })
         };
     }
-    hide!(response.topics, requests_all, |_: &OffsetFetchResponseTopic| {
-        Uuid::ZERO
-    });
+    hide!(
+        response.topics,
+        requests_all,
+        |_: &OffsetFetchResponseTopic| { Uuid::ZERO }
+    );
     for group in &mut response.groups {
         let requests_all = all_topics_groups.contains(&group.group_id);
         hide!(

@@ -7,7 +7,7 @@ use milena_protocol::offset_for_leader_epoch_response::{
 };
 use milena_protocol::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, Str};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::partitions::Partitions;
 
 pub(super) const API: Api = Api {

@@ -21,10 +21,12 @@ use milena_protocol::{ProduceRequest, ProduceResponse, Records, Str};
 use milena_records::{CheckOptions, Rejected, ValidBatch, check};
 use milena_replica::{Appended, TransactionCheck, Verification, VerificationGuard};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
-use crate::events::verification::{AwaitsVerification, VerificationRequest, TxnSupport, VerificationResults};
+use crate::events::verification::{
+    AwaitsVerification, TxnSupport, VerificationRequest, VerificationResults,
+};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
 use crate::view::topics;
@@ -247,19 +249,29 @@ impl<'a> Produce<'a> {
         if self.pending.is_empty() {
             return self.caller.respond(&response);
         }
-        let watch_keys = self.pending.iter().map(|p| WatchKey::Partition(p.partition));
+        let watch_keys = self
+            .pending
+            .iter()
+            .map(|p| WatchKey::Partition(p.partition));
         let watch_keys = watch_keys.collect();
         let parked = ParkedProduce {
             to: self.caller.to,
             state: Mutex::new((response, self.pending)),
         };
         let (connection, deadline) = (Some(self.caller.to.connection), self.now.mono + timeout);
-        self.broker.waiting.park(parked, connection, watch_keys, deadline, out);
+        self.broker
+            .waiting
+            .park(parked, connection, watch_keys, deadline, out);
         Reply::Parked
     }
 
     /// Sends one verification request to the transaction coordinator for all held batches.
-    fn await_verification(self, response: ProduceResponse, timeout: Duration, out: &mut Outbox) -> Reply {
+    fn await_verification(
+        self,
+        response: ProduceResponse,
+        timeout: Duration,
+        out: &mut Outbox,
+    ) -> Reply {
         let first = *self.held_batches[0].batch.header();
         let names = self
             .held_batches
@@ -382,7 +394,10 @@ impl<'a> Produce<'a> {
         };
         let bytes = data.records.as_ref().map_or(0, Records::len);
         let checked = self.check(&hosted, data.records);
-        match checked.and_then(|batch| self.plan_verification(&hosted, &batch).map(|plan| (batch, plan))) {
+        match checked.and_then(|batch| {
+            self.plan_verification(&hosted, &batch)
+                .map(|plan| (batch, plan))
+        }) {
             Err(refusal) => {
                 hosted.traffic.record_failed_append(refusal.code, bytes);
                 refusal.into()
@@ -406,7 +421,11 @@ impl<'a> Produce<'a> {
     }
 
     /// Determines how to verify that a transactional batch belongs to an open transaction.
-    fn plan_verification(&self, hosted: &Hosted, batch: &ValidBatch) -> Result<VerificationPlan, Refusal> {
+    fn plan_verification(
+        &self,
+        hosted: &Hosted,
+        batch: &ValidBatch,
+    ) -> Result<VerificationPlan, Refusal> {
         let header = batch.header();
         if !header.is_transactional() {
             return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
@@ -422,7 +441,10 @@ impl<'a> Produce<'a> {
             return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
         }
         let (id, epoch) = (header.producer_id(), header.producer_epoch());
-        let first = self.held_batches.first().map(|pending| *pending.batch.header());
+        let first = self
+            .held_batches
+            .first()
+            .map(|pending| *pending.batch.header());
         if first.is_some_and(|f| (f.producer_id(), f.producer_epoch()) != (id, epoch)) {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
@@ -435,11 +457,22 @@ impl<'a> Produce<'a> {
     }
 
     /// Appends a batch that the coordinator has accepted. The ACLs may have changed while the batch waited.
-    fn append_verified(&mut self, pending: HeldBatch, out: &mut Outbox) -> Result<Appended, Refusal> {
+    fn append_verified(
+        &mut self,
+        pending: HeldBatch,
+        out: &mut Outbox,
+    ) -> Result<Appended, Refusal> {
         self.txn_authorization?;
         let permit = WritePermit::for_producer(self.caller, &pending.hosted.partition.name.topic)?;
         let txn_check = TransactionCheck::Verified(pending.guard);
-        self.append_batch(permit, &pending.hosted, pending.position, pending.batch, txn_check, out)
+        self.append_batch(
+            permit,
+            &pending.hosted,
+            pending.position,
+            pending.batch,
+            txn_check,
+            out,
+        )
     }
 
     fn append_batch(
@@ -504,7 +537,10 @@ impl<'a> Produce<'a> {
                     base_offset: Offset::NONE.0,
                     log_start_offset: Offset::NONE.0,
                     record_errors: refusal.record_errors,
-                    error_message: refusal.message.filter(|reason| !reason.is_empty()).map(Str::from),
+                    error_message: refusal
+                        .message
+                        .filter(|reason| !reason.is_empty())
+                        .map(Str::from),
                     ..PartitionProduceResponse::default()
                 }
             }

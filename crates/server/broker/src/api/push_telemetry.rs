@@ -5,7 +5,7 @@ use milena_protocol::{PushTelemetryRequest, PushTelemetryResponse};
 use milena_telemetry::Push;
 use tracing::warn;
 
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::telemetry::client;
 
 pub(super) const API: Api = Api {

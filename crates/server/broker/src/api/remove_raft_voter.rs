@@ -3,7 +3,7 @@
 use milena_protocol::RemoveRaftVoterRequest;
 use milena_raft::RaftRequest;
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, to_quorum};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, to_quorum};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,

@@ -4,7 +4,7 @@
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Uuid};
 use milena_config::SecurityProtocol;
-use milena_controller::{ControllerResponse, ControllerRequest, RequestContext};
+use milena_controller::{ControllerRequest, ControllerResponse, RequestContext};
 use milena_coordinator as coordinator;
 use milena_protocol::{ErrorResponse, Request, Str};
 use milena_raft::RaftRequest;
@@ -12,8 +12,8 @@ use milena_share::ShareShard;
 
 use super::is_quick;
 use crate::broker::Broker;
-use crate::events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest};
-use crate::events::caller::{ResponseFilters, Caller, ClientRequest, Operation, Resource};
+use crate::events::caller::{Caller, ClientRequest, Operation, Resource, ResponseFilters};
+use crate::events::controller_call::{Client, ControllerCall, QuorumRequest, RequiredAcls};
 use crate::events::coordinators::{CoordinatorEvent, Kind};
 use crate::events::mailbox::Action;
 use crate::events::reply::{Outbox, Reply};
@@ -21,7 +21,11 @@ use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 /// Wraps a client request for a mailbox.
-pub(super) fn client_request<R>(caller: &Caller, request: R, filters: ResponseFilters) -> Box<ClientRequest<R>> {
+pub(super) fn client_request<R>(
+    caller: &Caller,
+    request: R,
+    filters: ResponseFilters,
+) -> Box<ClientRequest<R>> {
     Box::new(ClientRequest {
         caller: caller.clone(),
         request,
@@ -50,7 +54,13 @@ pub(super) fn to_share_state(
     out: &mut Outbox,
 ) -> Reply {
     match caller.authorize(Operation::ClusterAction, Resource::Cluster) {
-        Ok(()) => to_coordinator(Action::ShareState, caller, request, ResponseFilters::default(), out),
+        Ok(()) => to_coordinator(
+            Action::ShareState,
+            caller,
+            request,
+            ResponseFilters::default(),
+            out,
+        ),
         Err(code) => caller.reject(&request, code),
     }
 }
@@ -102,8 +112,17 @@ pub(super) fn to_quorum(
     operation: Operation,
     out: &mut Outbox,
 ) -> Reply {
-    let (request, operation) = (QuorumRequest::Quorum(request), RequiredAcls::Cluster(operation));
-    let call = new_call(&broker.view, caller, request, Some(operation), ResponseFilters::default());
+    let (request, operation) = (
+        QuorumRequest::Quorum(request),
+        RequiredAcls::Cluster(operation),
+    );
+    let call = new_call(
+        &broker.view,
+        caller,
+        request,
+        Some(operation),
+        ResponseFilters::default(),
+    );
     out.actions.push(broker.view.route(call));
     Reply::Parked
 }
@@ -173,7 +192,9 @@ pub(super) fn remove_unauthorized<Q: ErrorResponse, I, A: Send + Sync + 'static>
     filters: &mut ResponseFilters,
 ) {
     let refusal = |request: Q, code| request.error_response(code);
-    remove_unauthorized_with(caller, request, entries, results, refusal, authorize, filters);
+    remove_unauthorized_with(
+        caller, request, entries, results, refusal, authorize, filters,
+    );
 }
 
 /// Like `remove_unauthorized`, for requests that the controller handles.
@@ -192,7 +213,9 @@ pub(super) fn remove_unauthorized_for_controller<Q, I, A: Send + Sync + 'static>
         let errors = request.into().error_response(code, caller.version());
         Q::Response::try_from(errors).unwrap_or_default()
     };
-    remove_unauthorized_with(caller, request, entries, results, refusal, authorize, filters);
+    remove_unauthorized_with(
+        caller, request, entries, results, refusal, authorize, filters,
+    );
 }
 
 /// Like `remove_unauthorized`, with an API-specific error response.

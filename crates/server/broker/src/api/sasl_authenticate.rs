@@ -7,7 +7,7 @@ use milena_base::ErrorCode;
 use milena_connection::Frame;
 use milena_protocol::{Message, SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -29,11 +29,13 @@ pub(super) fn handle(
     match session.authenticate(&request.auth_bytes, security, caller.now) {
         AuthResult::Illegal => illegal_state(caller),
         AuthResult::Next(message, _) if is_raw => Reply::Now(Frame::raw(&message)),
-        AuthResult::Next(auth_bytes, session_lifetime_ms) => caller.respond(&SaslAuthenticateResponse {
-            auth_bytes,
-            session_lifetime_ms,
-            ..SaslAuthenticateResponse::default()
-        }),
+        AuthResult::Next(auth_bytes, session_lifetime_ms) => {
+            caller.respond(&SaslAuthenticateResponse {
+                auth_bytes,
+                session_lifetime_ms,
+                ..SaslAuthenticateResponse::default()
+            })
+        }
         // Raw SASL frames cannot carry an error, so the connection is just closed.
         AuthResult::Refused(reason) if is_raw => {
             let reason = format!("authentication failed: {reason}");

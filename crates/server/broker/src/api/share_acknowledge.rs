@@ -9,7 +9,7 @@ use milena_protocol::share_acknowledge_response::{
 use milena_protocol::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Str};
 use milena_share::{Acknowledgement, acknowledge_type};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::shares::PartitionAcks;
 use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{FINAL_EPOCH, Member};
@@ -75,7 +75,11 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-fn build_response(view: &View, listener: usize, results: &PartitionErrors) -> ShareAcknowledgeResponse {
+fn build_response(
+    view: &View,
+    listener: usize,
+    results: &PartitionErrors,
+) -> ShareAcknowledgeResponse {
     let mut response = ShareAcknowledgeResponse::default();
     let mut positions = BTreeMap::new();
     for (id, code) in results {
@@ -158,7 +162,11 @@ pub(super) fn authorize_partitions(
     (allowed, denied)
 }
 
-fn authorize_partition(caller: &Caller, broker: &Broker, id: TopicIdPartition) -> Result<(), ErrorCode> {
+fn authorize_partition(
+    caller: &Caller,
+    broker: &Broker,
+    id: TopicIdPartition,
+) -> Result<(), ErrorCode> {
     let name = broker.view.topic_name(id.topic_id);
     let name = name.ok_or(ErrorCode::UnknownTopicId)?;
     caller.authorize(Operation::Read, Resource::Topic(&name))

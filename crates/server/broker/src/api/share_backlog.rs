@@ -59,7 +59,8 @@ pub(super) fn handle(
     });
     for (position, id) in requested {
         let collector = collector.clone();
-        let callback = Box::new(move |result, out: &mut Outbox| collector.on_result(position, result, out));
+        let callback =
+            Box::new(move |result, out: &mut Outbox| collector.on_result(position, result, out));
         broker.shares.backlog(group, id, callback, caller.now, out);
     }
     Reply::Parked

@@ -14,14 +14,14 @@ use milena_protocol::share_fetch_response::{
 use milena_protocol::{Records, ShareFetchRequest, ShareFetchResponse};
 
 use super::share_acknowledge::{
-    Batch, check_caller, current_leader, validate_batches, authorize_partitions,
+    Batch, authorize_partitions, check_caller, current_leader, validate_batches,
 };
-use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
+use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::events::reply::ReplyTo;
 use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{Change, FINAL_EPOCH, FIRST_EPOCH, Member};
 use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
-use crate::view::quotas::{Kind, ClientQuota};
+use crate::view::quotas::{ClientQuota, Kind};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -308,7 +308,9 @@ impl Responder {
             }
         }
         for (id, code) in &self.results {
-            positions.partition(&mut response, *id).acknowledge_error_code = code.code();
+            positions
+                .partition(&mut response, *id)
+                .acknowledge_error_code = code.code();
         }
         out.replies.push((to, to.respond(&response, slices)));
     }

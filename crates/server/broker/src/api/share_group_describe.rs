@@ -5,7 +5,7 @@ use milena_protocol::share_group_describe_response::DescribedGroup;
 use milena_protocol::{Failable, ShareGroupDescribeRequest, Str};
 
 use super::group_acls::{GroupDescription, UNAUTHORIZED_TOPICS_MESSAGE, authorize_describe};
-use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
+use super::{Action, Api, Broker, Caller, Outbox, Reply, ServedOn, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,

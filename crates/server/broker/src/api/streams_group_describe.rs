@@ -5,7 +5,7 @@ use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopolo
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
 
 use super::group_acls::{GroupDescription, authorize_describe};
-use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
+use super::{Action, Api, Broker, Caller, Outbox, Reply, ServedOn, to_coordinator};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Brokers,
@@ -35,12 +35,16 @@ impl GroupDescription for DescribedGroup {
     }
 
     fn topics(&self) -> impl Iterator<Item = &Str> {
-        let subtopologies = self.topology.iter().flat_map(|topology| &topology.subtopologies);
+        let subtopologies = self
+            .topology
+            .iter()
+            .flat_map(|topology| &topology.subtopologies);
         subtopologies.flatten().flat_map(topics)
     }
 
     fn hide(&mut self) {
-        let reason = "The described group uses topics that the client is not authorized to describe.";
+        let reason =
+            "The described group uses topics that the client is not authorized to describe.";
         *self = DescribedGroup {
             group_id: self.group_id.clone(),
             error_code: ErrorCode::TopicAuthorizationFailed.code(),
@@ -53,6 +57,9 @@ impl GroupDescription for DescribedGroup {
 fn topics(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
     let infos = subtopology.repartition_source_topics.iter();
     let infos = infos.chain(&subtopology.state_changelog_topics);
-    let names = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
+    let names = subtopology
+        .source_topics
+        .iter()
+        .chain(&subtopology.repartition_sink_topics);
     names.chain(infos.map(|topic| &topic.name))
 }

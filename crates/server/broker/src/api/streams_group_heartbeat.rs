@@ -9,12 +9,15 @@ use milena_controller::ControllerResponse;
 use milena_group::StreamsHeartbeatResult;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::streams_group_heartbeat_request::Topology;
-use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use milena_protocol::{
+    ErrorResponse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 
 use super::create_topics::{authorize_creation, auto_create};
 use super::disabled_protocols::warn_if_disabled;
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 use crate::events::controller_call::ControllerCallback;
 use crate::view::auto_create::creation_request_for;
@@ -64,7 +67,10 @@ fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<
         topology.subtopologies.iter().flat_map(|subtopology| {
             let infos = subtopology.repartition_source_topics.iter();
             let infos = infos.chain(&subtopology.state_changelog_topics);
-            let names = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
+            let names = subtopology
+                .source_topics
+                .iter()
+                .chain(&subtopology.repartition_sink_topics);
             names.chain(infos.map(|topic| &topic.name))
         })
     };
@@ -116,7 +122,13 @@ fn create_missing_topics(
         add_detail(heartbeat, &format!("Creation failed: {listed}{more}."));
     }
     if let Some(request) = creation_request_for(view, missing, caller.now) {
-        auto_create(view, caller, request, Arc::new(RecordCreationResults(view.clone())), out);
+        auto_create(
+            view,
+            caller,
+            request,
+            Arc::new(RecordCreationResults(view.clone())),
+            out,
+        );
     }
 }
 
@@ -147,7 +159,8 @@ impl ControllerCallback for RecordCreationResults {
                 self.0.creations.clear_error(&topic.name);
                 continue;
             }
-            let code_name = ErrorCode::from_code(topic.error_code).map_or("UNKNOWN", ErrorCode::name);
+            let code_name =
+                ErrorCode::from_code(topic.error_code).map_or("UNKNOWN", ErrorCode::name);
             let reason = topic.error_message.as_deref().unwrap_or(code_name);
             if self.0.creations.record_error(&topic.name, reason) {
                 tracing::warn!(topic = %topic.name, "failed to create an internal topic of a streams application: {reason}");

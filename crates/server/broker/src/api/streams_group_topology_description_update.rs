@@ -3,7 +3,8 @@
 use milena_protocol::StreamsGroupTopologyDescriptionUpdateRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
+    to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -18,7 +19,13 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     match caller.authorize(Operation::Read, Resource::Group(&request.group_id)) {
-        Ok(()) => to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out),
+        Ok(()) => to_coordinator(
+            Action::Groups,
+            caller,
+            request,
+            ResponseFilters::default(),
+            out,
+        ),
         Err(code) => caller.reject(&request, code),
     }
 }

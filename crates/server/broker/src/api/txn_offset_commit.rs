@@ -9,11 +9,13 @@ use milena_protocol::{ErrorResponse, TxnOffsetCommitRequest};
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
 use super::routing::client_request;
-use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
-use super::{remove_unauthorized, authorize_topic};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn};
+use super::{authorize_topic, remove_unauthorized};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
-use crate::events::verification::{AwaitsVerification, VerificationRequest, TxnSupport, VerificationResults};
+use crate::events::verification::{
+    AwaitsVerification, TxnSupport, VerificationRequest, VerificationResults,
+};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
@@ -61,14 +63,16 @@ pub(super) fn handle(
     );
     let commit = client_request(caller, request, filters);
     match verification {
-        Ok(Verification::Required(guard)) => out.post(TxnEvent::Verify(Box::new(VerificationRequest {
-            transactional_id,
-            producer_id,
-            producer_epoch,
-            partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
-            support,
-            waiter: Box::new(HeldCommit { commit, guard }),
-        }))),
+        Ok(Verification::Required(guard)) => {
+            out.post(TxnEvent::Verify(Box::new(VerificationRequest {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
+                support,
+                waiter: Box::new(HeldCommit { commit, guard }),
+            })))
+        }
         Ok(Verification::NotNeeded) | Err(_) => out.post(GroupsEvent::TxnOffsetCommit {
             commit,
             txn_check: if verifies {

@@ -4,7 +4,9 @@ use milena_base::ErrorCode;
 use milena_metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
 use milena_protocol::{Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource, to_controller};
+use super::{
+    Api, Broker, Caller, Operation, Outbox, Reply, RequiredAcls, Resource, ServedOn, to_controller,
+};
 
 pub(super) const API: Api = Api {
     served_on: ServedOn::Both,
@@ -25,7 +27,9 @@ pub(super) fn handle(
     request: UpdateFeaturesRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let is_authorized = caller.authorize(Operation::Alter, Resource::Cluster).is_ok();
+    let is_authorized = caller
+        .authorize(Operation::Alter, Resource::Cluster)
+        .is_ok();
     if let (true, Some(feature)) = (is_authorized, blocked_feature(broker, &request)) {
         let reason = format!(
             "{feature} must stay 0 until the migration from ZooKeeper is finalized: run kafka-cluster.sh \

@@ -11,7 +11,7 @@ use milena_protocol::write_txn_markers_response::{
 };
 use milena_protocol::{Str, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::coordinators::markers::WriteMarker;
 use crate::events::coordinators::{Deferred, MarkerCallback};
 use crate::events::reply::ReplyTo;
@@ -86,7 +86,8 @@ struct MarkerPosition {
 impl MarkerCallback for MarkerPosition {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         let (topic, partition) = (&self.topic, self.partition);
-        self.collector.on_result(self.marker, topic, partition, error, out);
+        self.collector
+            .on_result(self.marker, topic, partition, error, out);
     }
 }
 
@@ -127,7 +128,14 @@ impl ResponseCollector {
         }
     }
 
-    fn on_result(&self, marker: usize, topic: &Str, partition: i32, error: ErrorCode, out: &mut Outbox) {
+    fn on_result(
+        &self,
+        marker: usize,
+        topic: &Str,
+        partition: i32,
+        error: ErrorCode,
+        out: &mut Outbox,
+    ) {
         let mut state = self.state.lock().expect("no panic while held");
         let CollectorState {
             response,

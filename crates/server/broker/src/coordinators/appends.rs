@@ -46,7 +46,8 @@ impl Deferred for CoordinatorAppend {
             sequence,
             result: self.append(now, out),
         };
-        out.actions.extend(topics::coordinator_action(topic, appended));
+        out.actions
+            .extend(topics::coordinator_action(topic, appended));
     }
 }
 

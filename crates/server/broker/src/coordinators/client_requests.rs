@@ -5,13 +5,18 @@ use std::sync::Arc;
 use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
-use crate::events::caller::{ResponseFilters, ClientRequest};
-use crate::events::coordinators::{RespondTo, DispatcherOf, Kind, CoordinatorRequest};
+use crate::events::caller::{ClientRequest, ResponseFilters};
+use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, Kind, RespondTo};
 
 impl<K: Kind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
         let destination = self.caller.to;
-        dispatch_request::<K, R>(*self, |filters| RespondTo::Client(destination, filters), dispatcher, now);
+        dispatch_request::<K, R>(
+            *self,
+            |filters| RespondTo::Client(destination, filters),
+            dispatcher,
+            now,
+        );
     }
 
     fn is_quick(&self) -> bool {
@@ -40,5 +45,7 @@ pub(crate) fn dispatch_request<K: Kind, R: Request<K::Shard>>(
             None => None,
         },
     };
-    request.request.dispatch(dispatcher, destination(request.filters), context, now);
+    request
+        .request
+        .dispatch(dispatcher, destination(request.filters), context, now);
 }

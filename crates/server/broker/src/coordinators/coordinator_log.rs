@@ -111,16 +111,17 @@ impl CoordinatorLog {
         let batch = built.map_err(|_| ErrorCode::RecordListTooLarge)?;
         self.last_sequence += 1;
         self.pending_appends.insert(shard, self.last_sequence);
-        out.actions.push(Action::Deferred(Box::new(CoordinatorAppend {
-            broker: self.broker.clone(),
-            topic: self.topic,
-            shard,
-            epoch,
-            sequence: self.last_sequence,
-            batch,
-            origin,
-            txn_check,
-        })));
+        out.actions
+            .push(Action::Deferred(Box::new(CoordinatorAppend {
+                broker: self.broker.clone(),
+                topic: self.topic,
+                shard,
+                epoch,
+                sequence: self.last_sequence,
+                batch,
+                origin,
+                txn_check,
+            })));
         Ok(())
     }
 

@@ -39,9 +39,13 @@ impl OffsetsPartitions {
             Event::Log(event) => owner_of(event.shard(), count),
             Event::Stop => return broadcast(count, deliver, || Event::Stop),
             Event::Specific(event) => match event {
-                GroupsEvent::TxnOffsetCommit { commit, .. } => group_owner(&commit.request.group_id),
+                GroupsEvent::TxnOffsetCommit { commit, .. } => {
+                    group_owner(&commit.request.group_id)
+                }
                 GroupsEvent::EndTransaction { shard, .. } => owner_of(*shard, count),
-                GroupsEvent::ShareStateResult { collector_id, .. } => shard_of_tag(*collector_id, count),
+                GroupsEvent::ShareStateResult { collector_id, .. } => {
+                    shard_of_tag(*collector_id, count)
+                }
                 GroupsEvent::EndOffsetResult(response) => shard_of_tag(response.tag, count),
                 GroupsEvent::Survey { mailbox, .. } => *mailbox,
                 GroupsEvent::Handoff(handoff) => handoff.to,

@@ -19,7 +19,7 @@ use milena_share::SharePartition;
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, ShareStateResult};
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
 use crate::events::share_state::request_state;
@@ -65,8 +65,16 @@ impl GroupStates {
     pub(crate) fn begin(&mut self, task: StateTask, now: Now, out: &mut Outbox) {
         let collector_id = self.tags.next_tag();
         for (partition, operation) in &task.partitions {
-            let share_partition = SharePartition::new(&task.group, partition.topic_id, partition.partition);
-            self.send_request(collector_id, *partition, share_partition, *operation, now, out);
+            let share_partition =
+                SharePartition::new(&task.group, partition.topic_id, partition.partition);
+            self.send_request(
+                collector_id,
+                *partition,
+                share_partition,
+                *operation,
+                now,
+                out,
+            );
         }
         let collector = ResultCollector {
             shard: task.shard,
@@ -108,7 +116,13 @@ impl GroupStates {
                 let callback = move |result: Result<_>, out: &mut Outbox| {
                     post_result(result.map(|_| ShareStateResult::Done), out);
                 };
-                request_state::<InitializeShareGroupStateRequest>(share_partition, data, deadline, callback, out);
+                request_state::<InitializeShareGroupStateRequest>(
+                    share_partition,
+                    data,
+                    deadline,
+                    callback,
+                    out,
+                );
             }
             StateOperation::Delete => {
                 let data = delete::PartitionData {
@@ -117,7 +131,13 @@ impl GroupStates {
                 let callback = move |result: Result<_>, out: &mut Outbox| {
                     post_result(result.map(|_| ShareStateResult::Done), out);
                 };
-                request_state::<DeleteShareGroupStateRequest>(share_partition, data, deadline, callback, out);
+                request_state::<DeleteShareGroupStateRequest>(
+                    share_partition,
+                    data,
+                    deadline,
+                    callback,
+                    out,
+                );
             }
             StateOperation::ReadProgress => {
                 let data = summary::PartitionData {
@@ -130,7 +150,13 @@ impl GroupStates {
                         out,
                     );
                 };
-                request_state::<ReadShareGroupStateSummaryRequest>(share_partition, data, deadline, callback, out);
+                request_state::<ReadShareGroupStateSummaryRequest>(
+                    share_partition,
+                    data,
+                    deadline,
+                    callback,
+                    out,
+                );
             }
         }
     }
@@ -148,8 +174,12 @@ impl GroupStates {
             Err(error) => Err(error),
             Ok(ShareStateResult::Done) => Ok(None),
             Ok(ShareStateResult::Summary(summary)) => {
-                let is_initialized = summary.start_offset >= 0 && summary.delivery_complete_count >= 0;
-                match self.end_offset_or_leader(partition).filter(|_| is_initialized) {
+                let is_initialized =
+                    summary.start_offset >= 0 && summary.delivery_complete_count >= 0;
+                match self
+                    .end_offset_or_leader(partition)
+                    .filter(|_| is_initialized)
+                {
                     None => Ok(Some(share_progress(&summary, None))),
                     Some(Ok(end)) => Ok(Some(share_progress(&summary, Some(end)))),
                     Some(Err(leader)) => {
@@ -163,7 +193,10 @@ impl GroupStates {
     }
 
     /// The end offset of a locally led partition, or else its leader. Returns `None` if it has no leader.
-    fn end_offset_or_leader(&self, id: TopicIdPartition) -> Option<std::result::Result<Offset, BrokerId>> {
+    fn end_offset_or_leader(
+        &self,
+        id: TopicIdPartition,
+    ) -> Option<std::result::Result<Offset, BrokerId>> {
         let image = self.broker.view.image();
         let leader = image.topics.partition(id.topic_id, id.partition)?.leader;
         if leader != self.broker.view.node().0 {
@@ -182,7 +215,11 @@ impl GroupStates {
     ) -> Option<(i32, StateTaskResults)> {
         let (collector_id, partition, _) = lookup;
         let Some(name) = self.broker.view.topic_name(partition.topic_id) else {
-            return self.add_result(collector_id, partition, Err(ErrorCode::UnknownTopicOrPartition));
+            return self.add_result(
+                collector_id,
+                partition,
+                Err(ErrorCode::UnknownTopicOrPartition),
+            );
         };
         let request = ListOffsetsRequest {
             replica_id: -1,
@@ -200,12 +237,17 @@ impl GroupStates {
         self.end_offset_lookups.insert(tag, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;
         let (channel, requester) = (PeerChannel::ShareState, Requester::SHARE_END_OFFSETS);
-        out.call(PeerCall::new(to, channel, request, deadline, requester, tag));
+        out.call(PeerCall::new(
+            to, channel, request, deadline, requester, tag,
+        ));
         None
     }
 
     /// Handles the result of an end offset lookup on another broker.
-    pub(crate) fn on_end_offset(&mut self, response: PeerResponse) -> Option<(i32, StateTaskResults)> {
+    pub(crate) fn on_end_offset(
+        &mut self,
+        response: PeerResponse,
+    ) -> Option<(i32, StateTaskResults)> {
         let (collector_id, partition, summary) = self.end_offset_lookups.remove(&response.tag)?;
         let response = response.decode::<ListOffsetsRequest>().ok();
         let found = response.and_then(|response| {

@@ -22,7 +22,9 @@ use crate::coordinators::client_requests;
 use crate::coordinators::group_routes::OffsetsPartitions;
 use crate::coordinators::group_states::GroupStates;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
-use crate::events::coordinators::{self, RespondTo, DispatcherOf, GroupsRequester, GroupsEvent, GroupsKind};
+use crate::events::coordinators::{
+    self, DispatcherOf, GroupsEvent, GroupsKind, GroupsRequester, RespondTo,
+};
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
 use crate::events::survey::{SampledGroups, SurveyEvent};
@@ -117,8 +119,9 @@ impl Topics for ImageTopics {
     }
 
     fn streams_settings(&self, group_id: &str) -> Option<StreamsGroupSettings> {
-        self.streams
-            .get_or_compute(&self.view, group_id, || self.resolve_streams_settings(group_id))
+        self.streams.get_or_compute(&self.view, group_id, || {
+            self.resolve_streams_settings(group_id)
+        })
     }
 }
 
@@ -227,7 +230,8 @@ impl Groups {
                     streams: MetadataMemo::default(),
                 }),
             };
-            let dispatcher = GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
+            let dispatcher =
+                GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
             let hooks = GroupHooks {
                 owner,
                 partitions: partitions.clone(),
@@ -266,7 +270,8 @@ impl CoordinatorHooks for GroupHooks {
                     return out.post(GroupsEvent::TxnOffsetCommit { commit, txn_check });
                 }
                 self.txn_check.insert(producer, (to, txn_check));
-                let to = |filters| RespondTo::Other(GroupsRequester::Producer(to, filters, producer));
+                let to =
+                    |filters| RespondTo::Other(GroupsRequester::Producer(to, filters, producer));
                 client_requests::dispatch_request::<GroupsKind, _>(*commit, to, dispatcher, now);
             }
             GroupsEvent::EndTransaction {
@@ -286,7 +291,10 @@ impl CoordinatorHooks for GroupHooks {
                 partition,
                 result,
             } => {
-                if let Some((shard, results)) = self.states.on_state_result(collector_id, partition, result, now, out) {
+                if let Some((shard, results)) =
+                    self.states
+                        .on_state_result(collector_id, partition, result, now, out)
+                {
                     dispatcher.notify(shard, results, now);
                 }
             }
@@ -296,7 +304,9 @@ impl CoordinatorHooks for GroupHooks {
                 }
             }
             GroupsEvent::Survey {
-                include_shares, mut sampled, ..
+                include_shares,
+                mut sampled,
+                ..
             } => {
                 add_groups(dispatcher, &mut sampled, now);
                 let mailbox = self.owner.index + 1;
@@ -320,7 +330,13 @@ impl CoordinatorHooks for GroupHooks {
         }
     }
 
-    fn on_response(&mut self, to: GroupsRequester, response: Box<dyn Response>, _: Now, out: &mut Outbox) {
+    fn on_response(
+        &mut self,
+        to: GroupsRequester,
+        response: Box<dyn Response>,
+        _: Now,
+        out: &mut Outbox,
+    ) {
         match to {
             GroupsRequester::Producer(to, filters, producer) => {
                 let is_same_request = |(reply_to, _): &(ReplyTo, TransactionCheck)| *reply_to == to;
@@ -418,7 +434,12 @@ fn report(
     if !groups.is_empty() {
         let context = RequestContext::internal(1);
         let request = DescribeShareGroupOffsetsRequest { groups };
-        request.dispatch(dispatcher, RespondTo::Other(GroupsRequester::Survey), context, now);
+        request.dispatch(
+            dispatcher,
+            RespondTo::Other(GroupsRequester::Survey),
+            context,
+            now,
+        );
     }
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use milena_base::{BrokerId, ErrorCode, Instant, Now};
 use milena_coordinator::{Request, RequestContext, Response, partition_for};
 
-use crate::events::coordinators::{RespondTo, DispatcherOf, InternalRequest, ResponseTo};
-use crate::events::peers::{PeerAddress, PeerResponse, PeerCall};
+use crate::events::coordinators::{DispatcherOf, InternalRequest, RespondTo, ResponseTo};
+use crate::events::peers::{PeerAddress, PeerCall, PeerResponse};
 use crate::events::reply::Outbox;
 use crate::view::View;
 
@@ -64,7 +64,12 @@ impl<Q: InternalRequest> InternalRequests<Q> {
             return out.call(call);
         }
         let context = RequestContext::internal(Q::VERSION);
-        request.dispatch(dispatcher, RespondTo::Other((internal, retry_deadline)), context, now);
+        request.dispatch(
+            dispatcher,
+            RespondTo::Other((internal, retry_deadline)),
+            context,
+            now,
+        );
     }
 
     /// The coordinator of an id, if it is another broker.
@@ -92,7 +97,12 @@ impl<Q: InternalRequest> InternalRequests<Q> {
     }
 
     /// Handles a response from another broker, or the failure to get one.
-    pub(crate) fn on_remote_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
+    pub(crate) fn on_remote_response(
+        &mut self,
+        response: PeerResponse,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         if let Some(pending) = self.in_flight.remove(&response.tag) {
             let response = response.decode::<Q::Request>();
             let response = response.map_err(|_| ErrorCode::NetworkException);
@@ -125,7 +135,12 @@ impl<Q: InternalRequest> InternalRequests<Q> {
         }
     }
 
-    pub(crate) fn retry_due(&mut self, dispatcher: &mut DispatcherOf<Q::Kind>, now: Now, out: &mut Outbox) {
+    pub(crate) fn retry_due(
+        &mut self,
+        dispatcher: &mut DispatcherOf<Q::Kind>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.retries)
             .into_iter()
             .partition(|(retry_at, _)| *retry_at <= now.mono);

@@ -9,9 +9,9 @@ use milena_replica::TransactionCheck;
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
-    self, RespondTo, CoordinatorEvent, DispatcherOf, Kind, LargeReply, LogEvent,
+    self, CoordinatorEvent, DispatcherOf, Kind, LargeReply, LogEvent, RespondTo,
 };
-use crate::events::mailbox::{Mailbox, Action};
+use crate::events::mailbox::{Action, Mailbox};
 use crate::events::reply::Outbox;
 
 pub(crate) type EffectOf<K> =
@@ -58,10 +58,22 @@ pub trait CoordinatorHooks: Sized {
     }
 
     /// Called when this broker gains or loses the leadership of a partition.
-    fn on_leadership_change(&mut self, _shard: i32, _dispatcher: &DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
+    fn on_leadership_change(
+        &mut self,
+        _shard: i32,
+        _dispatcher: &DispatcherOf<Self::Kind>,
+        _out: &mut Outbox,
+    ) {
+    }
 
     /// Called after each event.
-    fn after_step(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
+    fn after_step(
+        &mut self,
+        _dispatcher: &mut DispatcherOf<Self::Kind>,
+        _now: Now,
+        _out: &mut Outbox,
+    ) {
+    }
 
     /// Called before each event.
     fn before_step(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>) {}
@@ -146,15 +158,23 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                     self.log.load(D::CONTENT, shard, epoch, deliver);
                 }
                 Effect::Respond { to, response } => match to {
-                    RespondTo::Client(to, filters) => coordinators::respond(to, filters, response, out),
+                    RespondTo::Client(to, filters) => {
+                        coordinators::respond(to, filters, response, out)
+                    }
                     RespondTo::Other(requester) => hooks.on_response(requester, response, now, out),
                 },
                 Effect::LargeResponse { to, response } => match to {
                     RespondTo::Client(to, filters) => {
-                        let large = LargeReply { to, filters, response };
+                        let large = LargeReply {
+                            to,
+                            filters,
+                            response,
+                        };
                         out.actions.push(Action::LargeReply(Box::new(large)));
                     }
-                    RespondTo::Other(requester) => hooks.on_response(requester, response.build(), now, out),
+                    RespondTo::Other(requester) => {
+                        hooks.on_response(requester, response.build(), now, out)
+                    }
                 },
                 other => hooks.execute(other, dispatcher, now, out),
             }
@@ -166,17 +186,20 @@ impl<D: CoordinatorHooks> Coordinator<D> {
         match event {
             LogEvent::Elected { shard, epoch } => {
                 if let Some(topic) = self.broker.view.image().topics.named(D::TOPIC) {
-                    self.dispatcher.set_partitions(topic.partitions.len() as i32);
+                    self.dispatcher
+                        .set_partitions(topic.partitions.len() as i32);
                     self.hooks.on_partition_count(topic.partitions.len() as i32);
                 }
                 self.dispatcher.step(Event::Elected { shard, epoch }, now);
                 // A shard that stays loaded has ignored the high watermark since the partition's epoch changed.
                 self.update_high_watermark(shard, now);
-                self.hooks.on_leadership_change(shard, &self.dispatcher, out);
+                self.hooks
+                    .on_leadership_change(shard, &self.dispatcher, out);
             }
             LogEvent::Resigned { shard, epoch } => {
                 self.dispatcher.step(Event::Resigned { shard, epoch }, now);
-                self.hooks.on_leadership_change(shard, &self.dispatcher, out);
+                self.hooks
+                    .on_leadership_change(shard, &self.dispatcher, out);
             }
             LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
             LogEvent::Appended {
@@ -196,7 +219,8 @@ impl<D: CoordinatorHooks> Coordinator<D> {
     fn update_high_watermark(&mut self, shard: i32, now: Now) {
         let epoch = self.dispatcher.epoch(shard);
         if let Some(offset) = epoch.and_then(|epoch| self.log.high_watermark(shard, epoch)) {
-            self.dispatcher.step(Event::HighWatermark { shard, offset }, now);
+            self.dispatcher
+                .step(Event::HighWatermark { shard, offset }, now);
         }
     }
 }
@@ -209,7 +233,9 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
         match event {
             CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
             CoordinatorEvent::Log(event) => self.on_log_event(event, now, out),
-            CoordinatorEvent::Specific(event) => self.hooks.on_event(event, &mut self.dispatcher, now, out),
+            CoordinatorEvent::Specific(event) => {
+                self.hooks.on_event(event, &mut self.dispatcher, now, out)
+            }
             CoordinatorEvent::Stop => self.stopped = true,
         }
         self.execute_effects(now, out);

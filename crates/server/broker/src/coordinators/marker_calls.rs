@@ -8,7 +8,7 @@ use milena_coordinator::Marker;
 use milena_protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use milena_protocol::{Str, WriteTxnMarkersRequest};
 
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 
 /// The request timeout. It exceeds the time for which the remote broker waits for a marker to be replicated.
@@ -37,11 +37,16 @@ impl MarkerCalls {
         self.in_flight.insert(self.tag, (task, partitions));
         let (to, channel) = (PeerAddress::Broker(leader), PeerChannel::Markers);
         let (deadline, requester) = (now + TIMEOUT, Requester::MARKERS);
-        out.call(PeerCall::new(to, channel, request, deadline, requester, self.tag));
+        out.call(PeerCall::new(
+            to, channel, request, deadline, requester, self.tag,
+        ));
     }
 
     /// The result of each partition, with its task.
-    pub(crate) fn on_response(&mut self, peer_response: PeerResponse) -> Vec<(u64, TopicPartition, ErrorCode)> {
+    pub(crate) fn on_response(
+        &mut self,
+        peer_response: PeerResponse,
+    ) -> Vec<(u64, TopicPartition, ErrorCode)> {
         let Some((task, partitions)) = self.in_flight.remove(&peer_response.tag) else {
             return Vec::new();
         };

@@ -13,7 +13,7 @@ use crate::events::coordinators::{Deferred, GroupsEvent, MarkerCallback, TxnEven
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::view::topics;
-use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
+use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 
 /// How long a marker waits for replication before the write fails.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -107,7 +107,9 @@ impl Parked for ParkedMarker {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         let hosted = slot.waiting.partitions.hosted(self.partition);
         let result = match hosted {
-            Some(hosted) => hosted.partition.replicated(self.required_offset, self.epoch),
+            Some(hosted) => hosted
+                .partition
+                .replicated(self.required_offset, self.epoch),
             None => Some(Err(ErrorCode::NotLeaderOrFollower)),
         };
         let error = match result {

@@ -16,7 +16,7 @@ use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::events::coordinators::DispatcherOf;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
-    ShareStateEvent, ShareStateKind, StateResponse, StateCall, PeerCallback,
+    PeerCallback, ShareStateEvent, ShareStateKind, StateCall, StateResponse,
 };
 use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
@@ -96,7 +96,13 @@ impl ShareStates {
 }
 
 impl ShareStateHooks {
-    fn send(&mut self, pending: PendingCall, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+    fn send(
+        &mut self,
+        pending: PendingCall,
+        dispatcher: &mut ShareDispatcher,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let (call, retry_deadline) = pending;
         if !self.is_persistent {
             return call.complete_unpersisted(out);
@@ -106,7 +112,8 @@ impl ShareStateHooks {
         }
         let Some(leader) = self.coordinator_of(&*call, now, out) else {
             return if now.mono < retry_deadline {
-                self.retries.push((now.mono + RETRY_BACKOFF, (call, retry_deadline)))
+                self.retries
+                    .push((now.mono + RETRY_BACKOFF, (call, retry_deadline)))
             } else {
                 call.fail(ErrorCode::CoordinatorNotAvailable, out)
             };
@@ -129,7 +136,10 @@ impl ShareStateHooks {
             create_internal(view, topics::SHARE_GROUP_STATE, now, out);
             return None;
         };
-        let index = partition_for(&call.share_partition().to_string(), topic.partitions.len() as i32);
+        let index = partition_for(
+            &call.share_partition().to_string(),
+            topic.partitions.len() as i32,
+        );
         let leader = topic.partitions.get(&index)?.leader;
         (leader >= 0).then_some(BrokerId(leader))
     }
@@ -139,12 +149,15 @@ impl ShareStateHooks {
             return;
         };
         if let Some(call) = call.on_response(response, now.mono < retry_deadline, out) {
-            self.retries.push((now.mono + RETRY_BACKOFF, (call, retry_deadline)));
+            self.retries
+                .push((now.mono + RETRY_BACKOFF, (call, retry_deadline)));
         }
     }
 
     fn retry_due(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
-        let due = self.retries.extract_if(.., |(retry_at, _)| *retry_at <= now.mono);
+        let due = self
+            .retries
+            .extract_if(.., |(retry_at, _)| *retry_at <= now.mono);
         for (_, pending) in due.collect::<Vec<_>>() {
             self.send(pending, dispatcher, now, out);
         }
@@ -176,9 +189,17 @@ impl CoordinatorHooks for ShareStateHooks {
     const TOPIC: &'static str = topics::SHARE_GROUP_STATE;
     const CONTENT: &'static str = "share partitions";
 
-    fn on_event(&mut self, event: ShareStateEvent, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+    fn on_event(
+        &mut self,
+        event: ShareStateEvent,
+        dispatcher: &mut ShareDispatcher,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         match event {
-            ShareStateEvent::Request(call, retry_deadline) => self.send((call, retry_deadline), dispatcher, now, out),
+            ShareStateEvent::Request(call, retry_deadline) => {
+                self.send((call, retry_deadline), dispatcher, now, out)
+            }
             ShareStateEvent::Call(call) => {
                 self.last_tag += 1;
                 out.call((call.call)(self.last_tag));

@@ -12,11 +12,11 @@ use milena_txn::{Cluster, Markers, MarkersWritten, TxnConfig, TxnCoordinator, Tx
 use tracing::warn;
 
 use crate::broker::Broker;
+use crate::coordinators::internal_requests::InternalRequests;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTask, WriteMarker};
-use crate::coordinators::internal_requests::InternalRequests;
-use crate::events::coordinators::{DispatcherOf, CoordinatorRequest, TxnEvent, TxnKind};
+use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, TxnEvent, TxnKind};
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::survey::SurveyEvent;
@@ -127,7 +127,13 @@ impl TxnHooks {
         ids.ensure_available(out)
     }
 
-    fn start_markers(&mut self, markers: Markers, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+    fn start_markers(
+        &mut self,
+        markers: Markers,
+        dispatcher: &mut TxnDispatcher,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         // A reload can request the same markers again. The newer task replaces the older one.
         let is_same_transaction = |task: &MarkerWrite| {
             task.markers.shard == markers.shard
@@ -154,7 +160,11 @@ impl TxnHooks {
         };
         task.retry_at = Instant::NEVER;
         let image = self.broker.view.image();
-        let waiting: Vec<_> = task.remaining.difference(&task.in_flight).cloned().collect();
+        let waiting: Vec<_> = task
+            .remaining
+            .difference(&task.in_flight)
+            .cloned()
+            .collect();
         let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for partition in waiting {
             let topic = image.topics.named(&partition.topic);
@@ -246,7 +256,13 @@ impl CoordinatorHooks for TxnHooks {
     const TOPIC: &'static str = topics::TRANSACTION_STATE;
     const CONTENT: &'static str = "transactions";
 
-    fn on_event(&mut self, event: TxnEvent, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+    fn on_event(
+        &mut self,
+        event: TxnEvent,
+        dispatcher: &mut TxnDispatcher,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         match event {
             TxnEvent::InitProducerId(request) => {
                 let has_capacity = self.awaiting_producer_id.len() < WAITING_MAX;
@@ -258,7 +274,8 @@ impl CoordinatorHooks for TxnHooks {
             }
             TxnEvent::Verify(verification) => {
                 let retry_deadline = now.mono + self.options.verification_timeout;
-                self.verifications.send(verification, retry_deadline, dispatcher, now, out);
+                self.verifications
+                    .send(verification, retry_deadline, dispatcher, now, out);
             }
             TxnEvent::ProducerIds => {
                 for request in std::mem::take(&mut self.awaiting_producer_id) {
@@ -270,7 +287,9 @@ impl CoordinatorHooks for TxnHooks {
                 partition,
                 error,
             } => self.on_marker_result(task, &partition, error, dispatcher, now),
-            TxnEvent::VerificationResponse(response) => self.verifications.on_remote_response(response, now, out),
+            TxnEvent::VerificationResponse(response) => {
+                self.verifications.on_remote_response(response, now, out)
+            }
             TxnEvent::Survey => {
                 let runtime = dispatcher.runtime();
                 let shards = runtime.active().filter_map(|shard| runtime.peek(shard));
@@ -292,7 +311,8 @@ impl CoordinatorHooks for TxnHooks {
         now: Now,
         out: &mut Outbox,
     ) {
-        self.verifications.on_local_response(requester, response, now, out);
+        self.verifications
+            .on_local_response(requester, response, now, out);
     }
 
     fn execute(

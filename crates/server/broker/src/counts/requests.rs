@@ -143,13 +143,17 @@ impl RequestCounts {
     }
 
     pub fn record_request(&self, kind: RequestKind, version: i16, connection: u64) {
-        self.kind(kind.index()).version(version, connection).increment();
+        self.kind(kind.index())
+            .version(version, connection)
+            .increment();
     }
 
     pub fn record_response(&self, api: ApiKey, errors_by_code: &ErrorCounts, connection: u64) {
         let kind = self.kind(api.code() as usize);
         if errors_by_code.none > 0 {
-            kind.stripe(connection).successes.add(errors_by_code.none.into());
+            kind.stripe(connection)
+                .successes
+                .add(errors_by_code.none.into());
         }
         if !errors_by_code.errors.is_empty() {
             let mut errors = kind.errors.lock().expect("no panic while held");
@@ -163,7 +167,9 @@ impl RequestCounts {
     pub fn record_timings(&self, kind: RequestKind, timings: &RequestTimings) {
         self.kind(kind.index()).times.record(timings);
         if kind.index() >= CONSUMER_FETCH {
-            self.kind(ApiKey::Fetch.code() as usize).times.record(timings);
+            self.kind(ApiKey::Fetch.code() as usize)
+                .times
+                .record(timings);
         }
     }
 
@@ -222,7 +228,11 @@ impl KindCounts {
 
     /// The number of times that each error code was returned.
     pub fn errors(&self) -> Vec<(i16, u64)> {
-        let successes = self.stripes.iter().map(|stripe| stripe.successes.get()).sum();
+        let successes = self
+            .stripes
+            .iter()
+            .map(|stripe| stripe.successes.get())
+            .sum();
         let errors = self.errors.lock().expect("no panic while held");
         let others = errors.iter().map(|(code, count)| (*code, *count));
         let all = [(0, successes)].into_iter().chain(others);
@@ -243,7 +253,10 @@ impl Times {
         micros(&self.response_queued, timings.response_queued);
         micros(&self.sent, timings.sent);
         let stages = [timings.queued, timings.local, timings.remote];
-        let total: Duration = stages.iter().chain([&timings.response_queued, &timings.sent]).sum();
+        let total: Duration = stages
+            .iter()
+            .chain([&timings.response_queued, &timings.sent])
+            .sum();
         micros(&self.total, total);
     }
 }

@@ -68,7 +68,10 @@ impl Health {
 
     /// The beginning of the oldest outage that has not ended.
     pub fn failing_since(&self, now: Instant) -> Option<Instant> {
-        let current = self.outages.keys().filter_map(|activity| self.outage(*activity, now));
+        let current = self
+            .outages
+            .keys()
+            .filter_map(|activity| self.outage(*activity, now));
         current.map(|outage| outage.since).min()
     }
 }

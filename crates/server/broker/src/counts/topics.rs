@@ -213,10 +213,15 @@ mod tests {
         first.record_append(3, 100);
         second.record_append(1, 50);
         second.replicated_out.add(50);
-        counts.for_partition("b", 0).record_failed_append(ErrorCode::InvalidRecord, 0);
+        counts
+            .for_partition("b", 0)
+            .record_failed_append(ErrorCode::InvalidRecord, 0);
         let total = |field| counts.total(field, &counts.all());
         let hosted = counts.all();
-        assert!(hosted.iter().map(|topic| topic.name()).eq(["a"]), "b is gone");
+        assert!(
+            hosted.iter().map(|topic| topic.name()).eq(["a"]),
+            "b is gone"
+        );
         assert_eq!(hosted[0].sum(|t| &t.bytes_in), 150);
         drop((first, second, hosted));
         assert_eq!(counts.all().len(), 0);

@@ -10,7 +10,7 @@ pub use milena_auth::{Authorizer, Operation, Resource};
 use milena_base::{ErrorCode, Now};
 use milena_connection::Incoming;
 use milena_coordinator::TopicAuthorizer;
-use milena_protocol::{ApiKey, Message, ErrorResponse, Str};
+use milena_protocol::{ApiKey, ErrorResponse, Message, Str};
 
 use super::reply::{ConnectionId, Outbox, Reply, ReplyTo};
 use crate::stripes::StripedArc;
@@ -164,7 +164,11 @@ impl Caller {
     }
 
     /// Applies `filters` and responds immediately.
-    pub(crate) fn respond_filtered<M: Message>(&self, mut body: M, filters: ResponseFilters) -> Reply {
+    pub(crate) fn respond_filtered<M: Message>(
+        &self,
+        mut body: M,
+        filters: ResponseFilters,
+    ) -> Reply {
         // Only responses from mailboxes trigger further effects, so the outbox is discarded.
         filters.apply(&mut body, &mut Outbox::default());
         self.respond(&body)

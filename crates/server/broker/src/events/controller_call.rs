@@ -6,14 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::call;
-use milena_controller::{ControllerResponse, ControllerRequest, RequestContext};
+use milena_controller::{ControllerRequest, ControllerResponse, RequestContext};
 use milena_metadata::Image;
 use milena_protocol::{
-    ApiKey, EncodeError, FetchRequest, FetchResponse, Message, ErrorResponse, RequestHeader, Str, Writer,
+    ApiKey, EncodeError, ErrorResponse, FetchRequest, FetchResponse, Message, RequestHeader, Str,
+    Writer,
 };
 use milena_raft::RaftRequest;
 
-use super::caller::{ResponseFilters, Caller, Operation, Resource};
+use super::caller::{Caller, Operation, Resource, ResponseFilters};
 use super::peers::PeerRequest;
 use super::reply::{Outbox, ReplyTo};
 
@@ -101,7 +102,10 @@ pub struct ControllerCall {
 
 impl ControllerCall {
     /// A request of this node itself.
-    pub fn internal(request: impl Into<ControllerRequest>, callback: Option<Arc<dyn ControllerCallback>>) -> ControllerCall {
+    pub fn internal(
+        request: impl Into<ControllerRequest>,
+        callback: Option<Arc<dyn ControllerCallback>>,
+    ) -> ControllerCall {
         let request = Box::new(request.into());
         let context = RequestContext {
             version: request.api_key().max_version(),

@@ -11,8 +11,8 @@ use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
 use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
-use super::caller::{ResponseFilters, ClientRequest};
-use super::peers::{Requester, PeerChannel, PeerResponse};
+use super::caller::{ClientRequest, ResponseFilters};
+use super::peers::{PeerChannel, PeerResponse, Requester};
 use super::reply::{Outbox, ReplyTo};
 use super::survey::SampledGroups;
 use super::verification::VerificationRequest;
@@ -233,7 +233,12 @@ impl LargeReply {
 }
 
 /// Sends a coordinator's response.
-pub(crate) fn respond(to: ReplyTo, filters: ResponseFilters, mut response: Box<dyn Response>, out: &mut Outbox) {
+pub(crate) fn respond(
+    to: ReplyTo,
+    filters: ResponseFilters,
+    mut response: Box<dyn Response>,
+    out: &mut Outbox,
+) {
     let any: &mut dyn Any = &mut *response;
     filters.apply(any, out);
     out.replies.push((to, to.respond_dyn(&mut *response)));

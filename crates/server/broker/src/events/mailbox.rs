@@ -5,7 +5,7 @@ use milena_base::{Instant, Now};
 
 use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, LargeReply, TxnEvent};
 use super::metadata::{QuorumEvent, ToControllerEvent};
-use super::peers::{Requester, PeerCall};
+use super::peers::{PeerCall, Requester};
 use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::Outbox;
 use super::share_state::ShareStateEvent;
@@ -105,11 +105,13 @@ impl Requester {
         Action::CatchUp(CatchUpEvent::Response(response))
     });
     /// The transaction coordinator, for verification requests to other coordinators.
-    pub const VERIFICATION: Requester =
-        Requester::new("Verification", |response| TxnEvent::VerificationResponse(response).into());
+    pub const VERIFICATION: Requester = Requester::new("Verification", |response| {
+        TxnEvent::VerificationResponse(response).into()
+    });
     /// The transaction coordinator, for the markers of its own transactions.
-    pub const MARKERS: Requester =
-        Requester::new("Markers", |response| TxnEvent::MarkersResponse(response).into());
+    pub const MARKERS: Requester = Requester::new("Markers", |response| {
+        TxnEvent::MarkersResponse(response).into()
+    });
     /// The share coordinator, for this broker's requests for share partition state.
     pub const SHARE_STATE: Requester = Requester::new("ShareState", |response| {
         ShareStateEvent::Response(response).into()
@@ -118,7 +120,9 @@ impl Requester {
     pub const SHARE_END_OFFSETS: Requester = Requester::new("ShareEnds", |response| {
         GroupsEvent::EndOffsetResult(response).into()
     });
-    pub const SURVEY: Requester = Requester::new("Survey", |response| SurveyEvent::Response(response).into());
-    pub const TIERING: Requester =
-        Requester::new("Tiering", |response| TieringEvent::Response(response).into());
+    pub const SURVEY: Requester =
+        Requester::new("Survey", |response| SurveyEvent::Response(response).into());
+    pub const TIERING: Requester = Requester::new("Tiering", |response| {
+        TieringEvent::Response(response).into()
+    });
 }

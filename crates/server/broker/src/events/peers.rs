@@ -11,8 +11,8 @@ use std::fmt;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant};
-pub use milena_connection::{RawResponse, PeerRequest, CallError};
 use milena_connection::{Call, LinkOptions};
+pub use milena_connection::{CallError, PeerRequest, RawResponse};
 use milena_protocol::Request;
 
 use crate::events::mailbox::Action;
@@ -67,16 +67,20 @@ impl PeerChannel {
     pub fn client_id(self, node: BrokerId) -> String {
         match self {
             PeerChannel::Quorum => format!("raft-client-{node}"),
-            PeerChannel::Probe | PeerChannel::LogEnds | PeerChannel::Heartbeat | PeerChannel::Controller | PeerChannel::Forwarding => {
-                node.to_string()
-            }
+            PeerChannel::Probe
+            | PeerChannel::LogEnds
+            | PeerChannel::Heartbeat
+            | PeerChannel::Controller
+            | PeerChannel::Forwarding => node.to_string(),
             PeerChannel::Fetch(fetcher) => format!("broker-{node}-fetcher-{fetcher}"),
             PeerChannel::CatchUp(fetcher) => format!("broker-{node}-catch-up-{fetcher}"),
             PeerChannel::Markers => format!("broker-{node}-txn-marker-sender"),
             PeerChannel::Verification => format!("broker-{node}-add-partitions-to-txn"),
             PeerChannel::ShareState => format!("broker-{node}-share-state"),
             PeerChannel::Survey => format!("broker-{node}-survey"),
-            PeerChannel::RemoteMetadataFetch => format!("__remote_log_metadata_client_{node}_consumer"),
+            PeerChannel::RemoteMetadataFetch => {
+                format!("__remote_log_metadata_client_{node}_consumer")
+            }
             PeerChannel::RemoteMetadata => format!("__remote_log_metadata_client_{node}_producer"),
         }
     }
@@ -85,14 +89,19 @@ impl PeerChannel {
     pub fn is_to_controller(self) -> bool {
         matches!(
             self,
-            PeerChannel::Quorum | PeerChannel::Heartbeat | PeerChannel::Controller | PeerChannel::Forwarding
+            PeerChannel::Quorum
+                | PeerChannel::Heartbeat
+                | PeerChannel::Controller
+                | PeerChannel::Forwarding
         )
     }
 
     /// How a connection in this lane behaves.
     pub fn link_options(self, client_id: String) -> LinkOptions {
         let response_bytes_max = match self {
-            PeerChannel::Fetch(_) | PeerChannel::CatchUp(_) | PeerChannel::Quorum => i32::MAX as usize,
+            PeerChannel::Fetch(_) | PeerChannel::CatchUp(_) | PeerChannel::Quorum => {
+                i32::MAX as usize
+            }
             _ => RESPONSE_BYTES_MAX,
         };
         LinkOptions {

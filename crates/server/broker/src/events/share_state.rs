@@ -9,8 +9,8 @@ use milena_coordinator::{RequestContext, Response};
 use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
-use super::coordinators::{RespondTo, DispatcherOf, Kind};
-use super::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
+use super::coordinators::{DispatcherOf, Kind, RespondTo};
+use super::peers::{CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use super::reply::Outbox;
 
 /// The share coordinator.
@@ -77,7 +77,11 @@ pub(crate) fn request_state<R: StateRequest>(
     out: &mut Outbox,
 ) {
     let callback = Box::new(callback);
-    let call = Call::<R> { share_partition, data, callback };
+    let call = Call::<R> {
+        share_partition,
+        data,
+        callback,
+    };
     out.post(ShareStateEvent::Request(Box::new(call), retry_deadline));
 }
 
@@ -91,7 +95,13 @@ struct Call<R: StateRequest> {
 
 impl<R: StateRequest> fmt::Debug for Call<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} for {}: {:?}", R::NAME, self.share_partition, self.data)
+        write!(
+            f,
+            "{} for {}: {:?}",
+            R::NAME,
+            self.share_partition,
+            self.data
+        )
     }
 }
 
@@ -109,7 +119,14 @@ impl<R: StateRequest> StateCall for Call<R> {
     fn call(&self, to: BrokerId, deadline: Instant, tag: u64) -> PeerCall {
         let request = R::for_partition(&self.share_partition, self.data.clone());
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
-        PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, tag)
+        PeerCall::new(
+            to,
+            PeerChannel::ShareState,
+            request,
+            deadline,
+            requester,
+            tag,
+        )
     }
 
     fn on_response(
@@ -130,7 +147,12 @@ impl<R: StateRequest> StateCall for Call<R> {
             Ok(decoded) => R::single_result(decoded).unwrap_or(Err(ErrorCode::UnknownServerError)),
             Err(_) => Err(ErrorCode::NetworkException),
         };
-        if may_retry && result.as_ref().err().is_some_and(|error| is_retriable(*error)) {
+        if may_retry
+            && result
+                .as_ref()
+                .err()
+                .is_some_and(|error| is_retriable(*error))
+        {
             return Some(self);
         }
         (self.callback)(result, out);
@@ -184,7 +206,14 @@ pub(crate) fn call_broker<R: Request>(
 ) {
     let call = move |tag| {
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
-        let call = PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, tag);
+        let call = PeerCall::new(
+            to,
+            PeerChannel::ShareState,
+            request,
+            deadline,
+            requester,
+            tag,
+        );
         PeerCall {
             version_max,
             ..call

@@ -1,6 +1,6 @@
 //! The events of the mailbox that surveys the coordinators.
 
-use milena_group::{OffsetTable, GroupSummary};
+use milena_group::{GroupSummary, OffsetTable};
 use milena_protocol::DescribeShareGroupOffsetsResponse;
 use milena_txn::Transactions;
 

@@ -11,7 +11,7 @@ use milena_protocol::add_partitions_to_txn_request::{
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Str};
 
 use super::coordinators::{InternalRequest, TxnKind};
-use super::peers::{Requester, PeerChannel};
+use super::peers::{PeerChannel, Requester};
 use super::reply::Outbox;
 
 /// The errors that the client supports, and whether it adds partitions itself.
@@ -112,13 +112,19 @@ impl InternalRequest for VerificationRequest {
             && partitions.any(|result| result.partition_error_code == concurrent)
     }
 
-    fn on_response(self, response: Result<AddPartitionsToTxnResponse, ErrorCode>, out: &mut Outbox) {
-        let results = match response.map(|response| (ErrorCode::from_code(response.error_code), response))
-        {
-            Ok((Some(ErrorCode::None), response)) => self.results(&response),
-            Ok((error, _)) => self.same_error_for_all(error.unwrap_or(ErrorCode::UnknownServerError)),
-            Err(error) => self.same_error_for_all(error),
-        };
+    fn on_response(
+        self,
+        response: Result<AddPartitionsToTxnResponse, ErrorCode>,
+        out: &mut Outbox,
+    ) {
+        let results =
+            match response.map(|response| (ErrorCode::from_code(response.error_code), response)) {
+                Ok((Some(ErrorCode::None), response)) => self.results(&response),
+                Ok((error, _)) => {
+                    self.same_error_for_all(error.unwrap_or(ErrorCode::UnknownServerError))
+                }
+                Err(error) => self.same_error_for_all(error),
+            };
         self.waiter.resume(results, out);
     }
 }

@@ -17,9 +17,9 @@ use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
+use crate::events::maintenance::CleanerEvent;
 use crate::events::reply::Outbox;
 use crate::events::shards::{Deliver, Sharded, broadcast, prng_of};
-use crate::events::maintenance::CleanerEvent;
 use crate::partitions::hosted::Hosted;
 
 /// A changed rate takes effect within this time.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
-use milena_log::{Fault, Flush, TopicIdStep, Log, LogDir, RetentionResult, remove_files};
+use milena_log::{Fault, Flush, Log, LogDir, RetentionResult, TopicIdStep, remove_files};
 use milena_metadata::Image;
 use milena_node_dirs::metadata_log::SnapshotWriter;
 use milena_raft::SnapshotBuilder;
@@ -15,9 +15,9 @@ use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
+use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::{MetadataEvent, QuorumEvent};
 use crate::events::reply::Outbox;
-use crate::events::maintenance::HousekeepingTask;
 use crate::partitions::checkpoints::{self, CheckpointRow, rows};
 use crate::partitions::hosted::Hosted;
 
@@ -101,7 +101,10 @@ impl Housekeeper {
             return; // the next flush covers this one
         }
         match hosted.partition.make_durable(flush, now) {
-            Ok(true) => self.broker.waiting.on_high_watermark_moved(id, &hosted, out),
+            Ok(true) => self
+                .broker
+                .waiting
+                .on_high_watermark_moved(id, &hosted, out),
             Ok(false) => {}
             Err(AppendFailure::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
             Err(AppendFailure::Rejected(..)) => {}
@@ -304,7 +307,9 @@ impl Housekeeper {
         });
         written.map_err(|e| e.0)?;
         result?;
-        writer.append(&builder.finish(now.wall)).map_err(to_message)?;
+        writer
+            .append(&builder.finish(now.wall))
+            .map_err(to_message)?;
         writer.freeze().map(|_| ()).map_err(to_message)
     }
 

@@ -15,7 +15,7 @@ use milena_protocol::{
 use tracing::{info, warn};
 
 use crate::events::controller_call::ControllerCall;
-use crate::events::mailbox::{Mailbox, Action};
+use crate::events::mailbox::{Action, Mailbox};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, ToLifecycle};
@@ -120,7 +120,9 @@ impl Lifecycle {
         let config = registration.as_ref();
         let deadline = |timeout: Option<Duration>| timeout.map_or(Instant::NEVER, |t| now.mono + t);
         Lifecycle {
-            registration_deadline: deadline(config.map(|registration| registration.registration_timeout)),
+            registration_deadline: deadline(
+                config.map(|registration| registration.registration_timeout),
+            ),
             read_progress,
             progress: None,
             is_rejected: false,
@@ -203,7 +205,9 @@ impl Lifecycle {
         }
         self.heartbeat_pending = false;
         let interval = if self.stopping {
-            registration.heartbeat_interval.min(SHUTDOWN_HEARTBEAT_INTERVAL)
+            registration
+                .heartbeat_interval
+                .min(SHUTDOWN_HEARTBEAT_INTERVAL)
         } else {
             registration.heartbeat_interval
         };
@@ -223,7 +227,10 @@ impl Lifecycle {
 
     fn send(&mut self, out: &mut Outbox, request: ControllerRequest) {
         self.in_flight = true;
-        let call = Box::new(ControllerCall::internal(request, Some(Arc::new(ToLifecycle))));
+        let call = Box::new(ControllerCall::internal(
+            request,
+            Some(Arc::new(ToLifecycle)),
+        ));
         out.post(ToControllerEvent::Call(call));
     }
 
@@ -268,7 +275,8 @@ impl Lifecycle {
             registration.incarnation = incarnation;
             // The duplicate registration that it will now encounter is this process's own.
             self.warned_of_duplicate = true;
-            (self.state, self.epoch, self.next_heartbeat) = (LifecycleState::Starting, -1, now.mono);
+            (self.state, self.epoch, self.next_heartbeat) =
+                (LifecycleState::Starting, -1, now.mono);
         }
     }
 
@@ -310,7 +318,9 @@ impl Lifecycle {
             (_, true, false) => LifecycleState::Running,
         };
         self.start_serving_if_ready(out);
-        if self.heartbeat_pending && (self.state != LifecycleState::Running || !self.failed_dirs.is_empty()) {
+        if self.heartbeat_pending
+            && (self.state != LifecycleState::Running || !self.failed_dirs.is_empty())
+        {
             self.send_heartbeat(now, out);
         }
     }
@@ -326,7 +336,9 @@ impl Lifecycle {
 
     fn interval(&self) -> Duration {
         let registration = self.registration.as_ref();
-        registration.map_or(Duration::MAX, |registration| registration.heartbeat_interval)
+        registration.map_or(Duration::MAX, |registration| {
+            registration.heartbeat_interval
+        })
     }
 
     /// Stops immediately if there is no leadership to hand over: on a controller-only node, or on a broker that never
@@ -438,7 +450,10 @@ impl Mailbox for Lifecycle {
             }
             LifecycleEvent::DirectoryFailed(id) => {
                 self.failed_dirs.push(id);
-                let timeout = self.registration.as_ref().map(|registration| registration.dir_failure_timeout);
+                let timeout = self
+                    .registration
+                    .as_ref()
+                    .map(|registration| registration.dir_failure_timeout);
                 let deadline = timeout.map_or(Instant::NEVER, |timeout| now.mono + timeout);
                 self.dir_report_deadline = self.dir_report_deadline.min(deadline);
                 self.send_heartbeat(now, out);
@@ -557,9 +572,17 @@ mod tests {
         out = Outbox::default();
         assert!(lifecycle.deadline() <= now.mono + Duration::from_secs(60));
         lifecycle.tick(Now::from_millis(59_000, 0), &mut out);
-        assert!(!out.actions.iter().any(|action| matches!(action, Action::Halt(_))));
+        assert!(
+            !out.actions
+                .iter()
+                .any(|action| matches!(action, Action::Halt(_)))
+        );
         lifecycle.tick(Now::from_millis(60_000, 0), &mut out);
-        assert!(out.actions.iter().any(|action| matches!(action, Action::Halt(_))));
+        assert!(
+            out.actions
+                .iter()
+                .any(|action| matches!(action, Action::Halt(_)))
+        );
     }
 
     /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
@@ -572,7 +595,9 @@ mod tests {
             let (mut out, now) = (Outbox::default(), Now::from_millis(*at as u64 * 1000, 0));
             lifecycle.step(registration_error(code), now, &mut out);
             lifecycle.tick(now, &mut out);
-            out.actions.iter().any(|action| matches!(action, Action::Halt(_)))
+            out.actions
+                .iter()
+                .any(|action| matches!(action, Action::Halt(_)))
         })
     }
 
@@ -600,12 +625,14 @@ mod tests {
     fn registered_as(out: &mut Outbox) -> (Uuid, i64) {
         match out.actions.pop() {
             Some(Action::ToController(ToControllerEvent::Call(call))) => match call.request {
-                crate::events::controller_call::QuorumRequest::Controller(request, _) => match *request {
-                    ControllerRequest::BrokerRegistration(request) => {
-                        (request.incarnation_id, request.previous_broker_epoch)
+                crate::events::controller_call::QuorumRequest::Controller(request, _) => {
+                    match *request {
+                        ControllerRequest::BrokerRegistration(request) => {
+                            (request.incarnation_id, request.previous_broker_epoch)
+                        }
+                        other => panic!("{other:?}"),
                     }
-                    other => panic!("{other:?}"),
-                },
+                }
                 other => panic!("{other:?}"),
             },
             other => panic!("{other:?}"),
@@ -617,7 +644,11 @@ mod tests {
         let (mut out, now, second) = (Outbox::default(), Now::default(), Uuid::from_parts(1, 2));
         for is_reported_first in [true, false] {
             let mut lifecycle = lifecycle();
-            lifecycle.registration.as_mut().unwrap().previous_broker_epoch = 5;
+            lifecycle
+                .registration
+                .as_mut()
+                .unwrap()
+                .previous_broker_epoch = 5;
             lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
             assert_eq!(registered_as(&mut out), (Uuid::ONE, 5));
             let registered = LifecycleEvent::Registered(Box::new(BrokerRegistrationResponse {
@@ -641,7 +672,11 @@ mod tests {
     #[test]
     fn a_stopping_broker_waits_only_while_a_controller_responds() {
         let (mut lifecycle, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        let is_approved = |out: &Outbox| out.actions.iter().any(|action| matches!(action, Action::ShutdownApproved));
+        let is_approved = |out: &Outbox| {
+            out.actions
+                .iter()
+                .any(|action| matches!(action, Action::ShutdownApproved))
+        };
         lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
         let registered = BrokerRegistrationResponse {
             broker_epoch: 9,

@@ -20,7 +20,9 @@ use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Request, Str};
 
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::peers::{
+    CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester,
+};
 use crate::events::reply::Outbox;
 
 /// This bit distinguishes the tags of these calls from those of the quorum's other calls.
@@ -151,7 +153,14 @@ impl LogEnds {
         let to = PeerAddress::Broker(BrokerId(pending.query.broker));
         let tag = TAG_BIT | self.next_tag;
         let deadline = now.mono + REQUEST_TIMEOUT;
-        let call = PeerCall::new(to, PeerChannel::LogEnds, request, deadline, Requester::QUORUM, tag);
+        let call = PeerCall::new(
+            to,
+            PeerChannel::LogEnds,
+            request,
+            deadline,
+            Requester::QUORUM,
+            tag,
+        );
         out.call(PeerCall {
             version_max,
             ..call
@@ -240,7 +249,10 @@ impl PendingQuery {
     }
 
     /// The offsets of a ListOffsets response, without the partitions that have an error.
-    fn offsets(&self, response: PeerResponse) -> Result<BTreeMap<TopicIdPartition, i64>, CallError> {
+    fn offsets(
+        &self,
+        response: PeerResponse,
+    ) -> Result<BTreeMap<TopicIdPartition, i64>, CallError> {
         let ids = self.ids_by_name();
         let mut offsets = BTreeMap::new();
         for topic in response.decode::<ListOffsetsRequest>()?.topics {
@@ -531,7 +543,10 @@ mod tests {
         }];
         log_ends.start(query(&logs), now, &mut out);
         let end_offsets = respond(&sent_call(&mut out), &offsets(&logs, |log| log.end), 9);
-        assert_eq!(log_ends.on_response(end_offsets, now, &mut out).unwrap(), None);
+        assert_eq!(
+            log_ends.on_response(end_offsets, now, &mut out).unwrap(),
+            None
+        );
         let call = sent_call(&mut out);
         let timeout = || call.complete(Err(CallError::TimedOut));
         let result = log_ends.on_response(timeout(), now, &mut out).unwrap();

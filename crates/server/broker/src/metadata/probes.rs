@@ -13,7 +13,9 @@ use milena_base::{BrokerId, Instant, Now};
 use milena_controller::ControllerRequest;
 use milena_protocol::ApiVersionsRequest;
 
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::peers::{
+    CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester,
+};
 use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the tags of probes, and never in those of the quorum's own calls.
@@ -116,7 +118,12 @@ impl Probes {
     }
 
     /// Returns the result of a probe, or `None` if the response belongs to another call.
-    pub fn on_response(&mut self, response: &PeerResponse, now: Now, out: &mut Outbox) -> Option<ProbeResult> {
+    pub fn on_response(
+        &mut self,
+        response: &PeerResponse,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Option<ProbeResult> {
         if response.tag & PROBE == 0 {
             return None;
         }
@@ -194,7 +201,11 @@ mod tests {
         assert!(out.actions.is_empty(), "it is not the owner");
         probes.on_disconnect(ConnectionId(7), at(6), &mut out);
         let second = sent_call(&mut out);
-        probes.on_response(&second.complete(Err(CallError::Unreachable)), at(7), &mut out);
+        probes.on_response(
+            &second.complete(Err(CallError::Unreachable)),
+            at(7),
+            &mut out,
+        );
         let third = sent_call(&mut out);
         let refused = third.complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(8), &mut out).unwrap();

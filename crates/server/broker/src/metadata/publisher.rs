@@ -16,12 +16,12 @@
 //! A snapshot also arrives as a delta. So does the complete metadata at startup, which is published once the broker has
 //! caught up (`initial`). Its logs are opened in parallel (`ahead`).
 
-mod retry;
-mod preload;
 mod configs;
 mod elections;
 mod initial;
 mod logs;
+mod preload;
+mod retry;
 mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,12 +43,12 @@ use milena_replica::fetcher::FetchPosition;
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, LogEvent};
-use crate::events::mailbox::{Mailbox, Action};
+use crate::events::mailbox::{Action, Mailbox};
+use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
-use crate::events::replication::{FollowersEvent, FollowerAssignment, InSyncEvent};
+use crate::events::replication::{FollowerAssignment, FollowersEvent, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
-use crate::events::maintenance::{HousekeepingTask, MovesEvent};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
 use crate::view::topics;
@@ -111,13 +111,19 @@ impl Publisher {
         };
         // Deleted partitions are handled first, because a recreated topic needs the directory names of the deleted one.
         for change in delta.partitions() {
-            if !change.new.is_some_and(|assigned| self.is_assigned_here(assigned)) {
+            if !change
+                .new
+                .is_some_and(|assigned| self.is_assigned_here(assigned))
+            {
                 let (id, name) = id_and_name(&change);
                 self.unassign(id, &name, now, out);
             }
         }
         for change in delta.partitions() {
-            if let Some(assigned) = change.new.filter(|assigned| self.is_assigned_here(assigned)) {
+            if let Some(assigned) = change
+                .new
+                .filter(|assigned| self.is_assigned_here(assigned))
+            {
                 let (id, name) = id_and_name(&change);
                 self.assign(image, id, &name, assigned, now, out);
             }
@@ -181,7 +187,8 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         let assignment = assignment(assigned);
-        let update_assignment = |unopened: &mut UnopenedLog| unopened.assignment = assignment.clone();
+        let update_assignment =
+            |unopened: &mut UnopenedLog| unopened.assignment = assignment.clone();
         if self
             .broker
             .partitions
@@ -209,14 +216,17 @@ impl Publisher {
         if assignment.leader == self.node_id() {
             // The ISR may have shrunk, which can complete parked produce requests.
             if hosted.partition.lead(&assignment, now) {
-                self.broker.waiting.on_high_watermark_moved(id, &hosted, out);
+                self.broker
+                    .waiting
+                    .on_high_watermark_moved(id, &hosted, out);
             }
         } else {
             let is_new_epoch = assignment.leader_epoch > hosted.partition.role().leader_epoch;
             hosted.partition.follow(&assignment);
             if is_new_epoch && planted(Plant::Kip101) {
                 let partition = &hosted.partition;
-                let position = FetchPosition::from_log(&partition.reader(), assignment.leader_epoch);
+                let position =
+                    FetchPosition::from_log(&partition.reader(), assignment.leader_epoch);
                 let _ = partition.truncate_to(position, partition.high_watermark(), now);
             }
         }
@@ -230,7 +240,12 @@ impl Publisher {
         out: &mut Outbox,
     ) {
         let is_stalled = |hosted: Arc<Hosted>| self.broker.partitions.is_stalled(&hosted);
-        if self.broker.partitions.hosted_open(id).is_some_and(is_stalled) {
+        if self
+            .broker
+            .partitions
+            .hosted_open(id)
+            .is_some_and(is_stalled)
+        {
             return self.retries.defer(id, now);
         }
         let kind = if self.missing_from_snapshot.remove(&id) {
@@ -280,7 +295,8 @@ impl Publisher {
             return;
         }
         for change in delta.partitions() {
-            let is_assigned_here = |p: Option<&Arc<Assigned>>| p.is_some_and(|p| self.is_assigned_here(p));
+            let is_assigned_here =
+                |p: Option<&Arc<Assigned>>| p.is_some_and(|p| self.is_assigned_here(p));
             if is_assigned_here(change.old) && !is_assigned_here(change.new) {
                 let id = TopicIdPartition::new(change.topic_id, change.partition);
                 self.missing_from_snapshot.insert(id);
@@ -369,19 +385,22 @@ impl Publisher {
         let elected = change.new.filter(|p| p.leader == self.node_id().0);
         if elected.is_none() || self.missed_leader_change(change) {
             let resigned = LogEvent::Resigned { shard, epoch };
-            out.actions.extend(topics::coordinator_action(topic, resigned));
+            out.actions
+                .extend(topics::coordinator_action(topic, resigned));
         }
         if let Some(elected) = elected {
             let epoch = Epoch(elected.leader_epoch);
             let elected = LogEvent::Elected { shard, epoch };
-            out.actions.extend(topics::coordinator_action(topic, elected));
+            out.actions
+                .extend(topics::coordinator_action(topic, elected));
         }
     }
 
     /// Makes a coordinator drop a shard whose log was missing. A failed load is not repeated in the same epoch.
     fn reset_coordinator(topic: &str, shard: i32, out: &mut Outbox) {
         let resigned = LogEvent::Resigned { shard, epoch: None };
-        out.actions.extend(topics::coordinator_action(topic, resigned));
+        out.actions
+            .extend(topics::coordinator_action(topic, resigned));
     }
 
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
@@ -466,7 +485,10 @@ impl Mailbox for Publisher {
             Ok(deltas) => deltas
                 .iter()
                 .for_each(|delta| self.publish(delta, now, out)),
-            Err(reason) => self.halt(format!("committed metadata can't be applied: {reason}"), out),
+            Err(reason) => self.halt(
+                format!("committed metadata can't be applied: {reason}"),
+                out,
+            ),
         }
         self.warn_of_strays();
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset};
-use milena_controller::{Controller, ControllerResponse, ControllerRequest, LogLine};
+use milena_controller::{Controller, ControllerRequest, ControllerResponse, LogLine};
 use milena_metadata::{Image, Loader, Provenance};
 use milena_protocol::MetadataRecord;
 use milena_raft::{
@@ -22,16 +22,16 @@ use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::events::controller_call::{ControllerCall, QuorumRequest};
-use crate::events::mailbox::{Mailbox, Action};
+use crate::events::mailbox::{Action, Mailbox};
+use crate::events::maintenance::HousekeepingTask;
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
-use crate::events::maintenance::HousekeepingTask;
 use crate::metadata::log_ends::LogEnds;
 use crate::metadata::probes::{ProbeResult, Probes};
 use crate::metadata::raft_calls::RaftCalls;
-use milena_node_dirs::metadata_log::{remove_part, write_quorum_state};
 use metrics::MetricsState;
+use milena_node_dirs::metadata_log::{remove_part, write_quorum_state};
 
 /// Committed batches are read in pieces of this size.
 const READ_BYTES: usize = 1024 * 1024;
@@ -174,7 +174,9 @@ impl Quorum {
                     self.calls
                         .send(to, correlation, request, deadline, &controllers, out);
                 }
-                Effect::Respond { token, response } => self.send_raft_response(token, response, out),
+                Effect::Respond { token, response } => {
+                    self.send_raft_response(token, response, out)
+                }
                 Effect::Leader(leader) => {
                     let (id, role) = (leader.leader.map_or(-1, |id| id.0), self.raft.role_name());
                     info!(leader = id, epoch = leader.epoch.0, role, "quorum");
@@ -260,7 +262,9 @@ impl Quorum {
         self.controller.on_resigned(leader);
         let parked = std::mem::take(&mut self.parked);
         let parked = parked.into_values().flatten().map(|waiting| waiting.call);
-        let pending_elections = std::mem::take(&mut self.pending_elections).into_iter().map(Box::new);
+        let pending_elections = std::mem::take(&mut self.pending_elections)
+            .into_iter()
+            .map(Box::new);
         for call in parked.chain(pending_elections) {
             self.forward(call, out);
         }
@@ -325,7 +329,12 @@ impl Quorum {
     }
 
     /// Reads newly committed records, passes them to the publisher, and releases the responses that waited for them.
-    fn deliver_committed(&mut self, high_watermark: Offset, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn deliver_committed(
+        &mut self,
+        high_watermark: Offset,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
         let latest = self.raft.log().latest_snapshot();
         if let Some(id) = latest.filter(|id| id.offset > self.next) {
             self.load_snapshot(id, out)?;
@@ -422,7 +431,12 @@ impl Quorum {
         Ok(())
     }
 
-    fn on_call(&mut self, mut call: Box<ControllerCall>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn on_call(
+        &mut self,
+        mut call: Box<ControllerCall>,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
         if matches!(call.request, QuorumRequest::Controller(..)) && self.active.is_none() {
             self.forward(call, out);
             return Ok(());
@@ -457,7 +471,10 @@ impl Quorum {
                 self.probes.on_request(request, from, now, out);
                 let decision = self.controller.handle(request, context, now);
                 if let Some(remaining) = self.controller.take_allowance() {
-                    self.broker.view.quotas.record_mutations(&mut call, remaining, now.mono);
+                    self.broker
+                        .view
+                        .quotas
+                        .record_mutations(&mut call, remaining, now.mono);
                 }
                 self.append(decision, Some(call), now, out)
             }
@@ -465,14 +482,20 @@ impl Quorum {
         }
     }
 
-    fn on_raft_request(&mut self, call: ControllerCall, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+    fn on_raft_request(
+        &mut self,
+        call: ControllerCall,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Result<(), Fault> {
         let (Some(client), QuorumRequest::Quorum(request)) = (call.client, call.request) else {
             return Ok(());
         };
         let to = client.caller.to;
         let token = self.next_token;
         self.next_token += 1;
-        self.raft_requests.insert(token, (to, client.caller.listener));
+        self.raft_requests
+            .insert(token, (to, client.caller.listener));
         let event = Event::Request {
             token,
             version: to.version,
@@ -566,7 +589,9 @@ impl Quorum {
                     self.raft.step(event, now, &mut effects)?;
                 }
             }
-            QuorumEvent::Disconnected(connection) => self.probes.on_disconnect(connection, now, out),
+            QuorumEvent::Disconnected(connection) => {
+                self.probes.on_disconnect(connection, now, out)
+            }
             QuorumEvent::SnapshotImage(image) => self.begin_snapshot(*image, now, out),
             QuorumEvent::SnapshotWritten(id, false) => {
                 self.snapshot_in_progress = false;
@@ -637,7 +662,8 @@ impl Quorum {
         let mut effects = Vec::new();
         self.raft.step(Event::Tick, now, &mut effects)?;
         self.execute(effects, now, out)?;
-        self.controller.set_has_followers(self.raft.has_followers(now));
+        self.controller
+            .set_has_followers(self.raft.has_followers(now));
         if self.resume_at.is_some_and(|at| at <= now.mono) {
             self.resume(now, out)?;
         }
@@ -706,9 +732,7 @@ impl Mailbox for Quorum {
             return Instant::ZERO;
         }
         let controller = match self.active {
-            Some(_) => self
-                .resume_at
-                .unwrap_or(self.controller.next_deadline()),
+            Some(_) => self.resume_at.unwrap_or(self.controller.next_deadline()),
             None => Instant::NEVER,
         };
         let stop = self.stop_at.unwrap_or(Instant::NEVER);

@@ -8,10 +8,12 @@ use milena_protocol::{
     EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
     UpdateRaftVoterRequest, VoteRequest,
 };
-use milena_raft::{Event, Peer, RaftRequest, RaftResponse, CallError as RaftCallError};
+use milena_raft::{CallError as RaftCallError, Event, Peer, RaftRequest, RaftResponse};
 
 use crate::events::controller_call::QuorumRequest;
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::peers::{
+    CallError, PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester,
+};
 use crate::events::reply::Outbox;
 use crate::view::addresses::Controllers;
 
@@ -52,8 +54,8 @@ impl RaftCalls {
         // Either address may be stale, so switch to the other one after a failure.
         let peer = to.id.0;
         // ApiVersions verifies the endpoint that the voter set will store, so no other address can replace it.
-        let is_fixed =
-            matches!(request, RaftRequest::ApiVersions(_)) || self.unreachable_via_zk.contains(&peer);
+        let is_fixed = matches!(request, RaftRequest::ApiVersions(_))
+            || self.unreachable_via_zk.contains(&peer);
         let address = zk_address(peer, controllers).filter(|_| !is_fixed);
         let is_zk_address = address.is_some();
         let (host, port) = address.cloned().unwrap_or((to.host, to.port));
@@ -78,13 +80,20 @@ impl RaftCalls {
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
         let correlation = response.tag;
-        let InFlight { api, peer, is_zk_address } = self.in_flight.remove(&correlation)?;
+        let InFlight {
+            api,
+            peer,
+            is_zk_address,
+        } = self.in_flight.remove(&correlation)?;
         let result = decode(api, response).map_err(|error| match error {
             CallError::UnsupportedVersion => RaftCallError::UnsupportedVersion,
             CallError::Refused => RaftCallError::Refused,
             _ => RaftCallError::Unreachable,
         });
-        if matches!(result, Err(RaftCallError::Refused | RaftCallError::Unreachable)) {
+        if matches!(
+            result,
+            Err(RaftCallError::Refused | RaftCallError::Unreachable)
+        ) {
             if is_zk_address {
                 self.unreachable_via_zk.insert(peer)
             } else {
@@ -108,7 +117,9 @@ fn decode(api: ApiKey, response: PeerResponse) -> Result<RaftResponse, CallError
             RaftResponse::EndQuorumEpoch(response.decode::<EndQuorumEpochRequest>()?)
         }
         ApiKey::Fetch => RaftResponse::Fetch(response.decode::<FetchRequest>()?),
-        ApiKey::AddRaftVoter => RaftResponse::AddRaftVoter(response.decode::<AddRaftVoterRequest>()?),
+        ApiKey::AddRaftVoter => {
+            RaftResponse::AddRaftVoter(response.decode::<AddRaftVoterRequest>()?)
+        }
         ApiKey::RemoveRaftVoter => {
             RaftResponse::RemoveRaftVoter(response.decode::<RemoveRaftVoterRequest>()?)
         }

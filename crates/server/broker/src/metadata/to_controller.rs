@@ -14,12 +14,13 @@ use milena_protocol::{ApiKey, EnvelopeRequest};
 use tracing::debug;
 
 use crate::broker::Broker;
-use crate::events::controller_call::ControllerCall;
 use crate::events::caller::Caller;
+use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Mailbox;
 use crate::events::metadata::{ActiveController, LifecycleEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::{
-    RawResponse, Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
+    CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
+    Requester,
 };
 use crate::events::reply::Outbox;
 
@@ -101,7 +102,13 @@ impl ToController {
         }
     }
 
-    fn send(&mut self, call: Box<ControllerCall>, active: &ActiveController, now: Now, out: &mut Outbox) {
+    fn send(
+        &mut self,
+        call: Box<ControllerCall>,
+        active: &ActiveController,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         if active.node == self.broker.view.node() {
             return out.post(QuorumEvent::Call(call));
         }
@@ -247,7 +254,10 @@ fn channel_for(api: ApiKey) -> PeerChannel {
 }
 
 /// Wraps a client request in its original version, with the client's principal and address.
-fn envelope(call: &ControllerCall, client: &Caller) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
+fn envelope(
+    call: &ControllerCall,
+    client: &Caller,
+) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
     let (version, correlation_id) = (client.to.version, client.to.correlation_id);
     let frame = call
         .request
@@ -271,9 +281,7 @@ fn body(raw: RawResponse, api: ApiKey) -> Result<(i16, Bytes), ErrorCode> {
 
 fn open_envelope(raw: RawResponse, call: &ControllerCall) -> Result<(i16, Bytes), ErrorCode> {
     let malformed = ErrorCode::UnknownServerError;
-    let envelope = raw
-        .decode::<EnvelopeRequest>()
-        .map_err(|_| malformed)?;
+    let envelope = raw.decode::<EnvelopeRequest>().map_err(|_| malformed)?;
     match ErrorCode::from_code(envelope.error_code) {
         Some(ErrorCode::None) => {}
         Some(code) => return Err(code),

@@ -35,7 +35,11 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     }
     if sink.family(&DAYS_UNTIL_FULL) {
         for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
-            if let Some(days) = counts.disks.days_until_full(index).filter(|_| !dir.is_offline()) {
+            if let Some(days) = counts
+                .disks
+                .days_until_full(index)
+                .filter(|_| !dir.is_offline())
+            {
                 let path = super::log_dirs::quoted(dir);
                 sink.series(&[("logDirectory", Label::Text(&path))], days);
             }

@@ -164,7 +164,13 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     collect_by_topic(&CURRENT_OFFSET_SUM, &survey, now, offset, sink);
     collect_by_partition(&LAG, &survey, now, lag, sink);
     collect_by_topic(&LAG_SUM, &survey, now, lag, sink);
-    collect_by_partition(&LAG_SECONDS, &survey, now, |position| position.lag_seconds, sink);
+    collect_by_partition(
+        &LAG_SECONDS,
+        &survey,
+        now,
+        |position| position.lag_seconds,
+        sink,
+    );
     beyond_end(&survey, now, sink);
     let open = survey
         .oldest_txn_start

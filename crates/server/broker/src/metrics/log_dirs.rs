@@ -67,7 +67,10 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
         (&CORDONED_COUNT, &CORDONED, Dir::is_cordoned),
     ];
     for (count, per_dir, predicate) in states {
-        sink.single(count, dirs.iter().filter(|dir| predicate(dir)).count() as f64);
+        sink.single(
+            count,
+            dirs.iter().filter(|dir| predicate(dir)).count() as f64,
+        );
         if sink.family(per_dir) {
             for (dir, path) in dirs.iter().zip(&paths) {
                 let labels = [("logDirectory", Label::Text(path))];
@@ -83,7 +86,10 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
             sink.series(&[("logDirectory", Label::Text(path))], count as f64);
         }
     }
-    sink.single(&SINCE_LAST_SCAN, now.since(report.scanned_at).as_millis() as f64);
+    sink.single(
+        &SINCE_LAST_SCAN,
+        now.since(report.scanned_at).as_millis() as f64,
+    );
     sink.single(&DIRTIEST, cleaner.dirtiest_percent.get() as f64);
     sink.single(&LAST_SECONDS, cleaner.last_seconds.get() as f64);
     sink.single(&LAST_RETAINED, cleaner.last_retained_percent.get() as f64);

@@ -4,6 +4,7 @@
 //! A family is omitted if its value is unknown. Each series comes from one node: a partition's from its leader, and a
 //! group's from its coordinator.
 
+mod alerts;
 mod backup;
 mod broker_topics;
 mod controller;
@@ -25,7 +26,6 @@ mod shares;
 mod tiering;
 mod topics;
 mod waiting;
-mod alerts;
 
 use milena_base::Now;
 use milena_metrics::Sink;

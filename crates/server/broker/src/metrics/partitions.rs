@@ -7,7 +7,10 @@ use super::replicas::{LeaderState, Replica};
 type Value = fn(&Replica) -> f64;
 
 fn leader_value(replica: &Replica, value: fn(&LeaderState) -> usize) -> f64 {
-    replica.leader.as_ref().map_or(0.0, |leader| value(leader) as f64)
+    replica
+        .leader
+        .as_ref()
+        .map_or(0.0, |leader| value(leader) as f64)
 }
 
 /// As in Kafka, leader-only values are 0 on followers.

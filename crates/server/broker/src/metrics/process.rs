@@ -96,7 +96,10 @@ pub(super) fn collect(process: &Process, sink: &mut dyn Sink) {
     if let (Some(all), Some(anonymous)) = (process.resident_bytes, process.anonymous_bytes)
         && sink.family(&MEMORY_USED)
     {
-        let areas = [("heap", anonymous), ("nonheap", all.saturating_sub(anonymous))];
+        let areas = [
+            ("heap", anonymous),
+            ("nonheap", all.saturating_sub(anonymous)),
+        ];
         for (area, bytes) in areas {
             sink.series(&[("area", Label::Text(area))], bytes as f64);
         }

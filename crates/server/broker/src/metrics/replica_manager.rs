@@ -104,8 +104,13 @@ pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink
     sink.single(&PARTITION_COUNT, (replicas.len() + unopened.len()) as f64);
     sink.single(&OFFLINE, offline as f64);
     for (family, predicate) in &LEADER_GAUGES {
-        let leader = replicas.iter().filter_map(|replica| replica.leader.as_ref());
-        sink.single(family, leader.filter(|leader| predicate(leader)).count() as f64);
+        let leader = replicas
+            .iter()
+            .filter_map(|replica| replica.leader.as_ref());
+        sink.single(
+            family,
+            leader.filter(|leader| predicate(leader)).count() as f64,
+        );
     }
     if sink.family(&PRODUCERS) {
         // A log on an unresponsive device may stay locked for a long time.

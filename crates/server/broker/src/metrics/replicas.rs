@@ -56,7 +56,8 @@ pub(super) fn snapshot(broker: &Broker) -> Vec<Replica> {
         let assigned = image.topics.partition(id.topic_id, id.partition);
         let as_leader = assigned.filter(|assigned| assigned.leader == node_id);
         Replica {
-            leader: as_leader.map(|assigned| LeaderState::new(assigned, hosted.rules().in_sync_min)),
+            leader: as_leader
+                .map(|assigned| LeaderState::new(assigned, hosted.rules().in_sync_min)),
             hosted,
         }
     })

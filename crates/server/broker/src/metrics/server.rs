@@ -24,7 +24,9 @@ pub fn is_ready(broker: &Broker) -> bool {
 fn state(broker: &Broker) -> i32 {
     let image = broker.view.image();
     let registration = image.cluster.broker(broker.view.node().0);
-    match registration.filter(|registration| registration.epoch == broker.view.broker_epoch() && !registration.fenced) {
+    match registration.filter(|registration| {
+        registration.epoch == broker.view.broker_epoch() && !registration.fenced
+    }) {
         None => 1,
         Some(registration) if registration.in_controlled_shutdown => 6,
         Some(_) => 3,

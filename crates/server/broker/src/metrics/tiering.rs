@@ -201,7 +201,9 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let (loading, idle_ratio) = (state.loading, state.idle_ratio);
     drop(state);
     for (family, value) in &METERS {
-        let topics = topics.iter().map(|(name, traffic)| (&**name, value(traffic)));
+        let topics = topics
+            .iter()
+            .map(|(name, traffic)| (&**name, value(traffic)));
         by_topic(sink, family, value(&total), topics);
     }
     for (family, value) in &GAUGES {

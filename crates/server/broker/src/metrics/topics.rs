@@ -8,7 +8,8 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use crate::broker::Broker;
 use crate::view::settings::ListenerKind;
 
-static BROKERS: Family = Family::without_bean(Kind::Gauge, "kafka_brokers", "Brokers that serve clients.");
+static BROKERS: Family =
+    Family::without_bean(Kind::Gauge, "kafka_brokers", "Brokers that serve clients.");
 static BROKER_INFO: Family = Family::without_bean(
     Kind::Gauge,
     "kafka_broker_info",
@@ -146,7 +147,11 @@ fn broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
     }
 }
 
-fn exported_partitions<'a>(broker: &Broker, image: &'a Image, is_lowest_broker: bool) -> Vec<ExportedPartition<'a>> {
+fn exported_partitions<'a>(
+    broker: &Broker,
+    image: &'a Image,
+    is_lowest_broker: bool,
+) -> Vec<ExportedPartition<'a>> {
     let node_id = broker.view.node().0;
     let mut all = Vec::new();
     for topic in image.topics.by_name() {

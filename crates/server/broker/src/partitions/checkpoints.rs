@@ -40,9 +40,9 @@ pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[CheckpointRow]) -> Res
 }
 
 pub(crate) fn write_log_starts(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
-    let moved = rows
-        .iter()
-        .filter(|row| row.offsets.is_tiered || row.offsets.log_start > row.offsets.first_segment_base);
+    let moved = rows.iter().filter(|row| {
+        row.offsets.is_tiered || row.offsets.log_start > row.offsets.first_segment_base
+    });
     dir.write_log_starts(moved.filter_map(|row| row.entry(row.offsets.log_start)))
 }
 

@@ -29,7 +29,12 @@ struct ClosingLog {
 }
 
 impl ClosingLog {
-    fn row(hosted: Arc<Hosted>, dir: usize, high_watermark: Offset, offsets: Closed) -> CheckpointRow {
+    fn row(
+        hosted: Arc<Hosted>,
+        dir: usize,
+        high_watermark: Offset,
+        offsets: Closed,
+    ) -> CheckpointRow {
         CheckpointRow {
             hosted,
             dir,
@@ -40,7 +45,12 @@ impl ClosingLog {
 
     fn close(self, now: Now) -> Result<CheckpointRow, Fault> {
         let offsets = self.log.close(now)?;
-        Ok(ClosingLog::row(self.hosted, self.dir, self.high_watermark, offsets))
+        Ok(ClosingLog::row(
+            self.hosted,
+            self.dir,
+            self.high_watermark,
+            offsets,
+        ))
     }
 
     fn close_unsynced(self) -> Result<(Unsynced, CheckpointRow), Fault> {
@@ -134,7 +144,12 @@ impl Partitions {
     }
 
     /// Closes all logs, continuing after a failure.
-    fn close_logs(&self, dir: &LogDir, logs: Vec<ClosingLog>, now: Now) -> Result<Vec<CheckpointRow>, Fault> {
+    fn close_logs(
+        &self,
+        dir: &LogDir,
+        logs: Vec<ClosingLog>,
+        now: Now,
+    ) -> Result<Vec<CheckpointRow>, Fault> {
         let dirty: usize = logs.iter().map(|open| open.log.dirty_segments()).sum();
         if dirty <= INDIVIDUAL_SYNCS_MAX || !dir.can_sync_file_system() {
             let closed = self.parallel_map(logs, |open| open.close(now));
@@ -142,7 +157,8 @@ impl Partitions {
         }
         reached("many logs are closed together");
         let written = self.parallel_map(logs, ClosingLog::close_unsynced);
-        let written: Vec<(Unsynced, CheckpointRow)> = written.into_iter().collect::<Result<_, Fault>>()?;
+        let written: Vec<(Unsynced, CheckpointRow)> =
+            written.into_iter().collect::<Result<_, Fault>>()?;
         dir.sync()?;
         let mut is_renamed = false;
         for (unsynced, _) in &written {

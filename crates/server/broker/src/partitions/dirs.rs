@@ -18,11 +18,11 @@ use tracing::{error, info, warn};
 
 use super::Partitions;
 use crate::events::mailbox::Action;
+use crate::events::maintenance::MovesEvent;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
-use crate::events::maintenance::MovesEvent;
-use crate::partitions::reclaim::ReclaimedSpace;
 use crate::partitions::io_health::IoHealth;
+use crate::partitions::reclaim::ReclaimedSpace;
 use crate::partitions::reserve::{Reserve, ReservingDisk};
 
 /// A log gets its own log line only if recovery verified at least this many bytes of it.
@@ -310,14 +310,18 @@ impl Partitions {
     ) -> Result<Option<usize>, Fault> {
         let dirs = &self.dirs;
         let preferred = dirs.take_preferred(partition, topic);
-        let is_in_failed_dir = !assigned.is_reserved_directory() && dirs.index_of(assigned).is_none();
+        let is_in_failed_dir =
+            !assigned.is_reserved_directory() && dirs.index_of(assigned).is_none();
         let assigned = dirs.index_of(assigned);
         let online = |index: &usize| !dirs.get(*index).is_offline();
         if dirs.dirs.len() == 1 {
             return Ok(Some(0).filter(online));
         }
         let all = assigned.into_iter().chain(0..dirs.dirs.len());
-        if let Some(existing) = all.filter(online).find(|i| dirs.contains_partition(*i, partition)) {
+        if let Some(existing) = all
+            .filter(online)
+            .find(|i| dirs.contains_partition(*i, partition))
+        {
             return Ok(Some(existing));
         }
         if let Some(index) = assigned
@@ -325,7 +329,8 @@ impl Partitions {
         {
             return Ok(Some(index).filter(online));
         }
-        if is_in_failed_dir && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234) {
+        if is_in_failed_dir && dirs.dirs.iter().any(Dir::is_offline) && !planted(Plant::Kafka16234)
+        {
             reached("a replica lies in a directory that has failed");
             return Ok(None); // a new log would duplicate the one in a directory that may come back
         }
@@ -416,7 +421,11 @@ impl Partitions {
     }
 
     /// The error code and message for a rejected append.
-    pub(crate) fn append_error(&self, error: AppendFailure, out: &mut Outbox) -> (ErrorCode, String) {
+    pub(crate) fn append_error(
+        &self,
+        error: AppendFailure,
+        out: &mut Outbox,
+    ) -> (ErrorCode, String) {
         match error {
             AppendFailure::Rejected(code, reason) => (code, reason),
             AppendFailure::Fault(fault) => {

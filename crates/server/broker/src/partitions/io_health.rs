@@ -183,7 +183,8 @@ impl IoWatchdog {
         let has_other_isr = |(id, hosted): &(TopicIdPartition, Arc<Hosted>)| {
             let assigned = image.topics.partition(id.topic_id, id.partition);
             hosted.dir() == index
-                && assigned.is_some_and(|p| p.leader == node_id && p.isr.iter().any(|id| *id != node_id))
+                && assigned
+                    .is_some_and(|p| p.leader == node_id && p.isr.iter().any(|id| *id != node_id))
         };
         self.partitions.all_open().iter().any(has_other_isr)
     }

@@ -4,9 +4,9 @@ pub(crate) mod checkpoints;
 mod closing;
 pub(crate) mod dirs;
 pub(crate) mod hosted;
-mod reclaim;
 pub(crate) mod io_health;
 pub(crate) mod permit;
+mod reclaim;
 pub(crate) mod recovery_points;
 pub(crate) mod reserve;
 mod throttle;
@@ -74,7 +74,8 @@ impl Partitions {
 
     /// The partition, or the error for a partition that is not hosted here.
     pub(crate) fn find(&self, id: TopicIdPartition) -> Result<Arc<Hosted>, ErrorCode> {
-        self.hosted(id).ok_or_else(|| self.view.not_hosted_error(id))
+        self.hosted(id)
+            .ok_or_else(|| self.view.not_hosted_error(id))
     }
 
     /// Like `find`, by topic name.

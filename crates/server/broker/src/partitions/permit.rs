@@ -8,8 +8,8 @@ use milena_base::{ErrorCode, Now};
 use milena_log::AppendOrigin;
 use milena_records::ValidBatch;
 use milena_replica::{
-    AppendFailure, Appended, FollowerFetch, FollowerFetchResult, Partition, PartitionRead, ReadResult,
-    ReadFailure, TransactionCheck,
+    AppendFailure, Appended, FollowerFetch, FollowerFetchResult, Partition, PartitionRead,
+    ReadFailure, ReadResult, TransactionCheck,
 };
 
 use crate::events::caller::{Caller, Operation, Resource};

@@ -114,7 +114,8 @@ impl Partitions {
         let index = hosted.dir();
         // One thread makes room at a time. The others try their append again first, since there may be room by then.
         let reclaimed = &self.dirs.get(index).reclaimed;
-        let mut reclaimed = milena_disk::run_blocking(|| reclaimed.lock().expect("no panic while held"));
+        let mut reclaimed =
+            milena_disk::run_blocking(|| reclaimed.lock().expect("no panic while held"));
         loop {
             let appended = append();
             if !is_full(&appended) {
@@ -162,7 +163,10 @@ impl Partitions {
             droppable.contains(&id.topic_id) && !topics::is_internal(&hosted.partition.name.topic)
         });
         // First remove segments that are already deleted and are waiting for `file.delete.delay.ms`.
-        if let Some(bytes) = candidates.iter().find_map(|(_, it)| self.remove_deleted(it)) {
+        if let Some(bytes) = candidates
+            .iter()
+            .find_map(|(_, it)| self.remove_deleted(it))
+        {
             return Ok(Some(bytes));
         }
         let aged = candidates.into_iter().filter_map(|(_, hosted)| {

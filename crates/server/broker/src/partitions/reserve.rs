@@ -290,7 +290,9 @@ impl Reserve {
                 return Err(error);
             }
         }
-        self.retry(create, || self.release_spare(purpose) || self.release(purpose))
+        self.retry(create, || {
+            self.release_spare(purpose) || self.release(purpose)
+        })
     }
 
     fn mark_full(&self, reason: impl Display) {
@@ -304,7 +306,11 @@ impl Reserve {
     }
 
     /// Runs a write. If the disk is full, the reserve shrinks to make room, as far as this use allows.
-    fn write_or_release<T>(&self, purpose: Purpose, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn write_or_release<T>(
+        &self,
+        purpose: Purpose,
+        work: impl Fn() -> io::Result<T>,
+    ) -> io::Result<T> {
         self.retry(work, || self.release(purpose))
     }
 

@@ -48,7 +48,9 @@ impl Throttle {
             return false;
         }
         let mut rate = self.rate.lock().expect("no panic while held");
-        !rate.throttle_time(quota as f64, self.windows, now.mono).is_zero()
+        !rate
+            .throttle_time(quota as f64, self.windows, now.mono)
+            .is_zero()
     }
 
     /// The bytes that one read may return: none if the rate is exceeded, and otherwise the unused part of the quota
@@ -142,7 +144,10 @@ mod tests {
     #[test]
     fn a_rate_is_bytes_over_the_last_windows() {
         let each = Duration::from_secs(1);
-        let throttle = Throttle::new(Windows { count: 11, size: each });
+        let throttle = Throttle::new(Windows {
+            count: 11,
+            size: each,
+        });
         let at = |ms| Now::from_millis(ms, 0);
         throttle.record(1 << 40, at(0));
         assert!(!throttle.is_exceeded(at(1)), "no rate is set");
@@ -163,7 +168,10 @@ mod tests {
     #[test]
     fn a_read_may_exceed_the_quota_by_one_window() {
         let each = Duration::from_secs(1);
-        let throttle = Throttle::new(Windows { count: 11, size: each });
+        let throttle = Throttle::new(Windows {
+            count: 11,
+            size: each,
+        });
         let now = Now::from_millis(0, 0);
         assert_eq!(throttle.allowance(now), usize::MAX);
         throttle.set_rate(1000);

@@ -121,7 +121,9 @@ impl Partitions {
     /// Opens all logs that are not open yet.
     pub(crate) fn open_all_now(&self) {
         if self.unopened.has_any() {
-            milena_disk::run_blocking(|| self.parallel_map(self.unopened.all(), |id| self.open_now(id)));
+            milena_disk::run_blocking(|| {
+                self.parallel_map(self.unopened.all(), |id| self.open_now(id))
+            });
         }
     }
 
@@ -163,7 +165,11 @@ impl Partitions {
         let partition = Partition::new(id, name.clone(), self.view.node(), log, high_watermark);
         partition.set_min_insync(settings.min_insync_replicas);
         let rules = topic_rules::rules(settings, id.partition, self.view.node());
-        let traffic = self.view.counts.topics.for_partition(&name.topic, name.partition);
+        let traffic = self
+            .view
+            .counts
+            .topics
+            .for_partition(&name.topic, name.partition);
         Hosted::new(partition, rules, dir, cleaned_to, traffic)
     }
 

@@ -91,7 +91,9 @@ impl Downloads {
         self.pending.remove(&key);
         self.remove(key);
         let finished = Finished { result, at: now };
-        while self.bytes + finished.bytes() > RETAINED_BYTES_MAX || self.finished.len() >= RETAINED_MAX {
+        while self.bytes + finished.bytes() > RETAINED_BYTES_MAX
+            || self.finished.len() >= RETAINED_MAX
+        {
             let oldest = self.finished.iter().min_by_key(|(_, finished)| finished.at);
             let Some(oldest) = oldest.map(|(key, _)| *key) else {
                 break;

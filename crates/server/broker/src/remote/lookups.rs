@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use milena_base::{Now, Offset, Timestamp, TopicIdPartition};
 use milena_log::{FoundOffset, LogReader};
-use milena_replica::{LookupRequester, Lookup, LookupResult, ReadFailure};
+use milena_replica::{Lookup, LookupRequester, LookupResult, ReadFailure};
 
-use super::pieces::{SegmentRange, RemoteReadError};
+use super::pieces::{RemoteReadError, SegmentRange};
 use super::reads::RemoteReads;
 use super::spawn::spawn;
 use crate::events::reply::Outbox;
@@ -56,27 +56,37 @@ impl RemoteReads {
     ) {
         let (reads, hosted) = (self.clone(), lookup.hosted.clone());
         let dir = hosted.dir();
-        let callback = move |result: Result<LookupOutcome, RemoteReadError>, now: Now, out: &mut Outbox| {
-            let outcome = result.unwrap_or_else(|error| {
-                reads.report(&hosted, "look up an offset in remote storage", &error, now);
-                Err(error.code().into())
-            });
-            callback(outcome, now, out);
-        };
+        let callback =
+            move |result: Result<LookupOutcome, RemoteReadError>, now: Now, out: &mut Outbox| {
+                let outcome = result.unwrap_or_else(|error| {
+                    reads.report(&hosted, "look up an offset in remote storage", &error, now);
+                    Err(error.code().into())
+                });
+                callback(outcome, now, out);
+            };
         spawn(dir, self.clone().search(lookup), callback, out);
     }
 
-    async fn search(self: Arc<Self>, request: RemoteLookup) -> Result<LookupOutcome, RemoteReadError> {
+    async fn search(
+        self: Arc<Self>,
+        request: RemoteLookup,
+    ) -> Result<LookupOutcome, RemoteReadError> {
         let partition = &request.hosted.partition;
         loop {
             let log = LogReader::clone(&partition.reader());
             let to = log.local_start();
             let remote = match request.lookup {
-                Lookup::Timestamp(time) => self.find_by_timestamp(partition.id, &log, time, to).await?,
+                Lookup::Timestamp(time) => {
+                    self.find_by_timestamp(partition.id, &log, time, to).await?
+                }
                 _ => self.find_max_timestamp(partition.id, &log, to).await?,
             };
-            let outcome =
-                partition.look_up_with(request.lookup, request.requester, request.leader_epoch, remote);
+            let outcome = partition.look_up_with(
+                request.lookup,
+                request.requester,
+                request.leader_epoch,
+                remote,
+            );
             // Otherwise local retention has deleted a segment that neither search has seen.
             if log.local_start() == to {
                 return Ok(outcome);

@@ -13,7 +13,7 @@ use milena_log::{LogReader, ReadError};
 use milena_metrics::WindowedStat;
 use milena_quota::{Rate, Windows};
 use milena_records::batches;
-use milena_replica::{PartitionRead, ReadResult, ReadFailure};
+use milena_replica::{PartitionRead, ReadFailure, ReadResult};
 use milena_tiered::{
     RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata, StoreError,
 };
@@ -22,7 +22,7 @@ use tracing::warn;
 use super::Remote;
 pub(crate) use super::downloads::ReadKey;
 use super::downloads::{Download, Downloads};
-use super::pieces::{SegmentRange, RemoteReadError};
+use super::pieces::{RemoteReadError, SegmentRange};
 use super::spawn::spawn;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -113,7 +113,10 @@ impl RemoteReads {
     }
 
     pub(super) fn storage(&self) -> Result<&RemoteStorage, RemoteReadError> {
-        self.remote.storage.as_deref().ok_or(RemoteReadError::NoStorage)
+        self.remote
+            .storage
+            .as_deref()
+            .ok_or(RemoteReadError::NoStorage)
     }
 
     pub(super) fn segment_range(
@@ -149,7 +152,8 @@ impl RemoteReads {
                 .bytes_max
                 .min(read.remote_bytes_max)
                 .min(READ_BYTES_MAX);
-            let has_capacity = read.remote_bytes_max > 0 && (bytes_max > 0 || read.request.at_least_one);
+            let has_capacity =
+                read.remote_bytes_max > 0 && (bytes_max > 0 || read.request.at_least_one);
             if !has_capacity || self.is_quota_exceeded(read.now) {
                 return Ok((result, Some(RemoteRead::Skipped)));
             }
@@ -197,8 +201,10 @@ impl RemoteReads {
             hosted.partition.id,
             LogReader::clone(&hosted.partition.reader()),
         );
-        let failed = |error: RemoteReadError| RemoteRead::Failed(self.record_failure(hosted, &error, now));
-        let SegmentRange { segment, end } = self.segment_range(id, &log, range.offset).map_err(failed)?;
+        let failed =
+            |error: RemoteReadError| RemoteRead::Failed(self.record_failure(hosted, &error, now));
+        let SegmentRange { segment, end } =
+            self.segment_range(id, &log, range.offset).map_err(failed)?;
         let key = ReadKey {
             partition: id,
             offset: range.offset,
@@ -215,7 +221,9 @@ impl RemoteReads {
         }
         drop(downloads);
         range.bound = range.bound.min(end);
-        let next = log.is_remote(end).then(|| self.segment_range(id, &log, end).ok());
+        let next = log
+            .is_remote(end)
+            .then(|| self.segment_range(id, &log, end).ok());
         let next = next.flatten().map(|piece| piece.segment);
         let storage = self.storage().map_err(failed)?;
         if storage.is_short_of_memory() {

@@ -16,7 +16,10 @@ pub(crate) async fn state_after(
     epoch: Epoch,
     offset: Offset,
 ) -> Result<RemoteState, RemoteReadError> {
-    let storage = remote.storage.as_deref().ok_or(RemoteReadError::NoStorage)?;
+    let storage = remote
+        .storage
+        .as_deref()
+        .ok_or(RemoteReadError::NoStorage)?;
     let log = remote.catalog.log(id).ok_or(RemoteReadError::NotLoaded)?;
     let segment = log
         .segment_at(epoch, offset)

@@ -5,11 +5,11 @@
 //! Both mailboxes are sharded by partition in the same way, so a replica always passes between the same two shards. All
 //! fetchers of a shard share its thread, because appends only write to the page cache.
 
-mod responses;
 mod catch_up;
-mod replica_fetcher;
 mod remote_start;
+mod replica_fetcher;
 mod requests;
+mod responses;
 mod retry;
 mod shards;
 
@@ -20,7 +20,7 @@ use milena_coordinator::Owner;
 
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
-use crate::events::replication::{CatchUpEvent, FollowersEvent, FollowerAssignment, Leader};
+use crate::events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent, Leader};
 use crate::events::reply::Outbox;
 pub use catch_up::CatchUp;
 use replica_fetcher::{ReplicaFetcher, Role};
@@ -31,7 +31,10 @@ struct OutOfSyncReplicas(BTreeMap<TopicIdPartition, Leader>);
 
 impl OutOfSyncReplicas {
     /// Applies a replica's metadata, and returns the update for the catch-up mailbox, if any.
-    fn update(&mut self, assignment: FollowerAssignment) -> Option<(TopicIdPartition, Option<Leader>)> {
+    fn update(
+        &mut self,
+        assignment: FollowerAssignment,
+    ) -> Option<(TopicIdPartition, Option<Leader>)> {
         let id = assignment.id;
         let out_of_sync = assignment.leader.filter(|_| !assignment.in_sync);
         let before = match out_of_sync {
@@ -65,7 +68,10 @@ impl Followers {
     }
 
     fn assign(&mut self, all: Vec<FollowerAssignment>, now: Now, out: &mut Outbox) {
-        let for_catch_up: Vec<_> = all.iter().filter_map(|f| self.out_of_sync.update(*f)).collect();
+        let for_catch_up: Vec<_> = all
+            .iter()
+            .filter_map(|f| self.out_of_sync.update(*f))
+            .collect();
         if !for_catch_up.is_empty() {
             out.post(CatchUpEvent::Assigned(for_catch_up));
         }
@@ -73,7 +79,12 @@ impl Followers {
         self.follow_all(all.into_iter().map(in_sync_leader), now, out);
     }
 
-    fn on_caught_up(&mut self, caught_up: Vec<(TopicIdPartition, Epoch)>, now: Now, out: &mut Outbox) {
+    fn on_caught_up(
+        &mut self,
+        caught_up: Vec<(TopicIdPartition, Epoch)>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let caught_up = caught_up.into_iter();
         let resumed =
             caught_up.filter_map(|(id, epoch)| Some((id, Some(self.out_of_sync.take(id, epoch)?))));
@@ -103,7 +114,9 @@ impl Mailbox for Followers {
                 self.fetcher.reconfigure(now, out);
                 out.post(CatchUpEvent::Reconfigured);
             }
-            FollowersEvent::Response(response) => drop(self.fetcher.on_response(response, now, out)),
+            FollowersEvent::Response(response) => {
+                drop(self.fetcher.on_response(response, now, out))
+            }
             FollowersEvent::Stop => self.stopped = true,
         }
     }
@@ -160,7 +173,10 @@ mod tests {
         out_of_sync.update(assignment(Some(FIRST), false));
         out_of_sync.update(assignment(Some(SECOND), false));
         assert_eq!(out_of_sync.take(ID, FIRST.1), None);
-        assert_eq!(out_of_sync.update(assignment(None, false)), Some((ID, None)));
+        assert_eq!(
+            out_of_sync.update(assignment(None, false)),
+            Some((ID, None))
+        );
         assert_eq!(out_of_sync.take(ID, SECOND.1), None);
     }
 }

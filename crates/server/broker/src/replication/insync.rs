@@ -12,7 +12,7 @@ use milena_controller::ControllerResponse;
 use milena_protocol::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use milena_protocol::alter_partition_response::PartitionData as PartitionResult;
 use milena_protocol::{AlterPartitionRequest, AlterPartitionResponse};
-use milena_replica::{IsrResult, IsrProposal};
+use milena_replica::{IsrProposal, IsrResult};
 use tracing::{info, warn};
 
 use crate::broker::Broker;
@@ -103,7 +103,9 @@ impl InSync {
             self.expedite_out_of_sync(id, now, out);
         }
         if waits.high_watermark_moved {
-            self.broker.waiting.on_high_watermark_moved(id, &hosted, out);
+            self.broker
+                .waiting
+                .on_high_watermark_moved(id, &hosted, out);
         }
     }
 
@@ -159,7 +161,9 @@ impl InSync {
         self.in_flight = Some((proposals, now.mono + REQUEST_TIMEOUT));
         self.request_number += 1;
         let callback = Arc::new(ToInSync(self.request_number));
-        self.broker.view.call_controller(request, Some(callback), out);
+        self.broker
+            .view
+            .call_controller(request, Some(callback), out);
     }
 
     fn on_response(&mut self, response: &AlterPartitionResponse, now: Now, out: &mut Outbox) {
@@ -167,7 +171,10 @@ impl InSync {
             return; // the request has already timed out
         };
         if response.error_code != 0 {
-            warn!("AlterPartition was refused: {}", error_name(response.error_code));
+            warn!(
+                "AlterPartition was refused: {}",
+                error_name(response.error_code)
+            );
             return self.retry(proposals, now);
         }
         let mut results = BTreeMap::new();
@@ -204,8 +211,12 @@ impl InSync {
         let partition = &hosted.partition.name;
         let counts = &self.broker.view.counts.isr;
         match code {
-            ErrorCode::None if data.isr.len() > proposal.isr_size_before => counts.expands.increment(),
-            ErrorCode::None if data.isr.len() < proposal.isr_size_before => counts.shrinks.increment(),
+            ErrorCode::None if data.isr.len() > proposal.isr_size_before => {
+                counts.expands.increment()
+            }
+            ErrorCode::None if data.isr.len() < proposal.isr_size_before => {
+                counts.shrinks.increment()
+            }
             ErrorCode::None => {}
             _ => counts.failed.increment(),
         }

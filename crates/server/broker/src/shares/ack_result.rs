@@ -32,7 +32,11 @@ impl fmt::Debug for AckResult {
 
 impl AckResult {
     /// Creates one for each partition. `callback` is called with all their results and those in `errors`.
-    pub fn for_partitions(ids: &[TopicIdPartition], errors: PartitionErrors, callback: AckCallback) -> Vec<AckResult> {
+    pub fn for_partitions(
+        ids: &[TopicIdPartition],
+        errors: PartitionErrors,
+        callback: AckCallback,
+    ) -> Vec<AckResult> {
         let state = Arc::new(Mutex::new(AckState {
             outstanding: ids.len(),
             results: errors,

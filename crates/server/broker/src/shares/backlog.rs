@@ -10,7 +10,7 @@ use milena_protocol::ReadShareGroupStateRequest;
 use milena_protocol::Str;
 use milena_protocol::read_share_group_state_request::PartitionData as ReadState;
 use milena_protocol::read_share_group_state_response::PartitionResult as StateRead;
-use milena_share::{Backlog, SharePartition, RecordCount};
+use milena_share::{Backlog, RecordCount, SharePartition};
 
 use super::Shares;
 use super::batches::time_at;
@@ -36,7 +36,8 @@ pub(crate) struct DatedCount {
 pub(crate) type BacklogCounts = [DatedCount; 4];
 
 /// The callback that receives the computed backlog.
-pub(crate) type BacklogCallback = Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
+pub(crate) type BacklogCallback =
+    Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
 
 impl Shares {
     /// Computes the backlog of a group in one partition.

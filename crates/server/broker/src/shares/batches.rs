@@ -6,7 +6,7 @@ use std::io;
 use milena_base::{Offset, Timestamp};
 use milena_disk::FileSlice;
 use milena_records::{BatchHeader, HEADER_BYTES, Limits, batches};
-use milena_replica::{Isolation, Partition, PartitionRead, ReadResult, ReadFrom};
+use milena_replica::{Isolation, Partition, PartitionRead, ReadFrom, ReadResult};
 use milena_share::LogBatch;
 
 /// The size of one read, which covers many small batches or the header of a large one.
@@ -100,7 +100,11 @@ pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
 }
 
 /// The offsets of the records that have a `not-before` header, each with its value in milliseconds since the epoch.
-pub(super) fn not_before(slice: &FileSlice, scanned: &ScannedBatches, from: i64) -> Vec<(i64, i64)> {
+pub(super) fn not_before(
+    slice: &FileSlice,
+    scanned: &ScannedBatches,
+    from: i64,
+) -> Vec<(i64, i64)> {
     let Some(last) = scanned.batches.len().checked_sub(1) else {
         return Vec::new();
     };

@@ -56,7 +56,8 @@ impl GroupRules {
         let config = layers.current();
         let settings = GroupSettings::resolve(config, &overrides);
         // Stored values were checked when they were set.
-        let settings = settings.or_else(|_| GroupSettings::resolve(config, &configs::Overrides::new()));
+        let settings =
+            settings.or_else(|_| GroupSettings::resolve(config, &configs::Overrides::new()));
         let settings = settings.expect("the broker's own values are good");
         let text = |key| match settings.value(key) {
             Some(Value::String(text)) => text.clone(),

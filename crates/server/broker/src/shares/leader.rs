@@ -13,15 +13,15 @@ use milena_protocol::read_share_group_state_request::PartitionData as ReadState;
 use milena_protocol::read_share_group_state_response::PartitionResult as StateRead;
 use milena_protocol::write_share_group_state_request::PartitionData as WriteState;
 use milena_protocol::{ReadShareGroupStateRequest, Str, WriteShareGroupStateRequest};
-use milena_replica::{Isolation, LookupRequester, Lookup, ReadFailure};
+use milena_replica::{Isolation, Lookup, LookupRequester, ReadFailure};
 use milena_share::{
-    Acknowledgement, Batches, DeadLetter, Deliveries, SharePartition, StateWrite, RecordCount,
+    Acknowledgement, Batches, DeadLetter, Deliveries, RecordCount, SharePartition, StateWrite,
 };
 use tracing::warn;
 
 use super::ack_result::AckResult;
 use super::dead_letters::DeadLetterWrite;
-use super::group_rules::{GroupRulesCache, GroupRules};
+use super::group_rules::{GroupRules, GroupRulesCache};
 use super::waiting_fetch::WaitingFetch;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
@@ -32,7 +32,7 @@ use crate::partitions::hosted::Hosted;
 use crate::remote::lookups::{LookupOutcome, RemoteLookup};
 use crate::remote::reads::RemoteReads;
 use crate::waiting::Waiting;
-use crate::waiting::parked::{WatchKey, Parked, ParkedSlot, WaiterId};
+use crate::waiting::parked::{Parked, ParkedSlot, WaiterId, WatchKey};
 
 /// How long a request to the share coordinator is retried before an acknowledgement fails.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
@@ -40,7 +40,8 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 /// A condition that persists is logged at most this often per share partition.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-const START_LOOKUP_REQUESTER: LookupRequester = LookupRequester::Consumer(Isolation::ReadUncommitted);
+const START_LOOKUP_REQUESTER: LookupRequester =
+    LookupRequester::Consumer(Isolation::ReadUncommitted);
 
 /// See [`Inner::purge_at`].
 const PURGE_AT_MIN: usize = 64;
@@ -228,7 +229,13 @@ impl ShareLeader {
         let this = self.clone();
         let callback = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
         let deadline = now.mono + COORDINATOR_TIMEOUT;
-        request_state::<ReadShareGroupStateRequest>(self.share_partition.clone(), data, deadline, callback, out);
+        request_state::<ReadShareGroupStateRequest>(
+            self.share_partition.clone(),
+            data,
+            deadline,
+            callback,
+            out,
+        );
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -332,7 +339,9 @@ impl ShareLeader {
         let counts = &self.waiting.partitions.view.counts;
         let mut inner = self.inner();
         let outcome = match &mut inner.phase {
-            Phase::Active(deliveries) => deliveries.acknowledge(member, acks, &rules.deliveries, now),
+            Phase::Active(deliveries) => {
+                deliveries.acknowledge(member, acks, &rules.deliveries, now)
+            }
             Phase::Loading => Err(ErrorCode::InvalidRecordState),
             Phase::Closed(code) => Err(*code),
         };
@@ -518,7 +527,9 @@ impl ShareLeader {
         let earlier = inner.timer.take_if(|(expires_at, _)| due < *expires_at);
         if inner.timer.is_none() && due < Instant::NEVER {
             let timer = Arc::new(Timer(self.clone()));
-            let id = self.waiting.park_unchecked(timer, None, Vec::new(), due, out);
+            let id = self
+                .waiting
+                .park_unchecked(timer, None, Vec::new(), due, out);
             inner.timer = Some((due, id));
         }
         drop(inner);
@@ -550,7 +561,13 @@ impl ShareLeader {
             leader.post(Event::Written(write.number, error), out);
         };
         let deadline = now.mono + COORDINATOR_TIMEOUT;
-        request_state::<WriteShareGroupStateRequest>(self.share_partition.clone(), data, deadline, callback, out);
+        request_state::<WriteShareGroupStateRequest>(
+            self.share_partition.clone(),
+            data,
+            deadline,
+            callback,
+            out,
+        );
     }
 
     /// Reports that the dead letters were written, or can never be written.
@@ -600,7 +617,12 @@ pub(super) fn remote_start_lookup(
     rules: &GroupRules,
     now: Now,
 ) -> Option<RemoteLookup> {
-    let search = RemoteLookup::if_needed(hosted, start_lookup(rules.reset, now), START_LOOKUP_REQUESTER, epoch.0);
+    let search = RemoteLookup::if_needed(
+        hosted,
+        start_lookup(rules.reset, now),
+        START_LOOKUP_REQUESTER,
+        epoch.0,
+    );
     search.filter(|_| read.start_offset == -1)
 }
 
@@ -638,7 +660,11 @@ fn first_offset(
     found: Option<LookupOutcome>,
     now: Now,
 ) -> Result<i64, ReadFailure> {
-    let look_up = |lookup| hosted.partition.look_up(lookup, START_LOOKUP_REQUESTER, epoch.0);
+    let look_up = |lookup| {
+        hosted
+            .partition
+            .look_up(lookup, START_LOOKUP_REQUESTER, epoch.0)
+    };
     let found = match found.unwrap_or_else(|| look_up(start_lookup(reset, now)))? {
         None => look_up(Lookup::Latest)?,
         found => found,

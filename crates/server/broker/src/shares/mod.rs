@@ -22,8 +22,8 @@ use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::remote::reads::RemoteReads;
 use crate::waiting::Waiting;
-use ack_result::{AckResult, PartitionErrors, AckCallback};
-use group_rules::{GroupRulesCache, GroupRules};
+use ack_result::{AckCallback, AckResult, PartitionErrors};
+use group_rules::{GroupRules, GroupRulesCache};
 use leader::{Registry, ShareLeader};
 use sessions::{Member, Sessions};
 use waiting_fetch::{FetchCallback, ShareFetchParameters, ShareFetchResult, WaitingFetch};
@@ -138,7 +138,11 @@ impl Shares {
         }
     }
 
-    fn loaded_leader(&self, group: &Str, id: TopicIdPartition) -> Result<Arc<ShareLeader>, ErrorCode> {
+    fn loaded_leader(
+        &self,
+        group: &Str,
+        id: TopicIdPartition,
+    ) -> Result<Arc<ShareLeader>, ErrorCode> {
         let hosted = self.waiting.partitions.find(id)?;
         hosted.partition.leader_view()?;
         let share_partition = SharePartition::new(group, id.topic_id, id.partition);
@@ -184,7 +188,11 @@ impl Shares {
                 continue;
             };
             leader.with(|deliveries, rules| {
-                for range in fetched.acquired.iter().map(|fetched| (fetched.first, fetched.last)) {
+                for range in fetched
+                    .acquired
+                    .iter()
+                    .map(|fetched| (fetched.first, fetched.last))
+                {
                     deliveries.release_range(&member.id, range, &rules.deliveries, now);
                 }
             });
@@ -197,7 +205,8 @@ impl Shares {
         let first = SharePartition::new(group, milena_base::Uuid::ZERO, i32::MIN);
         let leaders = self.registry.leaders();
         let entries = leaders.range(first..);
-        entries.take_while(|(share_partition, _)| share_partition.group == *group)
+        entries
+            .take_while(|(share_partition, _)| share_partition.group == *group)
             .map(|(_, leader)| leader.clone())
             .collect()
     }

@@ -203,7 +203,8 @@ impl Sessions {
             principal: Str::EMPTY,
         };
         let entries = table.by_connection.range((connection, lower_bound)..);
-        entries.take_while(|(id, _)| *id == connection)
+        entries
+            .take_while(|(id, _)| *id == connection)
             .map(|(_, member)| member.clone())
             .collect()
     }

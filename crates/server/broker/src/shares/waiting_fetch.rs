@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_disk::FileSlice;
 use milena_protocol::Str;
-use milena_replica::{PartitionRead, ReadResult, ReadFailure};
+use milena_replica::{PartitionRead, ReadFailure, ReadResult};
 use milena_share::{AcquireRequest, Acquired, Acquisition};
 
 use super::batches::{not_before, scan};
@@ -58,7 +58,10 @@ pub(crate) struct ShareFetchResult {
 
 impl ShareFetchResult {
     pub fn bytes(&self) -> usize {
-        self.slices.iter().map(|fetched| fetched.slice.length as usize).sum()
+        self.slices
+            .iter()
+            .map(|fetched| fetched.slice.length as usize)
+            .sum()
     }
 }
 
@@ -153,9 +156,13 @@ impl WaitingFetch {
     fn wait(self: Arc<Self>, before: &[u64], out: &mut Outbox) {
         let connection = Some(self.parameters.connection);
         let deadline = Arc::new(Deadline(self.clone()));
-        let id = self
-            .waiting
-            .park_unchecked(deadline, connection, Vec::new(), self.parameters.deadline, out);
+        let id = self.waiting.park_unchecked(
+            deadline,
+            connection,
+            Vec::new(),
+            self.parameters.deadline,
+            out,
+        );
         self.parked.set(id).expect("a fetch is parked once");
         for (leader, before) in self.leaders.iter().zip(before) {
             leader.enqueue(&self);
@@ -166,7 +173,9 @@ impl WaitingFetch {
     }
 
     pub fn is_parked(&self) -> bool {
-        self.parked.get().is_some_and(|id| self.waiting.is_parked(*id))
+        self.parked
+            .get()
+            .is_some_and(|id| self.waiting.is_parked(*id))
     }
 
     /// Retries a parked fetch, unless it is already complete or its client has disconnected.
@@ -222,7 +231,10 @@ impl WaitingFetch {
                 return true; // the error is returned at once
             };
             let next = leader.with(|deliveries, rules| {
-                (deliveries.next_fetch_offset(&rules.deliveries, now), rules.read_from())
+                (
+                    deliveries.next_fetch_offset(&rules.deliveries, now),
+                    rules.read_from(),
+                )
             });
             let Some((Some(offset), from)) = next else {
                 continue;
@@ -242,7 +254,11 @@ impl WaitingFetch {
 
     fn permit<'a>(&'a self, leader: &'a ShareLeader) -> Result<ReadPermit<'a>, ErrorCode> {
         let topic = &leader.hosted.partition.name.topic;
-        ReadPermit::for_share_consumer(&self.parameters.caller, &leader.share_partition.group, topic)
+        ReadPermit::for_share_consumer(
+            &self.parameters.caller,
+            &leader.share_partition.group,
+            topic,
+        )
     }
 
     fn partition_read(
@@ -363,12 +379,16 @@ impl WaitingFetch {
                 leader.apply_changes(now, out);
                 return Ok(None);
             }
-            let fetched = self.acquire_batches(leader, (from, &read), &rules, (records_max, scan_max), now)?;
+            let fetched =
+                self.acquire_batches(leader, (from, &read), &rules, (records_max, scan_max), now)?;
             leader.apply_changes(now, out);
             if let (Some((fetched, _)), Some(key)) = (&fetched, remote) {
-                leader
-                    .remote()
-                    .record_sent(&leader.hosted, key, fetched.slice.length as usize, now);
+                leader.remote().record_sent(
+                    &leader.hosted,
+                    key,
+                    fetched.slice.length as usize,
+                    now,
+                );
             }
             if fetched.is_some() {
                 return Ok(fetched);

@@ -43,7 +43,9 @@ pub(super) fn lock_dirs(
         paths.push(metadata.clone());
     }
     let lock = |path: &PathBuf| match LogDir::lock(disk.clone(), path) {
-        Err(fault) if path != &metadata && is_disk_failure(&fault) => Ok(offline(disk, path, &fault)),
+        Err(fault) if path != &metadata && is_disk_failure(&fault) => {
+            Ok(offline(disk, path, &fault))
+        }
         locked => locked.map_err(|fault| StartError(lock_error(path, &fault))),
     };
     let locked = paths.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
@@ -68,7 +70,9 @@ pub(super) fn lock_dirs(
             Some(id) => id,
             None => {
                 let mut random_ids = std::iter::repeat_with(|| Uuid::random(prng));
-                let id = random_ids.find(|id| ids.insert(*id)).expect("there is no end");
+                let id = random_ids
+                    .find(|id| ids.insert(*id))
+                    .expect("there is no end");
                 assign_directory_id(config.node_id(), &mut dir, &result.cluster_id, id, now)?;
                 id
             }

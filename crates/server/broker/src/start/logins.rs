@@ -21,7 +21,8 @@ pub(super) fn for_listeners(
         if !config.uses_sasl(name) {
             return Ok(None);
         }
-        let logins = ServerLogins::new(config, name, derive_key(&host.random, name), &host.kerberos);
+        let logins =
+            ServerLogins::new(config, name, derive_key(&host.random, name), &host.kerberos);
         logins
             .map(|logins| Some(Arc::new(logins)))
             .map_err(|error| StartError(error.to_string()))

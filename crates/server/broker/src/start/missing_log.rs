@@ -38,7 +38,8 @@ pub(super) fn check(
 fn names_other_controller(config: &NodeConfig) -> bool {
     let local = config.advertised_controller_listeners();
     let is_local = |(host, port): &(String, u16)| {
-        local.iter()
+        local
+            .iter()
             .any(|endpoint| endpoint.host == *host && endpoint.port == *port)
     };
     let mut voters = config.voters().iter();

@@ -128,7 +128,11 @@ pub fn start(
     let controller = controller(&config, &locked.cluster_id, bootstrap, &mut prng);
     let raft = raft_config(&config, &settings, &locked);
     let dirs = Dirs::new(reserving, locked.dirs, locked.metadata_only);
-    if settings.listeners.iter().any(|l| l.advertises_local_address) {
+    if settings
+        .listeners
+        .iter()
+        .any(|l| l.advertises_local_address)
+    {
         unmounted::check_single_broker(&config, &disk, now)?;
     }
     let broker = Broker::new(settings, config.clone(), dirs, prng.fork());
@@ -137,8 +141,15 @@ pub fn start(
     let stored = metadata_log::read_quorum_state(&*disk, &metadata_dir)
         .map_err(|fault| StartError(fault.to_string()))?;
     let mut initial_effects = Vec::new();
-    let raft = Raft::open(raft, Box::new(log), stored, prng.fork(), now, &mut initial_effects)
-        .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
+    let raft = Raft::open(
+        raft,
+        Box::new(log),
+        stored,
+        prng.fork(),
+        now,
+        &mut initial_effects,
+    )
+    .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
     if has_no_users && raft.voters().len() > 1 {
         return fail(
             "controllers authenticate to each other with SCRAM, but the metadata on this disk has no SCRAM user: \
@@ -354,7 +365,8 @@ fn listeners(config: &NodeConfig, host: &HostInfo) -> Vec<ListenerSettings> {
             let mut announced = advertised.iter().chain(&controllers);
             let announced = announced.find(|e| e.listener == endpoint.listener);
             // A listener that is not advertised may use the wildcard address in any cluster.
-            let advertises_local_address = announced.is_some_and(|announced| announced.host == ANY_ADDRESS);
+            let advertises_local_address =
+                announced.is_some_and(|announced| announced.host == ANY_ADDRESS);
             let announced = announced.unwrap_or(endpoint);
             ListenerSettings {
                 name: endpoint.listener.clone(),
@@ -371,7 +383,11 @@ fn listeners(config: &NodeConfig, host: &HostInfo) -> Vec<ListenerSettings> {
                 },
                 advertises_local_address,
                 container_network: config.container_network(),
-                advertised_port: if announced.port == 0 { *port } else { announced.port },
+                advertised_port: if announced.port == 0 {
+                    *port
+                } else {
+                    announced.port
+                },
                 security_protocol: endpoint.protocol.id(),
                 logins: None,
             }
@@ -644,7 +660,8 @@ fn share_states(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareS
 
 /// The records that an empty metadata log begins with.
 fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VersionedRecord>, StartError> {
-    let read_error = |reason: String| StartError(format!("the bootstrap checkpoint can't be read: {reason}"));
+    let read_error =
+        |reason: String| StartError(format!("the bootstrap checkpoint can't be read: {reason}"));
     let values = metadata_log::bootstrap_records(disk, log_dir);
     let values = values.map_err(|fault| read_error(fault.to_string()))?;
     let records = values.iter().map(MetadataRecord::decode_with_version);

@@ -17,7 +17,7 @@ use milena_metadata::{Image, Loader, Provenance};
 use milena_protocol::MetadataRecord;
 use milena_raft::{Fault, ReplicatedLog, walk};
 
-use super::{StartError, metadata_log_options, fail};
+use super::{StartError, fail, metadata_log_options};
 use milena_node_dirs::metadata_log::MetadataLog;
 
 /// The read size for the metadata log.
@@ -84,7 +84,12 @@ struct MissingPartitions {
 }
 
 impl MissingPartitions {
-    fn find(image: &Image, config: &NodeConfig, disk: &dyn Disk, formatted: &[&LogDir]) -> MissingPartitions {
+    fn find(
+        image: &Image,
+        config: &NodeConfig,
+        disk: &dyn Disk,
+        formatted: &[&LogDir],
+    ) -> MissingPartitions {
         let node = config.node_id().0;
         let ids = formatted.iter().filter_map(|dir| dir.meta()?.directory_id);
         let ids: BTreeSet<Uuid> = ids.collect();

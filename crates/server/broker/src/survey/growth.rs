@@ -156,7 +156,11 @@ mod tests {
         growth.record_timestamp(6, 1);
         assert_eq!(at(&growth, 6, 100_000), (50_000, true));
         assert_eq!(growth.end(), Some(10));
-        assert!(growth.0.is_sorted_by_key(|sample| (sample.end, sample.from)));
+        assert!(
+            growth
+                .0
+                .is_sorted_by_key(|sample| (sample.end, sample.from))
+        );
     }
 
     #[test]

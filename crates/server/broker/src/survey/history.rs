@@ -47,7 +47,8 @@ impl LagHistory {
         while samples.len() < HISTORIES_MAX
             && let Some(first) = positions.next()
         {
-            let is_same = |next: &GroupPosition<'_>| (next.group, next.topic) == (first.group, first.topic);
+            let is_same =
+                |next: &GroupPosition<'_>| (next.group, next.topic) == (first.group, first.topic);
             let (mut records, mut seconds) = (first.lag, first.lag_seconds.unwrap_or(0.0));
             while let Some(position) = positions.next_if(is_same) {
                 records = records.zip(position.lag).map(|(a, b)| a.saturating_add(b));
@@ -120,6 +121,10 @@ mod tests {
         assert_eq!(history.samples_for("g", "a", at(5)), [sample]);
         assert_eq!(history.samples_for("g", "b", at(5)), []);
         let history = history.with(std::iter::empty(), at(2)).unwrap();
-        assert_eq!(history.samples_for("g", "a", at(5)), [], "the group was deleted");
+        assert_eq!(
+            history.samples_for("g", "a", at(5)),
+            [],
+            "the group was deleted"
+        );
     }
 }

@@ -164,7 +164,10 @@ mod tests {
         for (interval, bytes) in [(0, 500), (1, 1500), (2, 1500)] {
             history.record(reading(2, bytes), at(interval));
         }
-        assert_eq!(bytes_in(&history.broker_samples(at(2))), [(10, 200), (0, 0)]);
+        assert_eq!(
+            bytes_in(&history.broker_samples(at(2))),
+            [(10, 200), (0, 0)]
+        );
         assert_eq!(
             bytes_in(&history.topic_samples("t0001", at(2))),
             [(10, 100), (0, 0)]

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_base::{Now, Timestamp};
-use milena_group::{OffsetTable, GroupSummary};
+use milena_group::{GroupSummary, OffsetTable};
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_response::LagSample;
 

@@ -68,7 +68,9 @@ impl RemoteLogManager {
         let image = self.broker.view.image();
         let node_id = self.broker.view.node().0;
         let brokers = image.cluster.brokers.values();
-        let rank = brokers.filter(|it| it.is_active() && it.id < node_id).count();
+        let rank = brokers
+            .filter(|it| it.is_active() && it.id < node_id)
+            .count();
         let since = *self.store.adoption.needed_since.get_or_insert(now);
         let start_at = since + RANK_DELAY * rank.min(RANK_MAX) as u32;
         if now < start_at {

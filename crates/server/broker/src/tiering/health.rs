@@ -81,12 +81,7 @@ impl Reporter {
     }
 
     /// Ends the failure of an activity that the partition no longer needs.
-    pub fn clear_failure(
-        &mut self,
-        activity: Activity,
-        partition: TopicIdPartition,
-        now: Instant,
-    ) {
+    pub fn clear_failure(&mut self, activity: Activity, partition: TopicIdPartition, now: Instant) {
         if self.failing.contains(&(activity, Some(partition))) {
             self.succeeded_for(activity, Some(partition), now);
         }

@@ -164,7 +164,9 @@ impl RemoteLogManager {
 
     fn is_within_quota(&mut self, now: Instant) -> bool {
         let quota = self.options.copy_bytes_per_second_max as f64;
-        let wait = self.copy_rate.throttle_time(quota, self.options.copy_windows, now);
+        let wait = self
+            .copy_rate
+            .throttle_time(quota, self.options.copy_windows, now);
         if !wait.is_zero() && now >= self.throttled_until {
             self.throttled_until = now + wait;
             self.counts().record_throttle(wait, now);

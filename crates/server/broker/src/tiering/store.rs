@@ -113,7 +113,8 @@ impl RemoteLogManager {
     fn next_sample(&mut self) -> Option<SegmentMetadata> {
         let after = self.store.sampled.map_or(Unbounded, Excluded);
         let order = self.tracked.range((after, Unbounded)).chain(&self.tracked);
-        let leader_partitions = order.filter(|(_, tracked)| matches!(tracked.mode, Mode::Leader(_)));
+        let leader_partitions =
+            order.filter(|(_, tracked)| matches!(tracked.mode, Mode::Leader(_)));
         let mut logs = leader_partitions.filter_map(|(id, _)| self.topic.log(*id));
         let log = logs.find(|log| !log.is_empty())?;
         self.store.sampled = Some(log.partition());

@@ -85,7 +85,10 @@ impl RemoteLogManager {
                 continue;
             };
             self.pending.remove(*id, &*self.broker.partitions.dirs.disk);
-            if cached.as_ref().is_none_or(|(topic_id, _)| *topic_id != topic.id) {
+            if cached
+                .as_ref()
+                .is_none_or(|(topic_id, _)| *topic_id != topic.id)
+            {
                 cached = Some((topic.id, self.remote_settings(&image, topic)));
             }
             let settings = cached.as_ref().and_then(|(_, settings)| settings.as_ref());
@@ -114,7 +117,8 @@ impl RemoteLogManager {
             let is_hosted = assigned.replicas.contains(&node_id);
             is_hosted.then(|| leader_epoch.map_or(Mode::Follower, Mode::Leader))
         } else {
-            leader_epoch.filter(|_| settings.remote_log_delete_on_disable)
+            leader_epoch
+                .filter(|_| settings.remote_log_delete_on_disable)
                 .map(Mode::Disabled)
         }
     }
@@ -309,7 +313,11 @@ impl RemoteLogManager {
     }
 
     /// The partition's replica, if this broker still leads it in this epoch.
-    pub(super) fn hosted_as_leader(&self, id: TopicIdPartition, epoch: Epoch) -> Option<Arc<Hosted>> {
+    pub(super) fn hosted_as_leader(
+        &self,
+        id: TopicIdPartition,
+        epoch: Epoch,
+    ) -> Option<Arc<Hosted>> {
         let hosted = self.broker.partitions.hosted(id)?;
         hosted
             .partition
@@ -549,7 +557,10 @@ impl RemoteLogManager {
             event_timestamp: now.wall,
         };
         if let Ok(value) = record.encode() {
-            let values = self.topic.shards_with(id).map(|index| (index, value.clone()));
+            let values = self
+                .topic
+                .shards_with(id)
+                .map(|index| (index, value.clone()));
             self.topic.write(None, values.collect());
         }
     }

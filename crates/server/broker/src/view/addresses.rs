@@ -81,7 +81,8 @@ impl View {
                 advertised
             });
         }
-        let is_same = advertised.0 == *listener.advertised_host && advertised.1 == listener.advertised_port;
+        let is_same =
+            advertised.0 == *listener.advertised_host && advertised.1 == listener.advertised_port;
         Some(if is_local || is_same {
             (internal.host.clone(), internal.port)
         } else {

@@ -19,7 +19,11 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// The CreateTopics request for these names, or `None` if creation is disabled or was requested recently. Internal
 /// topics are created even if `auto.create.topics.enable` is false.
-pub(crate) fn creation_request(view: &View, names: &[Str], now: Now) -> Option<CreateTopicsRequest> {
+pub(crate) fn creation_request(
+    view: &View,
+    names: &[Str],
+    now: Now,
+) -> Option<CreateTopicsRequest> {
     let topics = names
         .iter()
         .filter(|name| view.settings.auto_create_topics || topics::is_internal(name));

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{
-    Layers, NodeConfig, ExtensionKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
+    ExtensionKey, Layers, NodeConfig, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings,
+    switch,
 };
 use milena_log::{LogOptions, RetentionPermit, Tiering};
 use milena_metadata::{ConfigResource, Image};

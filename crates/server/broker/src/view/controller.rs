@@ -12,7 +12,7 @@ use super::settings::Settings;
 use crate::events::controller_call::{ControllerCall, ControllerCallback};
 use crate::events::mailbox::Action;
 use crate::events::metadata::{QuorumEvent, ToControllerEvent};
-use crate::events::peers::{PeerChannel, PeerAddress};
+use crate::events::peers::{PeerAddress, PeerChannel};
 use crate::events::reply::Outbox;
 
 impl View {

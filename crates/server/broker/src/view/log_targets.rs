@@ -62,7 +62,9 @@ const MOVED: &[(&str, &str)] = &[
 /// current one, and a directive for a crate or folder still covers the modules that have left it.
 pub fn translate_targets(directives: &str) -> String {
     let directive_list: Vec<(&str, &str)> = directives.split(',').map(split).collect();
-    let renamed = directive_list.iter().map(|(target, rest)| rename(target) + rest);
+    let renamed = directive_list
+        .iter()
+        .map(|(target, rest)| rename(target) + rest);
     let inherited = MOVED
         .iter()
         .filter_map(|(old, new)| inherit(&directive_list, old, new));
@@ -94,7 +96,11 @@ fn rename(target: &str) -> String {
 /// A directive that gives `new` the level that `old` had, unless the given directives already decide its level. As in
 /// `tracing`, a target matches every path that begins with it, and the longest match applies.
 fn inherit(directive_list: &[(&str, &str)], old: &str, new: &str) -> Option<String> {
-    let plain = || directive_list.iter().filter(|(_, rest)| !rest.starts_with('['));
+    let plain = || {
+        directive_list
+            .iter()
+            .filter(|(_, rest)| !rest.starts_with('['))
+    };
     if plain().any(|(target, _)| new.starts_with(target) && !old.starts_with(target)) {
         return None;
     }

@@ -86,7 +86,10 @@ impl Loggers {
         };
         let root = level(ROOT).unwrap_or_else(|| "ERROR".into());
         let others = initial.keys().filter(|name| name.starts_with("milena"));
-        let names = LOGGER_NAMES.iter().chain(others).map(|name| name.to_string());
+        let names = LOGGER_NAMES
+            .iter()
+            .chain(others)
+            .map(|name| name.to_string());
         let level = |name: &str| level(name).or_else(|| level(former_crate(name)?));
         let mut all: BTreeMap<String, String> = names
             .map(|name| (name.clone(), level(&name).unwrap_or_else(|| root.clone())))
@@ -96,7 +99,11 @@ impl Loggers {
     }
 
     /// Validates all changes and then applies them, unless `validate_only` is set.
-    pub(crate) fn alter(&self, resource: &AlterConfigsResource, validate_only: bool) -> Result<(), Refusal> {
+    pub(crate) fn alter(
+        &self,
+        resource: &AlterConfigsResource,
+        validate_only: bool,
+    ) -> Result<(), Refusal> {
         let known = self.all();
         let mut changes = Vec::new();
         for config in &resource.configs {

@@ -1,18 +1,18 @@
 //! This node's view of the cluster: the published metadata, its configuration, and the active controller.
 
+mod acls;
 pub(crate) mod addresses;
 pub(crate) mod auto_create;
 pub(crate) mod configs;
 mod console;
 mod controller;
 mod creations;
+pub(crate) mod group_cache;
 pub(crate) mod log_targets;
 pub(crate) mod loggers;
 mod logins;
 pub(crate) mod peer_logins;
 pub(crate) mod quotas;
-pub(crate) mod group_cache;
-mod acls;
 pub(crate) mod settings;
 pub(crate) mod threads;
 pub(crate) mod topic_rules;
@@ -163,7 +163,10 @@ impl View {
     }
 
     /// The authorizer for a connection's requests. Without one, clients may do everything.
-    pub(crate) fn authorizer(&self, connection: ConnectionId) -> Option<StripedArc<dyn Authorizer>> {
+    pub(crate) fn authorizer(
+        &self,
+        connection: ConnectionId,
+    ) -> Option<StripedArc<dyn Authorizer>> {
         let stripes = self.striped_authorizer.as_ref()?;
         Some(stripes.get(connection.0).clone())
     }

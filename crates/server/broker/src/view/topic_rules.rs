@@ -201,13 +201,26 @@ mod tests {
             (("log.roll.jitter.hours", "1"), 3_600_000),
         ] {
             let jitters_ms = jitters(&[node], &[]);
-            assert!(jitters_ms.iter().all(|ms| (0..max).contains(ms)), "{jitters_ms:?}");
-            assert!(jitters_ms.windows(2).all(|pair| pair[0] != pair[1]), "{jitters_ms:?}");
+            assert!(
+                jitters_ms.iter().all(|ms| (0..max).contains(ms)),
+                "{jitters_ms:?}"
+            );
+            assert!(
+                jitters_ms.windows(2).all(|pair| pair[0] != pair[1]),
+                "{jitters_ms:?}"
+            );
         }
         let overrides = [("segment.jitter.ms", "5000"), ("segment.ms", "1000")];
         let jitters_ms = jitters(&[], &overrides);
-        assert!(jitters_ms.iter().all(|ms| (0..1_000).contains(ms)), "{jitters_ms:?}");
-        assert_eq!(jitters_ms, jitters(&[], &overrides), "the same after a restart");
+        assert!(
+            jitters_ms.iter().all(|ms| (0..1_000).contains(ms)),
+            "{jitters_ms:?}"
+        );
+        assert_eq!(
+            jitters_ms,
+            jitters(&[], &overrides),
+            "the same after a restart"
+        );
     }
     /// Whether a flush is due after two records: immediately by count, and one second later by age.
     fn is_flush_due(node: &[(&str, &str)], topic: &[(&str, &str)]) -> [bool; 2] {

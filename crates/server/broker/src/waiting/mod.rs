@@ -1,8 +1,8 @@
 //! Parked requests and fetch sessions. A parked request supplies its own continuation, so nothing here depends on a
 //! particular API.
 
-pub(crate) mod offload;
 pub(crate) mod expedite;
+pub(crate) mod offload;
 pub(crate) mod parked;
 pub(crate) mod producer_ids;
 pub(crate) mod sessions;
@@ -15,13 +15,13 @@ use milena_base::{ErrorCode, Prng, TopicIdPartition};
 use milena_replica::{AppendFailure, Appended};
 
 use crate::events::coordinators::LogEvent;
-use crate::events::reply::Outbox;
 use crate::events::maintenance::HousekeepingTask;
+use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::stripes::Stripes;
 use crate::view::topics;
-use parked::{WatchKey, Parked};
+use parked::{Parked, WatchKey};
 use producer_ids::ProducerIds;
 use sessions::FetchSessions;
 use waiters::Waiters;
@@ -41,7 +41,11 @@ impl Waiting {
         let settings = &partitions.view.settings;
         let full_scan_interval = settings.replica_lag_time_max / 4;
         Waiting {
-            sessions: FetchSessions::new(settings.fetch_sessions_max, full_scan_interval, prng.fork()),
+            sessions: FetchSessions::new(
+                settings.fetch_sessions_max,
+                full_scan_interval,
+                prng.fork(),
+            ),
             producer_ids: Arc::new(ProducerIds::new(partitions.view.clone())),
             partitions,
             waiters: Waiters::default(),

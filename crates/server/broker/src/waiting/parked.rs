@@ -175,7 +175,10 @@ impl Waiting {
         let none = DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
         let mut all = BTreeMap::from(none);
         self.waiters.for_each(|parked, key_count| {
-            if let Some(delayed) = parked.operation().and_then(|operation| all.get_mut(&operation)) {
+            if let Some(delayed) = parked
+                .operation()
+                .and_then(|operation| all.get_mut(&operation))
+            {
                 delayed.operations += 1;
                 delayed.watch_keys += key_count;
             }

@@ -99,7 +99,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl<C: Watchable, W: ?Sized> Waiters<C, W> {
     fn stripe(&self, connection: Option<ConnectionId>) -> &Stripe<C, W> {
-        self.stripes.get(connection.map_or(0, |connection| connection.0))
+        self.stripes
+            .get(connection.map_or(0, |connection| connection.0))
     }
 
     fn watches(&self, key: C) -> MutexGuard<'_, Watches<C, W>> {
@@ -251,7 +252,12 @@ mod tests {
         let waiters = Waiters::default();
         for n in 0..100 {
             let connection = Some(ConnectionId(n));
-            waiters.park(connection, Arc::new(100 - n), vec!['a', '!'], Instant(100 - n));
+            waiters.park(
+                connection,
+                Arc::new(100 - n),
+                vec!['a', '!'],
+                Instant(100 - n),
+            );
         }
         assert_eq!(waiters.watch(), Some(Instant(1)));
         assert_eq!(waiters.watching('a').len(), 100);
@@ -284,13 +290,21 @@ mod tests {
     fn a_closed_connection_removes_its_waiters() {
         let waiters = Waiters::default();
         let [closed, open] = [1, 2].map(ConnectionId);
-        let park = |connection, at| waiters.park(connection, Arc::new(()), vec!['a'], Instant(at)).0;
+        let park = |connection, at| {
+            waiters
+                .park(connection, Arc::new(()), vec!['a'], Instant(at))
+                .0
+        };
         let late = u64::MAX - 1;
         park(Some(closed), late);
         let others = [park(Some(open), late), park(None, late)];
         park(Some(closed), 10);
         waiters.on_disconnect(closed);
-        let mut remaining: Vec<_> = waiters.watching('a').into_iter().map(|(id, _)| id).collect();
+        let mut remaining: Vec<_> = waiters
+            .watching('a')
+            .into_iter()
+            .map(|(id, _)| id)
+            .collect();
         remaining.reverse();
         assert_eq!(remaining, others);
         assert_eq!(waiters.watch(), Some(Instant(late)));

@@ -164,7 +164,10 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
     }
     let (code, reason) = alter("root", "log.retention.ms");
     assert_eq!(code, ErrorCode::InvalidRequest.code(), "{reason}");
-    assert!(reason.contains("${file:") && !reason.contains("471100"), "{reason}");
+    assert!(
+        reason.contains("${file:") && !reason.contains("471100"),
+        "{reason}"
+    );
 }
 
 /// Sends a request as a broker forwards it for a client.
@@ -202,7 +205,11 @@ fn tokens_for_other_users_require_an_acl() {
     let created = forwarded(&mut node, &alice, &own_token);
     assert_eq!(created.error_code, 0);
     let secret = TokenSecret::new("sesame");
-    assert_eq!(*created.hmac, secret.hmac(&created.token_id), "by the node's key");
+    assert_eq!(
+        *created.hmac,
+        secret.hmac(&created.token_id),
+        "by the node's key"
+    );
     let for_bob = CreateDelegationTokenRequest {
         owner_principal_type: Some("User".into()),
         owner_principal_name: Some("bob".into()),
@@ -210,10 +217,7 @@ fn tokens_for_other_users_require_an_acl() {
     };
     let denied = forwarded(&mut node, &alice, &for_bob);
     let code = ErrorCode::DelegationTokenAuthorizationFailed.code();
-    assert_eq!(
-        (denied.error_code, &*denied.principal_name),
-        (code, "bob")
-    );
+    assert_eq!((denied.error_code, &*denied.principal_name), (code, "bob"));
     let root = Principal::user("root");
     assert_eq!(forwarded(&mut node, &root, &for_bob).error_code, 0);
 

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::{RawResponse, Authorizer, PeerChannel, Operation, PeerCall, Resource, CallError};
+use milena_broker::{
+    Authorizer, CallError, Operation, PeerCall, PeerChannel, RawResponse, Resource,
+};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -19,7 +21,9 @@ use milena_protocol::{
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use crate::keys::{OTHER, TIMEOUT, create_at, fetch_response_bytes, decode_call, register_other, sent_calls, set};
+use crate::keys::{
+    OTHER, TIMEOUT, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
+};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -56,7 +60,9 @@ fn add_replica(node: &mut TestNode, replicas: [i32; 2]) {
 }
 
 fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
-    let calls = sent_calls(node, ApiKey::Fetch).into_iter().map(|(.., call)| call);
+    let calls = sent_calls(node, ApiKey::Fetch)
+        .into_iter()
+        .map(|(.., call)| call);
     calls
         .filter(|call| call.channel == PeerChannel::CatchUp(0))
         .map(decode_call)

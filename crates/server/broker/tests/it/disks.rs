@@ -103,7 +103,10 @@ fn an_empty_directory_is_refused_if_it_held_partitions() {
     disk.create_dir_all(Path::new(TWO)).unwrap();
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
     assert!(message.contains("is its disk mounted?"), "{message}");
-    assert!(message.contains("format --ignore-formatted -t"), "{message}");
+    assert!(
+        message.contains("format --ignore-formatted -t"),
+        "{message}"
+    );
     assert_eq!(meta(&disk, TWO), None, "the mount point is left empty");
     // The disk is permanently lost, and its replacement is formatted as the error advises.
     format_dirs(&disk, 2);
@@ -134,7 +137,10 @@ fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
     let metadata = Path::new(ONE).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
     let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
-    assert!(message.contains("does not show which partitions"), "{message}");
+    assert!(
+        message.contains("does not show which partitions"),
+        "{message}"
+    );
     disk.remove_dir_all(&Path::new(TWO).join("t-0")).unwrap();
     let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
     assert!(message.contains("is missing or empty"), "{message}");
@@ -154,7 +160,10 @@ fn swapped_disks_are_refused() {
     };
     swap();
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
-    assert!(message.contains("have two disks changed places?"), "{message}");
+    assert!(
+        message.contains("have two disks changed places?"),
+        "{message}"
+    );
     swap();
     assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
 }

@@ -92,7 +92,10 @@ fn delete(node: &mut TestNode, topic: &'static str) {
         ..Default::default()
     };
     let connection = node.connect();
-    assert_eq!(node.request(connection, 5, &request).responses[0].error_code, 0);
+    assert_eq!(
+        node.request(connection, 5, &request).responses[0].error_code,
+        0
+    );
     node.advance(100);
 }
 
@@ -375,7 +378,10 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
             ..Default::default()
         };
         let connection = node.connect();
-        assert_eq!(node.request(connection, 7, &request).topics[0].error_code, 0);
+        assert_eq!(
+            node.request(connection, 7, &request).topics[0].error_code,
+            0
+        );
         node.advance(61_000);
         let partitions = &node.parts.broker.partitions;
         assert_eq!(partitions.dirs.get(1).is_offline(), is_offline, "{op:?}");

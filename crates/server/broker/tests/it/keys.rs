@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_base::{ErrorCode, Uuid};
-use milena_broker::{RawResponse, ConnectionId, PeerChannel, PeerCall, CallError, Workers};
+use milena_broker::{CallError, ConnectionId, PeerCall, PeerChannel, RawResponse, Workers};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::call;
 use milena_disk::{Disk, Op, SimDisk};
 use milena_protocol::*;
 
-use crate::test_node::TestNode;
 use crate::memory::{TOPIC, first_batch, init};
 use crate::replica::CLUSTER;
 use crate::start::NODE;
+use crate::test_node::TestNode;
 
 const BROKERS: usize = 0;
 const CONTROLLERS: usize = 1;
@@ -214,7 +214,8 @@ controller.quorum.request.timeout.ms=1234
 controller.quorum.retry.backoff.ms=77
 controller.quorum.election.backoff.max.ms=800
 ";
-    let mut node = TestNode::start_without_waiting(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
+    let mut node =
+        TestNode::start_without_waiting(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
     node.peers = respond_with_snapshot_id;
     node.listener = CONTROLLERS;
     let connection = node.connect();
@@ -238,7 +239,10 @@ controller.quorum.election.backoff.max.ms=800
         (1111, 1234)
     );
     let attempts = sent_calls(&node, ApiKey::FetchSnapshot);
-    assert_eq!(decode_call::<FetchSnapshotRequest>(attempts[0].2).max_bytes, 2222);
+    assert_eq!(
+        decode_call::<FetchSnapshotRequest>(attempts[0].2).max_bytes,
+        2222
+    );
     assert_eq!(attempts[1].0 - attempts[0].0, 77);
 
     // The second preferred successor leaves half of the time to the first.
@@ -272,10 +276,7 @@ fn brokers_reach_each_other_by_the_listener_of_their_protocol() {
     let (config, _) = set("PLAINTEXT").unwrap();
     assert_eq!(config.inter_broker_listener(), "PLAINTEXT");
     let error = set("SSL").unwrap_err().to_string();
-    assert!(
-        error.contains("listener SSL is not advertised"),
-        "{error}"
-    );
+    assert!(error.contains("listener SSL is not advertised"), "{error}");
 }
 
 fn commit(node: &mut TestNode) -> (i16, u128) {
@@ -385,7 +386,10 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     let next = (ended.producer_id, ended.producer_epoch);
     let (response, elapsed_ms) = timed(&mut node, 12, &first_batch(Some(name), next, b"value"));
     assert_ne!(response.responses[0].partition_responses[0].error_code, 0);
-    assert_eq!(elapsed_ms, 900, "the third try is the first one after 700 ms");
+    assert_eq!(
+        elapsed_ms, 900,
+        "the third try is the first one after 700 ms"
+    );
 }
 
 /// A partition's log end offset.
@@ -552,7 +556,14 @@ fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
     };
     assert_eq!(snapshots().len(), 1, "that of the format");
     let connection = node.connect();
-    set(&mut node, connection, 16, "s", "metrics", "a".repeat(30_000));
+    set(
+        &mut node,
+        connection,
+        16,
+        "s",
+        "metrics",
+        "a".repeat(30_000),
+    );
     node.advance(1000);
     let names = snapshots();
     assert_eq!(names.len(), 2, "{names:?}");
@@ -561,7 +572,11 @@ fn a_metadata_snapshot_is_written_after_the_configured_bytes() {
 
     let disk = Arc::new(disk.fork(1));
     let mut node = TestNode::start_on(disk, Path::new(DATA), "");
-    assert_eq!(log_end_offset(&mut node, TOPIC), 0, "the topic is in the snapshot");
+    assert_eq!(
+        log_end_offset(&mut node, TOPIC),
+        0,
+        "the topic is in the snapshot"
+    );
 }
 
 /// Runs the work sequentially, and records the requested parallelism.
@@ -615,5 +630,8 @@ fn get_telemetry_subscriptions_returns_telemetry_max_bytes() {
     let mut node = TestNode::start("telemetry.max.bytes=700\n");
     let connection = node.connect();
     let response = node.request(connection, 0, &GetTelemetrySubscriptionsRequest::default());
-    assert_eq!((response.error_code, response.telemetry_max_bytes), (0, 700));
+    assert_eq!(
+        (response.error_code, response.telemetry_max_bytes),
+        (0, 700)
+    );
 }

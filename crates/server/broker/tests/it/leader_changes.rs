@@ -1,13 +1,16 @@
 //! Tests that no long poll, backoff or throttle keeps a follower from a partition whose high watermark waits for it.
 
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::{RawResponse, PeerCall, CallError};
+use milena_broker::{CallError, PeerCall, RawResponse};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use crate::keys::{OTHER, TIMEOUT, create_at, fetch_response_bytes, decode_call, register_other, sent_calls, set, timed};
+use crate::keys::{
+    OTHER, TIMEOUT, create_at, decode_call, fetch_response_bytes, register_other, sent_calls, set,
+    timed,
+};
 use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
@@ -42,10 +45,14 @@ fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
     node.advance(6000);
     let parked = [OTHER, -1].map(|replica_id| {
         let connection = node.connect();
-        (connection, node.send(connection, VERSION, &long_poll(replica_id)))
+        (
+            connection,
+            node.send(connection, VERSION, &long_poll(replica_id)),
+        )
     });
-    let completed =
-        |node: &mut TestNode| parked.map(|(connection, sequence)| node.response_bytes(connection, sequence).is_some());
+    let completed = |node: &mut TestNode| {
+        parked.map(|(connection, sequence)| node.response_bytes(connection, sequence).is_some())
+    };
     create_at(&mut node, "unreplicated", 1, &[1]);
     assert_eq!(completed(&mut node), [false, false]);
     create_at(&mut node, "replicated", 1, &[1, OTHER]);
@@ -110,7 +117,10 @@ fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
     create_at(&mut node, TOPIC, 1, &[OTHER, 1]);
     node.advance(3400);
     let fetches = sent_calls(&node, ApiKey::Fetch);
-    let gaps: Vec<u64> = fetches.windows(2).map(|pair| pair[1].0 - pair[0].0).collect();
+    let gaps: Vec<u64> = fetches
+        .windows(2)
+        .map(|pair| pair[1].0 - pair[0].0)
+        .collect();
     assert_eq!(gaps, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
 }
 

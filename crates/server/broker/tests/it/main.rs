@@ -7,10 +7,13 @@ mod full_disk;
 mod keys;
 mod large_requests;
 mod leader_changes;
-mod test_node;
 mod memory;
 mod metrics;
-mod stalled_disks;
+mod permission_matrix;
+/// `interop` asks the same of Apache Kafka, and needs some more of it.
+#[allow(dead_code, unused_imports)]
+mod permission_table;
+mod permissions;
 mod publisher;
 mod quorum;
 mod quotas;
@@ -18,13 +21,10 @@ mod quotas;
 #[allow(dead_code)]
 #[path = "../../../../cluster/node-dirs/tests/it/replica.rs"]
 mod replica;
-mod permissions;
-mod permission_matrix;
-/// `interop` asks the same of Apache Kafka, and needs some more of it.
-#[allow(dead_code, unused_imports)]
-mod permission_table;
 mod shards;
 mod shares;
+mod stalled_disks;
 mod start;
 mod streams;
 mod survey;
+mod test_node;

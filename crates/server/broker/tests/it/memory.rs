@@ -26,8 +26,8 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::retained_memory;
 
-use crate::test_node::TestNode;
 use crate::quotas::set_quota;
+use crate::test_node::TestNode;
 
 /// Everything expires within minutes.
 const SHORT_EXPIRY: &str = "
@@ -100,7 +100,8 @@ fn client_state_is_freed_when_it_expires() {
     let mut leaks = Vec::new();
     for (description, scenario) in SCENARIOS {
         round(&mut node, *scenario);
-        let mut retained = || retained_memory(|| round(&mut node, *scenario)) / REQUESTS_PER_ROUND as i64;
+        let mut retained =
+            || retained_memory(|| round(&mut node, *scenario)) / REQUESTS_PER_ROUND as i64;
         // A shared buffer may grow once, but a leak shows in every round.
         let retained = match retained() {
             bytes @ ..=RETAINED_BYTES_MAX => bytes,
@@ -124,7 +125,10 @@ pub fn create_coordinators(node: &mut TestNode, connection: ConnectionId) {
         };
         node.request(connection, 4, &request);
         node.advance(5000);
-        assert_eq!(node.request(connection, 4, &request).coordinators[0].error_code, 0);
+        assert_eq!(
+            node.request(connection, 4, &request).coordinators[0].error_code,
+            0
+        );
     }
 }
 
@@ -208,7 +212,12 @@ fn heartbeat_twice(node: &mut TestNode, connection: ConnectionId, number: u64) {
     assert_eq!(send_heartbeat(node, connection, number, -1), 0);
 }
 
-fn send_heartbeat(node: &mut TestNode, connection: ConnectionId, number: u64, member_epoch: i32) -> i16 {
+fn send_heartbeat(
+    node: &mut TestNode,
+    connection: ConnectionId,
+    number: u64,
+    member_epoch: i32,
+) -> i16 {
     let is_join = member_epoch == 0;
     let request = ConsumerGroupHeartbeatRequest {
         group_id: format!("consumer-{number}").into(),
@@ -251,7 +260,12 @@ pub fn init(node: &mut TestNode, connection: ConnectionId, id: Option<Str>) -> P
     (response.producer_id, response.producer_epoch)
 }
 
-fn produce(node: &mut TestNode, connection: ConnectionId, name: Option<Str>, producer: Producer) -> i16 {
+fn produce(
+    node: &mut TestNode,
+    connection: ConnectionId,
+    name: Option<Str>,
+    producer: Producer,
+) -> i16 {
     let response = node.request(connection, 9, &first_batch(name, producer, b"value"));
     response.responses[0].partition_responses[0].error_code
 }
@@ -285,7 +299,11 @@ fn leave_transaction_open(node: &mut TestNode, connection: ConnectionId, number:
     begin_transaction(node, connection, number);
 }
 
-pub fn begin_transaction(node: &mut TestNode, connection: ConnectionId, number: u64) -> (Str, Producer) {
+pub fn begin_transaction(
+    node: &mut TestNode,
+    connection: ConnectionId,
+    number: u64,
+) -> (Str, Producer) {
     let name = Str::from(format!("transactional-{number}"));
     let producer = init(node, connection, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {
@@ -316,7 +334,10 @@ fn transact(node: &mut TestNode, connection: ConnectionId, number: u64) {
 
 fn produce_refused(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let producer = (1_000_000_000 + number as i64, 0);
-    assert_ne!(produce(node, connection, Some("nobody".into()), producer), 0);
+    assert_ne!(
+        produce(node, connection, Some("nobody".into()), producer),
+        0
+    );
 }
 
 fn commit_refused(node: &mut TestNode, connection: ConnectionId, number: u64) {
@@ -369,5 +390,8 @@ fn create_and_delete_topic(node: &mut TestNode, connection: ConnectionId, number
         }],
         ..Default::default()
     };
-    assert_eq!(node.request(connection, 6, &request).responses[0].error_code, 0);
+    assert_eq!(
+        node.request(connection, 6, &request).responses[0].error_code,
+        0
+    );
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_broker::{SystemStats, metrics};
 use milena_metrics::{Family, Label, Sink};
 
-use crate::test_node::TestNode;
 use crate::memory::{TOPIC, create, produce_idempotent};
+use crate::test_node::TestNode;
 
 /// A sink that collects all metrics and rejects what Prometheus would.
 #[derive(Default)]

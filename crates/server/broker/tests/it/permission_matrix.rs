@@ -3,13 +3,19 @@
 use milena_auth::Principal;
 use milena_protocol::Request;
 
+use crate::permission_table::{self, Listener, Node};
 use crate::test_node::TestNode;
-use crate::permission_table::{self, Node, Listener};
 
 const KAFKA: &str = include_str!("../../../../../dev/interop/rights.txt");
 
 impl Node for TestNode {
-    fn request_as<R: Request>(&mut self, user: &str, listener: Listener, version: i16, request: &R) -> R::Response {
+    fn request_as<R: Request>(
+        &mut self,
+        user: &str,
+        listener: Listener,
+        version: i16,
+        request: &R,
+    ) -> R::Response {
         self.principal = Some(Principal::user(user));
         self.listener = listener as usize;
         let connection = self.connect();

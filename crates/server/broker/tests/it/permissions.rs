@@ -97,7 +97,10 @@ fn deny_all_check() -> Check {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(node.request(connection, 7, &request).topics[0].error_code, 0);
+    assert_eq!(
+        node.request(connection, 7, &request).topics[0].error_code,
+        0
+    );
     node.authorizer = Some(Arc::new(DenyAll));
     Check {
         node,
@@ -221,7 +224,8 @@ fn topics(check: &mut Check) {
             topics: Some(vec![topic])
         });
         check.rejects(BROKERS, request, &denied);
-        let topic = request_with!(describe_topic_partitions_request::TopicRequest { name: name.into() });
+        let topic =
+            request_with!(describe_topic_partitions_request::TopicRequest { name: name.into() });
         let request = request_with!(DescribeTopicPartitionsRequest {
             topics: vec![topic],
             response_partition_limit: 10,
@@ -240,9 +244,11 @@ fn topics(check: &mut Check) {
         check.rejects_at_version(BROKERS, 5, request, &denied);
     }
     let connection = check.node.connect();
-    let all = check
-        .node
-        .request(connection, 12, &request_with!(MetadataRequest { topics: None }));
+    let all = check.node.request(
+        connection,
+        12,
+        &request_with!(MetadataRequest { topics: None }),
+    );
     assert!(all.topics.is_empty(), "topic names are not disclosed");
     let topic = request_with!(create_topics_request::CreatableTopic {
         name: "new".into(),
@@ -341,7 +347,8 @@ fn groups(check: &mut Check) {
         topics: vec![topic],
     });
     check.rejects_at_version(BROKERS, 9, request, &denied);
-    let request_group = request_with!(offset_fetch_request::OffsetFetchRequestGroup { group_id: group() });
+    let request_group =
+        request_with!(offset_fetch_request::OffsetFetchRequestGroup { group_id: group() });
     let request = request_with!(OffsetFetchRequest {
         groups: vec![request_group]
     });
@@ -520,8 +527,9 @@ fn cluster(check: &mut Check) {
         entries: vec![entry]
     });
     check.rejects(BROKERS, request, &denied);
-    let deletion =
-        request_with!(alter_user_scram_credentials_request::ScramCredentialDeletion { name: "u".into() });
+    let deletion = request_with!(
+        alter_user_scram_credentials_request::ScramCredentialDeletion { name: "u".into() }
+    );
     let request = request_with!(AlterUserScramCredentialsRequest {
         deletions: vec![deletion]
     });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp, TopicIdPartition, Uuid};
 use milena_broker::start::{HostInfo, Parts, start};
-use milena_broker::{Mailbox, MetadataEvent, Outbox, Action, Publisher};
+use milena_broker::{Action, Mailbox, MetadataEvent, Outbox, Publisher};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::Provenance;
@@ -14,9 +14,9 @@ use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
 use crate::keys::{create_at, set};
-use crate::test_node::TestNode;
 use crate::replica::{CLUSTER, at};
 use crate::start::NODE;
+use crate::test_node::TestNode;
 
 fn topic(id: Uuid) -> [MetadataRecord; 2] {
     let topic = TopicRecord {
@@ -101,7 +101,10 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
             if offset == 1 {
                 publisher.step(MetadataEvent::CaughtUp, at(1), &mut out);
             }
-            let halts = out.actions.iter().find(|action| matches!(action, Action::Halt(_)));
+            let halts = out
+                .actions
+                .iter()
+                .find(|action| matches!(action, Action::Halt(_)));
             assert!(halts.is_none(), "{halts:?}");
         };
         publish(1, topic(old).to_vec());

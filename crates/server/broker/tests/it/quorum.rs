@@ -17,8 +17,8 @@ use milena_protocol::{
     fetch_snapshot_request, vote_request,
 };
 
-use crate::test_node::TestNode;
 use crate::replica::{at, request};
+use crate::test_node::TestNode;
 
 /// A lone controller that has just been elected, at 0 ms.
 fn elected(extra: &[(&str, &str)]) -> Quorum {

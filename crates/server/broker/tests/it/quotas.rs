@@ -7,8 +7,8 @@ use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::*;
 
-use crate::test_node::TestNode;
 use crate::memory::{TOPIC, first_batch};
+use crate::test_node::TestNode;
 
 const CLIENT: &[(&str, Option<&str>)] = &[("client-id", Some("lone"))];
 const NONE: i16 = 0;
@@ -62,12 +62,20 @@ fn create(node: &mut TestNode, name: &'static str, partitions: i32, version: i16
 fn produce(node: &mut TestNode, connection: ConnectionId, bytes: usize) -> i32 {
     let request = first_batch(None, (-1, -1), &vec![0; bytes]);
     let response = node.request(connection, 9, &request);
-    assert_eq!(response.responses[0].partition_responses[0].error_code, NONE);
+    assert_eq!(
+        response.responses[0].partition_responses[0].error_code,
+        NONE
+    );
     response.throttle_time_ms
 }
 
 /// Fetches from the start of the log in this session.
-fn fetch(node: &mut TestNode, connection: ConnectionId, session_id: i32, session_epoch: i32) -> FetchResponse {
+fn fetch(
+    node: &mut TestNode,
+    connection: ConnectionId,
+    session_id: i32,
+    session_epoch: i32,
+) -> FetchResponse {
     let partition = FetchPartition {
         partition_max_bytes: 1,
         ..Default::default()
@@ -94,14 +102,26 @@ fn a_producer_is_served_and_then_throttled() {
     let mut node = TestNode::start("");
     let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
-    assert_eq!(produce(&mut node, connection, 500_000), 0, "there is no quota");
+    assert_eq!(
+        produce(&mut node, connection, 500_000),
+        0,
+        "there is no quota"
+    );
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
-    assert_eq!(produce(&mut node, connection, 99_000), 0, "ten seconds' worth");
+    assert_eq!(
+        produce(&mut node, connection, 99_000),
+        0,
+        "ten seconds' worth"
+    );
     let throttle_ms = produce(&mut node, connection, 50_000);
     assert!((4_900..5_100).contains(&throttle_ms), "{throttle_ms} ms");
     node.advance(1_000);
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(100_000.0));
-    assert_eq!(produce(&mut node, connection, 1_000), 0, "the new quota holds");
+    assert_eq!(
+        produce(&mut node, connection, 1_000),
+        0,
+        "the new quota holds"
+    );
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
     node.advance(11_000);
     assert_eq!(produce(&mut node, connection, 1_000), 0, "it is long ago");
@@ -119,10 +139,18 @@ controller.quota.window.size.seconds=5
     let connection = node.connect();
     create(&mut node, TOPIC, 1, 7);
     set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
-    assert_eq!(produce(&mut node, connection, 39_000), 0, "all windows but one");
+    assert_eq!(
+        produce(&mut node, connection, 39_000),
+        0,
+        "all windows but one"
+    );
     assert!(produce(&mut node, connection, 2_000) > 0);
     node.advance(6_000);
-    assert_eq!(produce(&mut node, connection, 39_000), 0, "all windows are over");
+    assert_eq!(
+        produce(&mut node, connection, 39_000),
+        0,
+        "all windows are over"
+    );
     let key = "controller_mutation_rate";
     set_quota(&mut node, CLIENT, key, Some(1.0));
     assert_eq!(create(&mut node, "all", 20, 7), (NONE, 0), "all windows");
@@ -143,12 +171,19 @@ fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
     set_quota(&mut node, CLIENT, "consumer_byte_rate", Some(10_000.0));
     let first = fetch(&mut node, connection, 0, 0);
     let bytes = |response: &FetchResponse| {
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         let records = partitions.map(|partition| partition.records.as_ref().unwrap().len());
         records.sum::<usize>()
     };
     assert!(bytes(&first) > 50_000 && first.throttle_time_ms == 0);
-    assert_eq!(bytes(&fetch(&mut node, connection, 0, 0)), 0, "twice is too much");
+    assert_eq!(
+        bytes(&fetch(&mut node, connection, 0, 0)),
+        0,
+        "twice is too much"
+    );
     let throttled = fetch(&mut node, connection, 0, 0);
     assert!(
         (1..=2_000).contains(&throttled.throttle_time_ms),
@@ -211,7 +246,10 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
     let rejected = node.request(connection, 3, &request);
     assert_eq!(rejected.results[0].error_code, QUOTA_EXCEEDED);
     node.client_id = "other".into();
-    assert_eq!(node.request(connection, 3, &request).results[0].error_code, NONE);
+    assert_eq!(
+        node.request(connection, 3, &request).results[0].error_code,
+        NONE
+    );
     node.client_id = "lone".into();
     node.advance(21_000);
     assert_eq!(create(&mut node, "c", 1, 7), (NONE, 0));

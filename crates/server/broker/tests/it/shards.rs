@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_broker::{CoordinatorEvent, PeerChannel, Mailbox, Outbox, Action, SurveyEvent};
+use milena_broker::{Action, CoordinatorEvent, Mailbox, Outbox, PeerChannel, SurveyEvent};
 use milena_disk::OsDisk;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -131,7 +131,8 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
 fn surveys_and_topic_deletions_reach_every_mailbox() {
     let node = &mut with_groups(3, 7);
     let shards = node.parts.groups.shards.iter();
-    let leader_counts = shards.map(|shard| shard.coordinator().runtime().leader_partitions().count());
+    let leader_counts =
+        shards.map(|shard| shard.coordinator().runtime().leader_partitions().count());
     let leader_counts: Vec<usize> = leader_counts.collect();
     assert!(!leader_counts.contains(&0) && leader_counts.iter().sum::<usize>() == 7);
     node.post(SurveyEvent::MetricsRequested);
@@ -196,7 +197,9 @@ fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
         node.clear_results();
         node.advance(3000);
         let channels = node.calls.iter().map(|(_, call)| call.channel);
-        let channels: BTreeSet<_> = channels.filter(|l| matches!(l, PeerChannel::Fetch(_))).collect();
+        let channels: BTreeSet<_> = channels
+            .filter(|l| matches!(l, PeerChannel::Fetch(_)))
+            .collect();
         assert_eq!(channels, (0..fetchers).map(PeerChannel::Fetch).collect());
     }
 }

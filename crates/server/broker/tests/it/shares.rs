@@ -5,7 +5,7 @@ mod limits;
 
 use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
-use milena_broker::{ConnectionId, Outbox, Action};
+use milena_broker::{Action, ConnectionId, Outbox};
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::initialize_share_group_state_request as initialize;
@@ -81,15 +81,26 @@ impl Member {
 
     fn partition_data(response: &ShareFetchResponse) -> PartitionData {
         assert_eq!(response.error_code, 0, "{response:?}");
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         { partitions }.next().cloned().unwrap_or_default()
     }
 
     /// Acknowledges records and fetches more.
-    fn fetch(&mut self, node: &mut TestNode, acks: &[(i64, i64, i8)], records_max: i32) -> AcquiredRanges {
+    fn fetch(
+        &mut self,
+        node: &mut TestNode,
+        acks: &[(i64, i64, i8)],
+        records_max: i32,
+    ) -> AcquiredRanges {
         let request = self.request(acks, records_max);
         let response = Member::partition_data(&node.request(self.connection, 1, &request));
-        assert_eq!((response.error_code, response.acknowledge_error_code), (0, 0));
+        assert_eq!(
+            (response.error_code, response.acknowledge_error_code),
+            (0, 0)
+        );
         acquired_ranges(&response)
     }
 
@@ -127,7 +138,11 @@ fn acquired_ranges(data: &PartitionData) -> AcquiredRanges {
         .collect()
 }
 
-fn create(node: &mut TestNode, name: &'static str, configs: &[(&'static str, &'static str)]) -> Uuid {
+fn create(
+    node: &mut TestNode,
+    name: &'static str,
+    configs: &[(&'static str, &'static str)],
+) -> Uuid {
     let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
         name: (*name).into(),
         value: Some((*value).into()),
@@ -317,9 +332,14 @@ fn share_session_limit_reached_is_returned_after_max_wait() {
     let request = b.request(&[], 5);
     let sequence = node.send(b.connection, 1, &request);
     node.advance(4900);
-    assert!(node.response::<ShareFetchRequest>(b.connection, sequence, 1).is_none());
+    assert!(
+        node.response::<ShareFetchRequest>(b.connection, sequence, 1)
+            .is_none()
+    );
     node.advance(200);
-    let response = node.response::<ShareFetchRequest>(b.connection, sequence, 1).unwrap();
+    let response = node
+        .response::<ShareFetchRequest>(b.connection, sequence, 1)
+        .unwrap();
     assert_eq!(response.error_code, SESSION_LIMIT_REACHED);
 }
 
@@ -358,10 +378,16 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
     a.wait_ms = 5000;
     let request = a.request(&[], 5);
     let sequence = node.send(a.connection, 1, &request);
-    assert!(node.response::<ShareFetchRequest>(a.connection, sequence, 1).is_none());
+    assert!(
+        node.response::<ShareFetchRequest>(a.connection, sequence, 1)
+            .is_none()
+    );
     produce(&mut node, "t", 1);
     let response = node.response::<ShareFetchRequest>(a.connection, sequence, 1);
-    assert_eq!(acquired_ranges(&Member::partition_data(&response.unwrap())), [(10, 10, 1)]);
+    assert_eq!(
+        acquired_ranges(&Member::partition_data(&response.unwrap())),
+        [(10, 10, 1)]
+    );
     let request = a.request(&[(10, 10, ACCEPT)], 5);
     let sequence = node.send(a.connection, 1, &request);
     node.disconnect(b.connection);
@@ -385,7 +411,8 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     produce(&mut node, "t", 1);
     let [mut a, mut b] = ["a", "b"].map(|id| Member::connect(&mut node, id, topic));
     assert_eq!(a.fetch(&mut node, &[], 5), [(0, 0, 1)]);
-    let Some(Action::Deferred(departure)) = node.parts.broker.shares.on_disconnect(a.connection) else {
+    let Some(Action::Deferred(departure)) = node.parts.broker.shares.on_disconnect(a.connection)
+    else {
         panic!("the member has no session");
     };
     let mut delayed = Outbox::default();
@@ -402,7 +429,10 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     }
     node.advance(1000);
     let response = node.response::<ShareFetchRequest>(b.connection, sequence, 1);
-    assert_eq!(acquired_ranges(&Member::partition_data(&response.unwrap())), [(0, 0, 2)]);
+    assert_eq!(
+        acquired_ranges(&Member::partition_data(&response.unwrap())),
+        [(0, 0, 2)]
+    );
     assert_eq!(b.acknowledge(&mut node, 0, 0, ACCEPT), 0);
 }
 
@@ -439,7 +469,11 @@ fn backlog(node: &mut TestNode, topic: &'static str) -> Vec<(i64, i64)> {
     let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     for count in &partition.share_backlog {
-        let timestamp = if count.records > 0 { RECORD_TIMESTAMP.0 } else { -1 };
+        let timestamp = if count.records > 0 {
+            RECORD_TIMESTAMP.0
+        } else {
+            -1
+        };
         assert_eq!(count.first_timestamp, timestamp);
     }
     let counts = partition.share_backlog.iter();

@@ -42,7 +42,11 @@ fn topology(source: &'static str) -> Topology {
     }
 }
 
-fn heartbeat(node: &mut TestNode, epoch: i32, source: &'static str) -> StreamsGroupHeartbeatResponse {
+fn heartbeat(
+    node: &mut TestNode,
+    epoch: i32,
+    source: &'static str,
+) -> StreamsGroupHeartbeatResponse {
     heartbeat_as(node, "m", epoch, source)
 }
 
@@ -108,7 +112,12 @@ fn tasks_are_assigned_once_internal_topics_are_created() {
         subtopology_id: "0".into(),
         partitions: vec![0, 1],
     };
-    assert_eq!(assigned.active_tasks, Some(vec![all]), "{:?}", assigned.status);
+    assert_eq!(
+        assigned.active_tasks,
+        Some(vec![all]),
+        "{:?}",
+        assigned.status
+    );
     let changelog = metadata_request::MetadataRequestTopic {
         name: Some("app-counts-changelog".into()),
         ..Default::default()
@@ -178,7 +187,10 @@ group.streams.max.size=2
     let first = heartbeat(&mut node, 0, "in");
     assert_eq!(first.error_code, 0, "{first:?}");
     let response = [first.heartbeat_interval_ms, first.task_offset_interval_ms];
-    assert_eq!((response, first.acceptable_recovery_lag), ([6000, 20_000], 77));
+    assert_eq!(
+        (response, first.acceptable_recovery_lag),
+        ([6000, 20_000], 77)
+    );
     assert!(statuses(&first).contains(&MISSING_TAGS), "{first:?}");
     let second = heartbeat_as(&mut node, "n", 0, "in");
     assert_eq!(heartbeat_as(&mut node, "o", 0, "in").error_code, FULL);
@@ -207,7 +219,10 @@ group.streams.max.size=2
         assert_eq!(configure(&mut node, key, value), 0, "{key}");
     }
     let response = heartbeat(&mut node, epochs[0], "in");
-    let numbers = [response.heartbeat_interval_ms, response.task_offset_interval_ms];
+    let numbers = [
+        response.heartbeat_interval_ms,
+        response.task_offset_interval_ms,
+    ];
     assert_eq!(
         (numbers, response.acceptable_recovery_lag),
         ([7000, 30_000], 78)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Timestamp};
 use milena_broker::survey::Survey;
-use milena_broker::{RawResponse, PeerChannel, PeerCall, SurveyEvent, CallError};
+use milena_broker::{CallError, PeerCall, PeerChannel, RawResponse, SurveyEvent};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -13,8 +13,8 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
 
 use crate::keys::{create_at, register_other};
-use crate::test_node::TestNode;
 use crate::memory::{Producer, TOPIC, begin_transaction, create, create_coordinators};
+use crate::test_node::TestNode;
 
 const KEYS: &str = "
 offsets.topic.replication.factor=1
@@ -169,7 +169,9 @@ fn an_offset_beyond_the_end_has_no_lag() {
         commit(&mut node, TOPIC, offset);
         let survey = scrape(&mut node, 10);
         assert_eq!(position_of(&node, &survey), (offset, lag, lag));
-        let is_beyond_end = survey.group_positions(node.now).any(|position| position.is_beyond_end);
+        let is_beyond_end = survey
+            .group_positions(node.now)
+            .any(|position| position.is_beyond_end);
         assert_eq!(is_beyond_end, lag.is_none());
     }
 }
@@ -297,7 +299,10 @@ fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
         node.peers = leader;
         commit(&mut node, REMOTE_TOPIC, REMOTE_END - 1);
         let survey = scrape(&mut node, 12);
-        assert_eq!(position_of(&node, &survey), (REMOTE_END - 1, Some(0), Some(0)));
+        assert_eq!(
+            position_of(&node, &survey),
+            (REMOTE_END - 1, Some(0), Some(0))
+        );
     }
 }
 

@@ -11,8 +11,8 @@ use milena_auth::{NoKerberos, Principal};
 use milena_base::{Instant, Now, Prng, Timestamp};
 use milena_broker::start::{HostInfo, Parts, start};
 use milena_broker::{
-    RawResponse, Authorizer, Caller, ClientConnection, ConnectionId, Mailbox, Outbox, PeerCall, Action, Reply,
-    StripedArc, CallError, each_mailbox,
+    Action, Authorizer, CallError, Caller, ClientConnection, ConnectionId, Mailbox, Outbox,
+    PeerCall, RawResponse, Reply, StripedArc, each_mailbox,
 };
 use milena_config::{NodeConfig, Properties};
 use milena_connection::{Frame, Incoming, Part, call};
@@ -129,7 +129,9 @@ impl TestNode {
     fn collect_outbox(&mut self, out: Outbox) {
         for (to, reply) in out.replies {
             match reply {
-                Reply::Now(frame) => drop(self.responses.insert((to.connection, to.sequence), frame)),
+                Reply::Now(frame) => {
+                    drop(self.responses.insert((to.connection, to.sequence), frame))
+                }
                 Reply::Parked | Reply::Held | Reply::Silent(_) => {}
                 Reply::Close(reason) => panic!("the connection is closed: {reason}"),
             }
@@ -239,14 +241,24 @@ impl TestNode {
     }
 
     /// Sends a request and disconnects before any of its effects run.
-    pub fn send_and_disconnect<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) {
+    pub fn send_and_disconnect<R: Request>(
+        &mut self,
+        connection: ConnectionId,
+        version: i16,
+        request: &R,
+    ) {
         let out = self.handle(connection, version, request);
         self.disconnect(connection);
         self.run_outbox(out);
     }
 
     /// Handles a request, and returns its effects without running them.
-    pub fn handle<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) -> Outbox {
+    pub fn handle<R: Request>(
+        &mut self,
+        connection: ConnectionId,
+        version: i16,
+        request: &R,
+    ) -> Outbox {
         let mut writer = Writer::new();
         request.encode(&mut writer, version).unwrap();
         self.requests += 1;
@@ -300,7 +312,9 @@ impl TestNode {
         let connection = self.connect();
         let (caller, incoming) = self.build_request(connection, ApiKey::Metadata, 0, Bytes::new());
         let quotas = &self.parts.broker.view.quotas;
-        let quota = quotas.time_quota(&caller, &incoming).expect("it has a quota");
+        let quota = quotas
+            .time_quota(&caller, &incoming)
+            .expect("it has a quota");
         quotas.record_time(&quota, time, self.now.mono);
     }
 
@@ -323,11 +337,19 @@ impl TestNode {
 
     /// The response to a request as the client receives it, if it is ready.
     pub fn response_bytes(&mut self, connection: ConnectionId, sequence: u64) -> Option<Bytes> {
-        self.responses.remove(&(connection, sequence)).as_ref().map(bytes_of)
+        self.responses
+            .remove(&(connection, sequence))
+            .as_ref()
+            .map(bytes_of)
     }
 
     /// Sends a request and waits for its response.
-    pub fn request<R: Request>(&mut self, connection: ConnectionId, version: i16, request: &R) -> R::Response {
+    pub fn request<R: Request>(
+        &mut self,
+        connection: ConnectionId,
+        version: i16,
+        request: &R,
+    ) -> R::Response {
         let sequence = self.send(connection, version, request);
         for _ in 0..RESPONSE_MS_MAX {
             if let Some(response) = self.response::<R>(connection, sequence, version) {

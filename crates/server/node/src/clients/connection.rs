@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use crate::clients::request_times::RequestTimes;
-use crate::clients::transmit::{WriteOutcome, Transmit};
-use crate::connections::memory::{Reservation, RequestMemory};
+use crate::clients::transmit::{Transmit, WriteOutcome};
+use crate::connections::memory::{RequestMemory, Reservation};
 use crate::connections::{SequencedReply, Traffic};
 use crate::edge::Edge;
 use crate::edge::offload::Work;
@@ -145,7 +145,10 @@ impl ConnectionTask {
         let (mut reader, writer) = stream.split();
         let mut wait = Wait::Nothing;
         let idle_timeout = self.idle_timeout();
-        let login_timeout = self.peer.login_deadline.map(|deadline| deadline - Instant::now());
+        let login_timeout = self
+            .peer
+            .login_deadline
+            .map(|deadline| deadline - Instant::now());
         let mut idle = pin!(sleep(login_timeout.or(idle_timeout).unwrap_or(NEVER)));
         loop {
             self.execute().await;
@@ -201,7 +204,8 @@ impl ConnectionTask {
         for _ in 0..PIPELINED_READS_MAX {
             let input = &self.connection.input;
             let is_small = (input.frame_bytes()).is_some_and(|bytes| bytes <= PIPELINED_BYTES_MAX);
-            if !is_small || self.reservation.missing(input) > 0 || !self.connection.accepts_input() {
+            if !is_small || self.reservation.missing(input) > 0 || !self.connection.accepts_input()
+            {
                 break;
             }
             let count = tokio::select! {
@@ -290,7 +294,11 @@ impl ConnectionTask {
         is_muted.then(|| self.connection.muted_for(now()))
     }
 
-    fn receive_replies(&mut self, first: (u64, Reply), replies: &mut UnboundedReceiver<SequencedReply>) {
+    fn receive_replies(
+        &mut self,
+        first: (u64, Reply),
+        replies: &mut UnboundedReceiver<SequencedReply>,
+    ) {
         self.was_used = true;
         self.set_reply(first);
         while let Ok(reply) = replies.try_recv() {
@@ -320,7 +328,11 @@ impl ConnectionTask {
     }
 
     fn is_controller_listener(&self) -> bool {
-        self.edge.broker.view.listener_kind(self.peer.client.listener) == ListenerKind::Controller
+        self.edge
+            .broker
+            .view
+            .listener_kind(self.peer.client.listener)
+            == ListenerKind::Controller
     }
 
     /// Executes every request that has arrived and may run.
@@ -386,7 +398,8 @@ impl ConnectionTask {
             counts.requests.record_response(*api, error_counts, id);
         }
         let first_unsent = self.connection.first_unsent();
-        self.times.on_send_start(first_unsent, frame.throttle_time, &self.edge.clock);
+        self.times
+            .on_send_start(first_unsent, frame.throttle_time, &self.edge.clock);
         Some(frame)
     }
 
@@ -412,7 +425,11 @@ impl ConnectionTask {
                     // TLS may still have buffered the end of the last response, or its own messages.
                     let tls = self.tls.as_mut();
                     let is_flushed = tls.map_or(Ok(true), |tls| tls.flush(writer.as_ref()))?;
-                    return Ok(if is_flushed { Wait::Nothing } else { Wait::Socket });
+                    return Ok(if is_flushed {
+                        Wait::Nothing
+                    } else {
+                        Wait::Socket
+                    });
                 };
                 self.transmit.load(frame);
                 while self.transmit.has_capacity() {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{ClientConnection, ListenerKind, Action};
+use milena_broker::{Action, ClientConnection, ListenerKind};
 use milena_web::Sockets;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -14,12 +14,12 @@ use tracing::{debug, warn};
 use crate::clients::connection::{Peer, serve};
 use crate::clients::excess::is_protected;
 use crate::connections::ConnectionHandles;
-use crate::connections::admission::{Limits, AdmissionError, Ticket, named_hosts};
+use crate::connections::admission::{AdmissionError, Limits, Ticket, named_hosts};
 use crate::connections::connection_rates::Rates;
 use crate::edge::Edge;
 use crate::os::socket::SocketOptions;
 use crate::threads::network_threads;
-use crate::tls::handshake::{self, Accepted, LOGIN_TIMEOUT, HandshakeError};
+use crate::tls::handshake::{self, Accepted, HandshakeError, LOGIN_TIMEOUT};
 
 /// The backoff after a failed accept (no descriptors left) and between checks for a free slot, which avoids a busy
 /// loop.
@@ -43,7 +43,9 @@ pub async fn accept(sockets: Sockets, index: usize, edge: Arc<Edge>) {
     let mut listener = match sockets.into_acceptor() {
         Ok(listener) => listener,
         Err(error) => {
-            return edge.post(Action::Halt(format!("failed to set up a listener: {error}")));
+            return edge.post(Action::Halt(format!(
+                "failed to set up a listener: {error}"
+            )));
         }
     };
     // Host names in max.connections.per.ip.overrides are looked up before the first connection comes.
@@ -225,7 +227,8 @@ async fn admit(
         let layers = edge.broker.view.layers();
         let config = layers.current();
         edge.host_names.look_up(named_hosts(config));
-        let limits = Limits::from_config(config, &edge.host_names, address.ip(), name, is_protected);
+        let limits =
+            Limits::from_config(config, &edge.host_names, address.ip(), name, is_protected);
         edge.admission.admit(address.ip(), listener, &limits)
     };
     wait_for_capacity(admit).await
@@ -301,7 +304,10 @@ mod tests {
         }
         let task = future_bytes(serve_accepted);
         assert!(task <= 2560, "{task}");
-        assert_eq!(size_of::<crate::connections::SequencedReply>(), size_of::<usize>());
+        assert_eq!(
+            size_of::<crate::connections::SequencedReply>(),
+            size_of::<usize>()
+        );
     }
 
     #[test]

@@ -60,7 +60,13 @@ impl RequestTimes {
     }
 
     /// Records that a request was executed. If it has no response yet, it is parked.
-    pub fn on_executed(&mut self, sequence: u64, kind: RequestKind, has_response: bool, now: Instant) {
+    pub fn on_executed(
+        &mut self,
+        sequence: u64,
+        kind: RequestKind,
+        has_response: bool,
+        now: Instant,
+    ) {
         if let Some(timing) = self.find(sequence) {
             timing.kind = kind;
             timing.handled_at = Some(now);

@@ -83,7 +83,9 @@ impl Transmit {
             match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => self.advance(count),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(WriteOutcome::Full),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Ok(WriteOutcome::Full);
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -91,7 +93,11 @@ impl Transmit {
     }
 
     /// Like [`Transmit::write`], through TLS.
-    pub fn write_encrypted(&mut self, tls: &mut Tls, socket: &TcpStream) -> io::Result<WriteOutcome> {
+    pub fn write_encrypted(
+        &mut self,
+        tls: &mut Tls,
+        socket: &TcpStream,
+    ) -> io::Result<WriteOutcome> {
         loop {
             if !tls.flush(socket)? {
                 return Ok(WriteOutcome::Full);

@@ -41,7 +41,8 @@ impl Limits {
             };
             is_match.then(|| count.parse().ok())?
         });
-        let per_address = address_override.unwrap_or(config.int("max.connections.per.ip").max(0) as usize);
+        let per_address =
+            address_override.unwrap_or(config.int("max.connections.per.ip").max(0) as usize);
         Limits {
             total: (!is_protected).then_some(total),
             per_listener: per_listener.unwrap_or(total),
@@ -246,7 +247,11 @@ mod tests {
         assert_eq!(rejection(other, None), None, "a protected listener");
         let fourth = admission.admit(other, 0, &limits(None));
         let last = IpAddr::from([127, 0, 0, 3]);
-        assert_eq!(rejection(last, None), Some(AdmissionError::Total), "a listener");
+        assert_eq!(
+            rejection(last, None),
+            Some(AdmissionError::Total),
+            "a listener"
+        );
         assert!(admission.admit(last, 1, &limits(None)).is_ok(), "another");
         drop((first, fourth));
         assert_eq!(rejection(client, Some(3)), None);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_config::NodeConfig;
-use milena_quota::{Rate, ExpiringMap, Windows};
+use milena_quota::{ExpiringMap, Rate, Windows};
 
 /// The maximum number of addresses tracked.
 const ADDRESSES_MAX: usize = 50_000;

@@ -32,7 +32,9 @@ impl Default for HostNames {
     fn default() -> HostNames {
         HostNames::with_resolver(|host| {
             let found = (host, 0).to_socket_addrs();
-            found.map_or(Vec::new(), |found| found.map(|address| address.ip()).collect())
+            found.map_or(Vec::new(), |found| {
+                found.map(|address| address.ip()).collect()
+            })
         })
     }
 }

@@ -2,9 +2,9 @@
 //! mailboxes.
 
 pub mod app_metrics;
-pub mod offload;
 pub mod inboxes;
 pub mod last_minute;
+pub mod offload;
 pub mod shared_mailbox;
 
 use std::net::IpAddr;
@@ -14,8 +14,8 @@ use std::sync::{Arc, Weak};
 
 use milena_base::{LogLimit, WhenFull};
 use milena_broker::{
-    OffloadQueue, Broker, Caller, ClientConnection, ConnectionId, PeerChannel, ListenerKind, Outbox, PeerAddress,
-    PeerResponse, Action, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
+    Action, Broker, Caller, ClientConnection, ConnectionId, ListenerKind, OffloadQueue, Outbox,
+    PeerAddress, PeerChannel, PeerResponse, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
 };
 use milena_connection::{Connection, Incoming, Limits, Login};
 use milena_tls::ClientTls;
@@ -27,14 +27,14 @@ use crate::connections::admission::Admission;
 use crate::connections::connection_rates::ConnectionRates;
 use crate::connections::host_names::HostNames;
 use crate::connections::memory::RequestMemory;
-use crate::edge::offload::{OffloadThreads, Work};
 use crate::edge::inboxes::Inboxes;
 use crate::edge::last_minute::LastMinute;
+use crate::edge::offload::{OffloadThreads, Work};
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFiles;
 use crate::os::socket::SocketOptions;
 use crate::os::thread;
-use crate::peers::{Calls, PeerContext, LinkEvent};
+use crate::peers::{Calls, LinkEvent, PeerContext};
 use crate::tls::certificates::Certificates;
 
 /// A pattern that matches the posts to all mailboxes.
@@ -153,7 +153,11 @@ impl Edge {
     /// earlier could then replicate from a stale leader.
     pub async fn until_unfenced(&self) {
         // This cannot fail, because `self` owns the sender.
-        let _ = self.unfenced.subscribe().wait_for(|unfenced| *unfenced).await;
+        let _ = self
+            .unfenced
+            .subscribe()
+            .wait_for(|unfenced| *unfenced)
+            .await;
     }
 
     pub fn is_unfenced(&self) -> bool {
@@ -201,7 +205,12 @@ impl Edge {
     /// Like [`Edge::deliver`], for a connection's own task, which may block on an append. Quick coordinator events and
     /// their effects are executed inline. Responses to `caller`, this task's connection, go directly into `connection`,
     /// because a channel would wake another thread.
-    pub fn deliver_inline(&self, out: &mut Outbox, caller: ConnectionId, connection: &mut Connection) {
+    pub fn deliver_inline(
+        &self,
+        out: &mut Outbox,
+        caller: ConnectionId,
+        connection: &mut Connection,
+    ) {
         let mailboxes = &self.senders.mailboxes;
         let mut respond = |out: &mut Outbox| {
             let is_for_caller = |(to, _): &mut (ReplyTo, Reply)| to.connection == caller;
@@ -216,8 +225,7 @@ impl Edge {
             for action in std::mem::take(&mut out.actions) {
                 match action {
                     Action::Deferred(work)
-                        if appends < APPENDS_MAX
-                            && !self.broker.partitions.would_block(&*work) =>
+                        if appends < APPENDS_MAX && !self.broker.partitions.would_block(&*work) =>
                     {
                         appends += 1;
                         work.execute(self.clock.now(), out);
@@ -284,7 +292,9 @@ impl Edge {
                 let queue_id = OffloadQueue::Directory(work.dir().unwrap_or_default());
                 self.offload(queue_id, Work::Deferred(work));
             }
-            Action::LargeReply(response) => self.offload(OffloadQueue::Large, Work::Large(response)),
+            Action::LargeReply(response) => {
+                self.offload(OffloadQueue::Large, Work::Large(response))
+            }
             Action::Call(call) => send(senders.calls_for(call.channel).send(Some(*call))),
             Action::Remote(task) => self.run_remote(task),
             Action::WaiterDeadline => send(senders.waiters.send(true)),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_broker::{OffloadQueue, Caller, Deferred, LargeReply};
+use milena_broker::{Caller, Deferred, LargeReply, OffloadQueue};
 use milena_connection::Incoming;
 
 /// An idle thread exits after this time.
@@ -44,7 +44,9 @@ impl OffloadThreads {
     /// The next work item, or `None` if the thread should exit.
     pub(super) fn next(&self, queue_id: OffloadQueue) -> Option<Work> {
         let is_empty = |queues: &mut BTreeMap<OffloadQueue, Queue>| {
-            queues.get(&queue_id).is_none_or(|queue| queue.work.is_empty())
+            queues
+                .get(&queue_id)
+                .is_none_or(|queue| queue.work.is_empty())
         };
         let waited = self
             .has_work

@@ -79,7 +79,13 @@ impl<M: Mailbox> SharedMailbox<M> {
         }
     }
 
-    fn step_inline(&self, locked: &mut Locked<M>, event: M::Event, clock: &Clock, out: &mut Outbox) {
+    fn step_inline(
+        &self,
+        locked: &mut Locked<M>,
+        event: M::Event,
+        clock: &Clock,
+        out: &mut Outbox,
+    ) {
         if locked.mailbox.is_finished() {
             return;
         }

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{SystemStats, SurveyEvent, metrics};
+use milena_broker::{SurveyEvent, SystemStats, metrics};
 use milena_config::{NodeConfig, Value};
-use milena_metrics::{BeanQuery, Beans, FamilyFilter, FilteredSink, Sink, Text, AnonymousSink};
-use milena_web::{Address, ResponseFuture, Body, Login, Options, Request, Response, Server};
+use milena_metrics::{AnonymousSink, BeanQuery, Beans, FamilyFilter, FilteredSink, Sink, Text};
+use milena_web::{Address, Body, Login, Options, Request, Response, ResponseFuture, Server};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -139,7 +139,8 @@ impl MetricsHandler {
             );
         };
         let only = request.query().all("name[]").map(str::to_owned).collect();
-        let Ok(permit) = timeout(RENDER_WAIT_MAX, self.render_permit.clone().acquire_owned()).await else {
+        let Ok(permit) = timeout(RENDER_WAIT_MAX, self.render_permit.clone().acquire_owned()).await
+        else {
             return Response::text(503, "Another scrape is in progress.");
         };
         let content_type = if beans.is_empty() {

@@ -74,7 +74,10 @@ mod tests {
         for limit in [64, 100, 300, 1024, 20_000, 1 << 20, u64::MAX] {
             let files = OpenFiles::from_limit(Some(limit));
             let allocated = files.logs.checked_add(files.connections + 2 * files.nodes);
-            assert!(allocated.is_some_and(|all| all as u64 <= limit), "{files:?}");
+            assert!(
+                allocated.is_some_and(|all| all as u64 <= limit),
+                "{files:?}"
+            );
         }
         let small = OpenFiles::from_limit(Some(300));
         assert_eq!((small.logs, small.connections, small.nodes), (59, 177, 32));

@@ -40,7 +40,8 @@ impl SocketOptions {
     /// The options of an outgoing connection. Fetchers use `replica.socket.receive.buffer.bytes`.
     pub fn for_peer(config: &NodeConfig, lane: PeerChannel) -> SocketOptions {
         let key = "replica.socket.receive.buffer.bytes";
-        let is_set = matches!(lane, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_)) && !config.has_default(key);
+        let is_set = matches!(lane, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_))
+            && !config.has_default(key);
         let bytes = is_set.then(|| usize::try_from(config.int(key)).ok());
         SocketOptions {
             receive_bytes: bytes.flatten(),

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use milena_broker::{ReturnAddress, PeerCall, CallError};
+use milena_broker::{CallError, PeerCall, ReturnAddress};
 use milena_connection::{Action, Closed, Link, LoginStep, LoginWork};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info};
 
-use super::context::{Calls, PeerContext, LinkEvent, Target};
+use super::context::{Calls, LinkEvent, PeerContext, Target};
 use crate::os::clock::{Clock, sleep_until};
 use crate::os::thread::try_spawn;
 use crate::tls::Tls;
@@ -133,7 +133,8 @@ impl LinkTask {
             };
             let name = ClientTls::server_name(&host).map_err(io::Error::other)?;
             let tls_stream = TlsConnector::from(tls.config()).connect(name, stream).await;
-            let tls_stream = tls_stream.map_err(|error| io::Error::new(error.kind(), reason(&error)))?;
+            let tls_stream =
+                tls_stream.map_err(|error| io::Error::new(error.kind(), reason(&error)))?;
             let (stream, session) = tls_stream.into_inner();
             Ok((stream, Some(Box::new(Tls::new(session.into())))))
         }));
@@ -157,7 +158,10 @@ impl LinkTask {
     fn count_bytes(&mut self) {
         if let Socket::Open(open) = &mut self.socket {
             let transferred = std::mem::take(&mut open.transferred);
-            for event in [LinkEvent::Received(transferred.0), LinkEvent::Sent(transferred.1)] {
+            for event in [
+                LinkEvent::Received(transferred.0),
+                LinkEvent::Sent(transferred.1),
+            ] {
                 self.context.record(self.target.2, event);
             }
         }

@@ -8,12 +8,12 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use milena_broker::{PeerCall, CallError};
+use milena_broker::{CallError, PeerCall};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use context::Target;
 
-pub use context::{Calls, PeerContext, LinkEvent};
+pub use context::{Calls, LinkEvent, PeerContext};
 
 /// Routes each call to its connection's task, starting the task if necessary.
 pub async fn dispatch(
@@ -58,7 +58,12 @@ fn open(
     let (sender, calls) = unbounded_channel();
     // This cannot fail, because the receiver moves into the task.
     sender.send(first).ok();
-    tokio::spawn(link::serve(context.clone(), returned.clone(), target, calls));
+    tokio::spawn(link::serve(
+        context.clone(),
+        returned.clone(),
+        target,
+        calls,
+    ));
     sender
 }
 
@@ -71,7 +76,7 @@ mod tests {
     use std::thread::JoinHandle;
     use std::time::Duration;
 
-    use milena_broker::{Requester, PeerChannel, PeerAddress, PeerResponse};
+    use milena_broker::{PeerAddress, PeerChannel, PeerResponse, Requester};
     use milena_connection::{Frame, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{
@@ -140,8 +145,11 @@ mod tests {
                 responses: sender,
             });
             let none: Vec<std::future::Ready<()>> = Vec::new();
-            let thread =
-                crate::os::thread::spawn_runtime("peers", none, dispatch(context, receiver, calls.clone()));
+            let thread = crate::os::thread::spawn_runtime(
+                "peers",
+                none,
+                dispatch(context, receiver, calls.clone()),
+            );
             Channel {
                 clock,
                 calls,
@@ -185,7 +193,11 @@ mod tests {
         stream.read_exact(&mut frame).unwrap();
         let i16_at = |at: usize| i16::from_be_bytes([frame[at], frame[at + 1]]);
         let correlation = i32::from_be_bytes(frame[4..8].try_into().unwrap());
-        Some((ApiKey::from_code(i16_at(0)).unwrap(), i16_at(2), correlation))
+        Some((
+            ApiKey::from_code(i16_at(0)).unwrap(),
+            i16_at(2),
+            correlation,
+        ))
     }
 
     fn send<M: milena_protocol::Message>(stream: &mut TcpStream, to: (ApiKey, i16, i32), body: &M) {
@@ -248,11 +260,19 @@ mod tests {
         let (listener, to) = listen();
         let deadline = channel.clock.now().mono + TIMEOUT;
         let request = DescribeQuorumRequest::default();
-        let call = PeerCall::new(to, PeerChannel::Quorum, request, deadline, Requester::QUORUM, 2);
+        let call = PeerCall::new(
+            to,
+            PeerChannel::Quorum,
+            request,
+            deadline,
+            Requester::QUORUM,
+            2,
+        );
         channel.calls.send(Some(call)).unwrap();
         drop(accept_and_negotiate(&listener));
         let response = channel.responses.recv_timeout(TIMEOUT).unwrap();
-        let response: Result<DescribeQuorumResponse, _> = response.decode::<DescribeQuorumRequest>();
+        let response: Result<DescribeQuorumResponse, _> =
+            response.decode::<DescribeQuorumRequest>();
         assert_eq!(response, Err(CallError::UnsupportedVersion));
     }
 

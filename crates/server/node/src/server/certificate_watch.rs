@@ -11,10 +11,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Makes the broker reject a configuration change if the resulting stores cannot be used.
 pub fn install_validator(edge: &Arc<Edge>) {
     let weak_edge = Arc::downgrade(edge);
-    edge.broker.view.set_certificate_check(Box::new(move |config| {
-        let edge = weak_edge.upgrade();
-        edge.map_or(Ok(()), |edge| edge.certificates.check(config))
-    }));
+    edge.broker
+        .view
+        .set_certificate_check(Box::new(move |config| {
+            let edge = weak_edge.upgrade();
+            edge.map_or(Ok(()), |edge| edge.certificates.check(config))
+        }));
 }
 
 /// Polls settings and files until the node stops.

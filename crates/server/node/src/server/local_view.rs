@@ -45,6 +45,8 @@ impl LocalView {
         let image = self.0.image();
         let live = image.cluster.brokers.values().filter(|b| !b.fenced);
         let endpoints = live.filter_map(|broker| broker.listeners.get(listener));
-        endpoints.map(|endpoint| (endpoint.host.to_string(), endpoint.port)).collect()
+        endpoints
+            .map(|endpoint| (endpoint.host.to_string(), endpoint.port))
+            .collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Runs a node from binding its listeners to writing its final checkpoints.
 
-mod certificate_watch;
 mod auth_refresh;
+mod certificate_watch;
 mod local_broker;
 mod local_view;
 mod remote_storage;
@@ -250,7 +250,9 @@ impl Node {
         network.spawn(auth_refresh::watch(self.edge.clone()));
         network.spawn(excess::watch(self.edge.clone()));
         let peers = self.start_peers(&network, listeners)?;
-        let halted = network.runtime.block_on(self.serve_until_stopped(ready, stop))?;
+        let halted = network
+            .runtime
+            .block_on(self.serve_until_stopped(ready, stop))?;
         let stopping = Stopping::begin("connections to close");
         self.edge.broker.partitions.begin_stop();
         self.edge.connections.close_all();
@@ -381,7 +383,9 @@ impl Node {
 type StopSignal = std::pin::Pin<Box<dyn Future<Output = &'static str> + Send>>;
 
 /// Completes when the node is to stop.
-fn stop_signal(stop: Option<tokio::sync::oneshot::Receiver<()>>) -> Result<StopSignal, ServerError> {
+fn stop_signal(
+    stop: Option<tokio::sync::oneshot::Receiver<()>>,
+) -> Result<StopSignal, ServerError> {
     if let Some(stop) = stop {
         return Ok(Box::pin(async move {
             let _ = stop.await;

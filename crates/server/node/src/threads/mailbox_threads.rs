@@ -6,7 +6,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 
 use milena_broker::start::Parts;
-use milena_broker::{Broker, Mailbox, Action, Sharded};
+use milena_broker::{Action, Broker, Mailbox, Sharded};
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::edge::inboxes::{Fetcher, Inboxes, Shards};

@@ -13,7 +13,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::{Mailbox, Outbox, IoWatchdog, Action, Workers};
+use milena_broker::{Action, IoWatchdog, Mailbox, Outbox, Workers};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -80,7 +80,9 @@ where
             }
         }));
         if result.is_err() {
-            edge.post(Action::Halt(format!("the {name} thread broke an invariant")));
+            edge.post(Action::Halt(format!(
+                "the {name} thread broke an invariant"
+            )));
         }
     })
 }
@@ -131,7 +133,9 @@ fn step_mailbox<M: Mailbox>(
         !mailbox.is_finished()
     }));
     result.unwrap_or_else(|_| {
-        edge.post(Action::Halt(format!("the {name} thread broke an invariant")));
+        edge.post(Action::Halt(format!(
+            "the {name} thread broke an invariant"
+        )));
         false
     })
 }
@@ -181,7 +185,14 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
         let mut idle_checks = 0;
         loop {
             let is_idle = idle_checks >= IDLE_CHECKS_MAX;
-            if !network.pause(if is_idle { IDLE_SLEEP_MAX } else { CHECK_INTERVAL }, is_idle) {
+            if !network.pause(
+                if is_idle {
+                    IDLE_SLEEP_MAX
+                } else {
+                    CHECK_INTERVAL
+                },
+                is_idle,
+            ) {
                 return;
             }
             // Mark slow directories first, so that the requests that are unblocked next avoid them.
@@ -205,7 +216,10 @@ pub fn waiters(edge: Arc<Edge>, wakeups: Receiver<bool>) -> JoinHandle<()> {
         let mut out = Outbox::default();
         loop {
             let deadline = edge.broker.waiting.deadline().unwrap_or(Instant::NEVER);
-            if matches!(next_event(&edge, &wakeups, deadline), None | Some(Some(false))) {
+            if matches!(
+                next_event(&edge, &wakeups, deadline),
+                None | Some(Some(false))
+            ) {
                 return;
             }
             edge.broker.waiting.expire(edge.clock.now(), &mut out);

@@ -340,7 +340,9 @@ impl NetworkThreads {
         let keeps_sleeping = |state: &mut State| {
             !state.has_stopped && (!until_request || self.is_watch_asleep.load(Ordering::Relaxed))
         };
-        let woken = self.watch_wakeup.wait_timeout_while(state, duration, keeps_sleeping);
+        let woken = self
+            .watch_wakeup
+            .wait_timeout_while(state, duration, keeps_sleeping);
         let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
         self.is_watch_asleep.store(false, Ordering::Relaxed);
         !state.has_stopped
@@ -370,7 +372,11 @@ mod tests {
     }
 
     /// Acts as the thread `watch` until `condition` is true.
-    fn watch_until(network: &Network, description: &str, mut condition: impl FnMut(ThreadStatus) -> bool) {
+    fn watch_until(
+        network: &Network,
+        description: &str,
+        mut condition: impl FnMut(ThreadStatus) -> bool,
+    ) {
         let deadline = Instant::now() + WATCHDOG;
         while !condition(network.threads.check(network.runtime.handle())) {
             assert!(Instant::now() < deadline, "timed out: {description}");
@@ -461,7 +467,9 @@ mod tests {
                     let _ = released.recv();
                 });
             }));
-            has_started.recv_timeout(WATCHDOG).expect("a permit is free");
+            has_started
+                .recv_timeout(WATCHDOG)
+                .expect("a permit is free");
         }
         network.threads.check(network.runtime.handle());
         assert_eq!(

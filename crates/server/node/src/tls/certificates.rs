@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
-use milena_broker::{PeerChannel, ListenerCertificate};
+use milena_broker::{ListenerCertificate, PeerChannel};
 use milena_config::{NodeConfig, Properties, SecurityProtocol};
 use milena_tls::{Certificate, ClientTls, Error, Keys, ServerTls, Stores};
 use tokio_rustls::rustls::pki_types::UnixTime;
@@ -310,7 +310,10 @@ impl<T: TlsConfig> ReloadableTls<T> {
         (state.applied, state.stores) = (update.snapshot, update.stores);
         if let Some(leaf) = leaf.filter(|_| should_log && has_new_key) {
             let (subject, expiry_date) = (leaf.subject.escape_debug(), &leaf.end_date);
-            info!(listener, "new certificate of {subject}, valid until {expiry_date}");
+            info!(
+                listener,
+                "new certificate of {subject}, valid until {expiry_date}"
+            );
         }
         if should_log && has_new_trust {
             let count = state.stores.authorities().len();
@@ -323,7 +326,10 @@ impl<T: TlsConfig> ReloadableTls<T> {
         let tls = self.active.load();
         let mut state = self.state();
         let State { stores, warned, .. } = &mut *state;
-        let authorities = stores.authorities().iter().filter(|c| c.expires_at > now_seconds);
+        let authorities = stores
+            .authorities()
+            .iter()
+            .filter(|c| c.expires_at > now_seconds);
         for certificate in tls.certificates().iter().chain(authorities) {
             let Certificate {
                 subject,
@@ -371,12 +377,17 @@ pub struct Certificates {
 /// The keys of `metrics.listener` are those of a listener with this name.
 const METRICS: &str = "METRICS";
 
-fn for_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<ReloadableTls<ServerTls>> {
+fn for_metrics(
+    config: &NodeConfig,
+    references: &Arc<References>,
+) -> Option<ReloadableTls<ServerTls>> {
     let listener = config.text("metrics.listener")?.trim();
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
     let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS))?;
     // A failure here does not prevent startup.
-    loaded.inspect_err(|reason| warn!("{}", reason.escape_debug())).ok()
+    loaded
+        .inspect_err(|reason| warn!("{}", reason.escape_debug()))
+        .ok()
 }
 
 impl Certificates {
@@ -508,7 +519,11 @@ impl Certificates {
             let presented = certificates.certificates().iter().map(describe);
             presented.collect::<Vec<_>>()
         };
-        self.listeners.iter().flatten().flat_map(presented).collect()
+        self.listeners
+            .iter()
+            .flatten()
+            .flat_map(presented)
+            .collect()
     }
 
     fn has_listener(&self, name: &str) -> bool {

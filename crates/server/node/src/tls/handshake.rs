@@ -62,11 +62,7 @@ pub async fn accept(
 
 type Failed = (Option<TcpStream>, HandshakeError);
 
-async fn handshake(
-    stream: TcpStream,
-    tls: &ServerTls,
-    has_sasl: bool,
-) -> Result<Accepted, Failed> {
+async fn handshake(stream: TcpStream, tls: &ServerTls, has_sasl: bool) -> Result<Accepted, Failed> {
     // A client that sends nothing costs no memory for a handshake.
     match stream.peek(&mut [0]).await {
         Ok(1..) => {}

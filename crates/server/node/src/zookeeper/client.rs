@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_zk_migration::ZooKeeperStart;
-use milena_zookeeper::{Action, Address, Response, Code, Request, Session, Tree};
+use milena_zookeeper::{Action, Address, Code, Request, Response, Session, Tree};
 
 use super::security::{Security, Socket};
 use crate::os::clock::Clock;

@@ -65,7 +65,8 @@ pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
 pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), String> {
     let address = address(&start)?;
     let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
-    let signal_guard = exit_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
+    let signal_guard =
+        exit_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
@@ -121,7 +122,9 @@ impl Joiner {
             }
         });
         let controllers = registered.unwrap_or_else(|reason| {
-            warn!("cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk");
+            warn!(
+                "cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk"
+            );
             Ok(Addresses::new())
         })?;
         Ok((member, controllers))
@@ -166,16 +169,20 @@ impl Joiner {
 
     fn try_join(&mut self, started_at: Instant) -> Result<(Member, Addresses), MembershipError> {
         // If an old cluster's data is present, a missing path is a configuration error.
-        if !self.storage.has_old_data().map_err(MembershipError::Rejected)? {
+        if !self
+            .storage
+            .has_old_data()
+            .map_err(MembershipError::Rejected)?
+        {
             self.client.create_chroot()?;
             self.wait_for_restore(started_at)?;
         }
         let now = self.clock.now();
         // A node that was merely restarted returns before its session would have expired.
         let replaces_departed = now.mono.since(started_at) > self.start.session_timeout;
-        let joined = self
-            .storage
-            .enter(&mut self.client, replaces_departed, &mut self.prng, now)?;
+        let joined =
+            self.storage
+                .enter(&mut self.client, replaces_departed, &mut self.prng, now)?;
         if let Some(takeover) = self.storage.migrated.take() {
             let seconds = self.clock.now().mono.since(now.mono).as_secs_f64();
             let left_out = if takeover.omitted.is_empty() {
@@ -206,7 +213,9 @@ impl Joiner {
     /// resort.
     fn local_host(&self) -> String {
         let local_address = self.client.local_address();
-        let local_address = local_address.filter(|address| !address.is_loopback()).or_else(host_address);
+        let local_address = local_address
+            .filter(|address| !address.is_loopback())
+            .or_else(host_address);
         let certified = self.start.certified_host(host::full_name);
         certified
             .or_else(|| self.start.bind_host())

@@ -3,9 +3,9 @@
 
 mod client;
 mod join;
-mod security;
 mod old_cluster;
 mod running_node;
+mod security;
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -77,7 +77,10 @@ impl RegistrationThread {
 }
 
 /// Maintains the node's registration in ZooKeeper while it runs.
-pub(crate) fn start_registration(edge: Arc<Edge>, membership: Membership) -> std::io::Result<RegistrationThread> {
+pub(crate) fn start_registration(
+    edge: Arc<Edge>,
+    membership: Membership,
+) -> std::io::Result<RegistrationThread> {
     let (stop, stopped) = channel();
     let (exit_guard, exited) = channel();
     let Membership {
@@ -117,7 +120,11 @@ pub(crate) fn start_registration(edge: Arc<Edge>, membership: Membership) -> std
 }
 
 /// Logs once when ZooKeeper becomes unreachable, and once when it recovers.
-fn log_reachability(client: &Client, result: &Result<NextSync, MembershipError>, is_reachable: &mut bool) {
+fn log_reachability(
+    client: &Client,
+    result: &Result<NextSync, MembershipError>,
+    is_reachable: &mut bool,
+) {
     let address = client.address();
     match (result, *is_reachable) {
         (Err(reason), true) => {

@@ -66,7 +66,8 @@ impl OldCluster for ZooKeeperCluster {
     }
 
     fn count_brokers(mut self: Box<Self>) -> Result<usize, String> {
-        let brokers = running_brokers(&mut self.client).map_err(|reason| self.describe_error(&reason));
+        let brokers =
+            running_brokers(&mut self.client).map_err(|reason| self.describe_error(&reason));
         self.client.close();
         Ok(brokers?.len())
     }
@@ -81,7 +82,10 @@ impl OldCluster for ZooKeeperCluster {
             .and_then(|id| preview(tree, &id, options))
             .and_then(|found| {
                 let running = running_brokers(tree)?;
-                Ok(MigrationPreview { metadata: found, running })
+                Ok(MigrationPreview {
+                    metadata: found,
+                    running,
+                })
             });
         preview.map_err(|reason| self.describe_error(&reason))
     }
@@ -111,7 +115,8 @@ impl OldCluster for ZooKeeperCluster {
         let mut is_reported = false;
         loop {
             let result = write_final_metadata(&mut self.client, &id, image);
-            let is_expired = self.clock.now().mono.since(started_at) > self.start.session_timeout * 2;
+            let is_expired =
+                self.clock.now().mono.since(started_at) > self.start.session_timeout * 2;
             match result {
                 Err(MembershipError::Retriable(reason)) if !is_expired => {
                     if !std::mem::replace(&mut is_reported, true) {

@@ -28,7 +28,13 @@ impl RunningNode for ThisNode {
             advertised_host: listener.advertised_host.clone(),
             advertised_port: listener.advertised_port,
         };
-        self.0.view.settings.listeners.iter().map(describe).collect()
+        self.0
+            .view
+            .settings
+            .listeners
+            .iter()
+            .map(describe)
+            .collect()
     }
 
     fn inter_broker_listener(&self) -> &str {

@@ -107,7 +107,8 @@ fn tls(
     }
     let value_of = |key: &str| options.tls_value(&|key| keys.get(key).map(str::to_owned), key);
     let tls = ClientTls::new(&value_of, &|path| std::fs::read(path));
-    tls.map(Some).map_err(|reason| format!("zookeeper.{reason}"))
+    tls.map(Some)
+        .map_err(|reason| format!("zookeeper.{reason}"))
 }
 
 fn logins(

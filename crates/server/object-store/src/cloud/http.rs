@@ -118,7 +118,8 @@ impl Http {
         let transfer = (length as u64).saturating_add(limit.unwrap_or(0)) / BYTES_PER_SECOND_MIN;
         let limit = limit.unwrap_or(RESPONSE_BYTES_MAX);
         let timeout = ATTEMPT_TIMEOUT + Duration::from_secs(transfer.min(3600));
-        let streamed = StreamedBody::replacing(length).filter(|_| head.method == hyper::Method::PUT);
+        let streamed =
+            StreamedBody::replacing(length).filter(|_| head.method == hyper::Method::PUT);
         let request = Request::new(head.method, url);
         let request = match streamed {
             Some(streamed) => streamed.attach_to(request),

@@ -32,7 +32,14 @@ const CREDENTIAL_NAMES: [&str; 9] = [
 ];
 
 /// The client, the one for streamed parts, and the access to incomplete uploads.
-type BuildResult = Result<(Arc<dyn Client>, Option<Arc<dyn Client>>, Option<IncompleteUploads>), String>;
+type BuildResult = Result<
+    (
+        Arc<dyn Client>,
+        Option<Arc<dyn Client>>,
+        Option<IncompleteUploads>,
+    ),
+    String,
+>;
 
 pub(super) fn build(settings: &CloudSettings, http: Http) -> BuildResult {
     match settings.provider {

@@ -59,7 +59,11 @@ fn the_probe_names_a_wrong_bucket_or_key_without_secrets() {
         misconfigured.block_on(misconfigured.storage.probe("1", true)),
         Err(StoreError::Refused(message.into()))
     );
-    assert!(misconfigured.block_on(misconfigured.store.delete("key")).is_err());
+    assert!(
+        misconfigured
+            .block_on(misconfigured.store.delete("key"))
+            .is_err()
+    );
     let opened = open(&s3_lines(mock.port, "bucket"));
     mock.state()
         .faults

@@ -190,7 +190,12 @@ fn labels(attributes: &[Attribute<'_>], bytes_max: usize) -> Option<Vec<(String,
         return None;
     }
     let labels = attributes.iter();
-    let labels = labels.map(|attribute| (names::label(attribute.name), attribute.value.clone().into_owned()));
+    let labels = labels.map(|attribute| {
+        (
+            names::label(attribute.name),
+            attribute.value.clone().into_owned(),
+        )
+    });
     let by_name: BTreeMap<String, String> = labels.collect();
     Some(by_name.into_iter().collect())
 }
@@ -243,7 +248,9 @@ fn next_family(all: &Mutex<SeriesStore>, last: Option<&Arc<str>>) -> Option<Fami
             continue;
         };
         let series = series.iter();
-        copied.extend(series.map(|(labels, value)| (client.identity.clone(), labels.clone(), *value)));
+        copied.extend(
+            series.map(|(labels, value)| (client.identity.clone(), labels.clone(), *value)),
+        );
     }
     Some((name.clone(), family.kind, copied))
 }

@@ -35,7 +35,9 @@ pub fn read<'a>(
             None => invalid.push(name.to_owned()),
         }
     }
-    let read = in_order(read, DEFAULT_CAPACITY, |subscription| string_hash(&subscription.name));
+    let read = in_order(read, DEFAULT_CAPACITY, |subscription| {
+        string_hash(&subscription.name)
+    });
     (read, invalid)
 }
 
@@ -80,9 +82,16 @@ fn as_set(names: Vec<String>) -> Vec<String> {
 }
 
 /// The combined metrics and push interval of all subscriptions that match a client.
-pub fn requested_metrics(all: &[Subscription], instance: Uuid, client: &Client<'_>) -> (Vec<String>, i32) {
+pub fn requested_metrics(
+    all: &[Subscription],
+    instance: Uuid,
+    client: &Client<'_>,
+) -> (Vec<String>, i32) {
     let (mut metrics, mut interval_ms) = (Vec::new(), INTERVAL_MS);
-    for subscription in all.iter().filter(|subscription| subscription.matches_client(instance, client)) {
+    for subscription in all
+        .iter()
+        .filter(|subscription| subscription.matches_client(instance, client))
+    {
         metrics.extend(subscription.metrics.iter().cloned());
         interval_ms = interval_ms.min(subscription.interval_ms);
     }

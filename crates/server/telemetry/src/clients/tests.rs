@@ -223,9 +223,7 @@ fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
         .unwrap();
     }
     let text = page(&metrics, at(5000));
-    let text = text
-        .lines()
-        .filter(|line| line.starts_with("kafka_client"));
+    let text = text.lines().filter(|line| line.starts_with("kafka_client"));
     assert_eq!(
         text.map(|line| format!("{line}\n")).collect::<String>(),
         expected
@@ -267,7 +265,11 @@ fn a_client_has_500_series_and_a_node_50_000() {
 fn a_small_push_can_not_become_a_huge_one() {
     let (metrics, client) = (subscribed_to_all(), client(1));
     let subscription = metrics.subscription(Uuid::ZERO, &client, at(0)).unwrap();
-    let bomb = compress(Compression::Zstd.into(), &vec![0; DECOMPRESSED_BYTES_MAX + 1]).unwrap();
+    let bomb = compress(
+        Compression::Zstd.into(),
+        &vec![0; DECOMPRESSED_BYTES_MAX + 1],
+    )
+    .unwrap();
     let bomb = Push {
         compression: 4,
         ..push(&subscription, &bomb)

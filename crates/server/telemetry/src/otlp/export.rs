@@ -109,7 +109,8 @@ impl<'a> Export<'a> {
         put_bytes(&mut scope, 1, SCOPE.as_bytes());
         put_bytes(&mut scope_metrics, 1, &scope);
         scope_metrics.append(&mut self.metrics);
-        let mut resource_metrics = Vec::with_capacity(scope_metrics.len() + self.resource.0.len() + 32);
+        let mut resource_metrics =
+            Vec::with_capacity(scope_metrics.len() + self.resource.0.len() + 32);
         put_bytes(&mut resource_metrics, 1, &self.resource.0);
         put_bytes(&mut resource_metrics, 2, &scope_metrics);
         let mut request = Vec::with_capacity(resource_metrics.len() + 16);

@@ -117,7 +117,11 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
         let sum = sum?;
         let is_delta = is_delta(sum)?;
         let is_monotonic = last(sum, 3)?.map_or(Ok(0), Value::varint)? != 0;
-        let kind = if is_monotonic { Kind::Counter } else { Kind::Gauge };
+        let kind = if is_monotonic {
+            Kind::Counter
+        } else {
+            Kind::Gauge
+        };
         for point in repeated(sum, 1) {
             let point = point?;
             let Some(value) = number(point)? else {

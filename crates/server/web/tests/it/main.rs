@@ -6,10 +6,13 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 use milena_tls::{ClientTls, ServerTls};
-use milena_web::{Address, ResponseFuture, Body, Options, Request, Response, Server};
+use milena_web::{Address, Body, Options, Request, Response, ResponseFuture, Server};
 use rustls::{ClientConnection, StreamOwned};
 
-fn start(options: Options, handler: impl Fn(Request) -> ResponseFuture + Send + Sync + 'static) -> Server {
+fn start(
+    options: Options,
+    handler: impl Fn(Request) -> ResponseFuture + Send + Sync + 'static,
+) -> Server {
     let address: Address = "127.0.0.1:0".parse().unwrap();
     Server::start(address.bind().unwrap(), options, Arc::new(handler)).unwrap()
 }
@@ -56,7 +59,10 @@ fn only_known_hosts_are_served() {
             response.starts_with("HTTP/1.1 200 ") && response.ends_with("/a Some(\"< c\") b\"\"\n"),
             "{response}"
         );
-        assert!(response.contains("x-content-type-options: nosniff"), "{response}");
+        assert!(
+            response.contains("x-content-type-options: nosniff"),
+            "{response}"
+        );
     }
     assert!(round_trip(&server, &get("evil.example:9080")).starts_with("HTTP/1.1 421 "));
     let absolute =
@@ -208,7 +214,10 @@ fn stopping_aborts_endless_responses() {
 #[test]
 fn tls_is_served_and_plain_requests_are_sent_to_it() {
     let self_signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let (key, certificate) = (self_signed.signing_key.serialize_pem(), self_signed.cert.pem());
+    let (key, certificate) = (
+        self_signed.signing_key.serialize_pem(),
+        self_signed.cert.pem(),
+    );
     let chain = certificate.clone();
     let keys = move |name: &str| match name {
         "ssl.keystore.type" => Some("PEM".to_owned()),

@@ -119,8 +119,8 @@ impl CleaningRules {
         let mut selected = SelectedRecords::default();
         let mut scan = batch.scan(Limits::default());
         while let Some(keyed) = map.next_keyed(&mut scan).map_err(invalid)? {
-            let keep =
-                batch.header().is_control() || self.should_retain(batch.header(), keyed, map, counts);
+            let keep = batch.header().is_control()
+                || self.should_retain(batch.header(), keyed, map, counts);
             selected.keep.push(keep);
             if keep {
                 selected.retained += 1;

@@ -24,8 +24,8 @@ mod dirty;
 mod filter;
 mod groups;
 mod offset_map;
-mod swap;
 mod source;
+mod swap;
 mod transactions;
 
 use std::collections::VecDeque;
@@ -44,7 +44,7 @@ use crate::options::LogOptions;
 use crate::reader::aborted_between;
 use crate::segment::{AbortedTxn, AppendedBatch, Appender, Env, Segment};
 pub use dirty::Cleanable;
-use filter::{CleaningRules, Counts, RetainedPart, LastBatch};
+use filter::{CleaningRules, Counts, LastBatch, RetainedPart};
 use offset_map::OffsetMap;
 use source::SegmentReader;
 use transactions::Transactions;
@@ -439,7 +439,11 @@ impl Cleaning {
         self.write_retained(copying, retained)
     }
 
-    fn write_retained(&mut self, copying: &mut Copying, retained: RetainedBatches) -> io::Result<()> {
+    fn write_retained(
+        &mut self,
+        copying: &mut Copying,
+        retained: RetainedBatches,
+    ) -> io::Result<()> {
         self.stats.bytes_written += retained.bytes as u64;
         let parts: Vec<&[u8]> = retained.parts.iter().map(|part| &part[..]).collect();
         let interval = self.options.index_interval_bytes;
@@ -457,7 +461,12 @@ impl Cleaning {
         SegmentReader::new(segment, 0)
     }
 
-    fn copy_batch(&mut self, batch: &Batch, target: &Segment, retained: &mut RetainedBatches) -> io::Result<()> {
+    fn copy_batch(
+        &mut self,
+        batch: &Batch,
+        target: &Segment,
+        retained: &mut RetainedBatches,
+    ) -> io::Result<()> {
         self.stats.bytes_read += batch.bytes().len() as u64;
         let role = self.transactions.on_batch(batch.header(), batch.bytes());
         if let Some(txn) = role.aborts {

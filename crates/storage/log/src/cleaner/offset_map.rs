@@ -5,7 +5,7 @@
 //! hash. Kafka uses MD5, with which a client can make the cleaner remove another key's record.
 
 use milena_base::Offset;
-use milena_records::{Field, RecordOutline, Piece, RecordError, Scan};
+use milena_records::{Field, Piece, RecordError, RecordOutline, Scan};
 use sha2::{Digest, Sha256};
 
 const HASH_BYTES: usize = 16;

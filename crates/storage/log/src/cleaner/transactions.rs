@@ -82,7 +82,10 @@ impl Transactions {
             // Not a transaction marker, but a control record of a later release.
             None => discard(false),
             Some(end) if end.abort => match self.aborting.remove(&id) {
-                Some(Aborting { txn, has_batch: true }) => TransactionRole {
+                Some(Aborting {
+                    txn,
+                    has_batch: true,
+                }) => TransactionRole {
                     discardable: false,
                     aborts: Some(txn),
                 },
@@ -98,7 +101,10 @@ impl Transactions {
                 return;
             }
             let txn = entry.remove();
-            let aborting = Aborting { txn, has_batch: false };
+            let aborting = Aborting {
+                txn,
+                has_batch: false,
+            };
             self.aborting.entry(txn.producer_id).or_insert(aborting);
         }
     }

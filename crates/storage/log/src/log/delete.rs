@@ -111,7 +111,11 @@ impl Log {
 
     /// Deletes the segments below the log start offset. If `cleanup.policy` has `delete`, also deletes the segments
     /// that are too old, or too many. A segment with records at or above the high watermark always stays.
-    pub fn retention(&mut self, now: Now, high_watermark: Offset) -> Result<RetentionResult, Fault> {
+    pub fn retention(
+        &mut self,
+        now: Now,
+        high_watermark: Offset,
+    ) -> Result<RetentionResult, Fault> {
         self.check_writable()?;
         let mut result = RetentionResult::default();
         let start = self.log_start();

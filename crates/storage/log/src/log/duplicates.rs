@@ -17,7 +17,10 @@ const SEARCHED_OFFSETS_MAX: i64 = 10_000;
 impl Log {
     /// The batch in the log that has the same sequence numbers, if the state may lack some of the producer's last
     /// batches.
-    pub(crate) fn find_duplicate(&self, batch: &ProducerBatch) -> io::Result<Option<BatchMetadata>> {
+    pub(crate) fn find_duplicate(
+        &self,
+        batch: &ProducerBatch,
+    ) -> io::Result<Option<BatchMetadata>> {
         let entry = self.producers.get(batch.producer_id).filter(|entry| {
             entry.producer_epoch == batch.producer_epoch
                 && entry.batches().len() < BATCHES_REMEMBERED

@@ -42,7 +42,8 @@ impl UnsyncedSnapshots {
         let due: Vec<(Offset, u64)> = self.files().range(..=upto).map(|(o, n)| (*o, *n)).collect();
         for (offset, number) in due {
             let kind = FileKind::ProducerSnapshot;
-            let file = env.with_dir_locked(|dir| env.disk.open(&kind.path(dir, offset), OpenMode::Read));
+            let file =
+                env.with_dir_locked(|dir| env.disk.open(&kind.path(dir, offset), OpenMode::Read));
             let synced = file.and_then(|file| file.sync_data());
             let is_same = self.files().get(&offset) == Some(&number);
             if is_same {
@@ -57,10 +58,11 @@ impl UnsyncedSnapshots {
 /// The producers in the snapshot at `offset`; `None` if it is missing or damaged.
 pub(crate) fn read_snapshot(env: &Env, offset: Offset) -> io::Result<Option<Vec<ProducerEntry>>> {
     let path = |dir: &Path| FileKind::ProducerSnapshot.path(dir, offset);
-    let bytes = match env.with_dir_locked(|dir| read_all(&*env.disk, &path(dir), SNAPSHOT_BYTES_MAX)) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
-        other => other?,
-    };
+    let bytes =
+        match env.with_dir_locked(|dir| read_all(&*env.disk, &path(dir), SNAPSHOT_BYTES_MAX)) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+            other => other?,
+        };
     Ok(bytes.and_then(|bytes| parse_snapshot(&bytes).ok()))
 }
 

@@ -93,7 +93,8 @@ impl Unflushed {
 
     /// Removes segments that will be deleted. They need no sync.
     pub(crate) fn remove(&self, removed: &[Arc<Segment>]) {
-        let is_removed = |segment: &Arc<Segment>| removed.iter().any(|removed| Arc::ptr_eq(removed, segment));
+        let is_removed =
+            |segment: &Arc<Segment>| removed.iter().any(|removed| Arc::ptr_eq(removed, segment));
         self.segments().retain(|segment| !is_removed(segment));
     }
 

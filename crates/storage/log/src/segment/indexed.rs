@@ -30,11 +30,15 @@ impl Segment {
         let indexed_offset = entry.offset(self.base);
         while let Step::Batch(batch) = scan.step()? {
             let is_first = batch.position == entry.position;
-            if batch.last_offset == indexed_offset || is_first && self.begins_at(&batch, indexed_offset)? {
+            if batch.last_offset == indexed_offset
+                || is_first && self.begins_at(&batch, indexed_offset)?
+            {
                 scan.seek(entry.position);
                 return Ok(Some(scan));
             }
-            if batch.last_offset > indexed_offset || batch.end() - entry.position > FETCHED_BYTES_MAX {
+            if batch.last_offset > indexed_offset
+                || batch.end() - entry.position > FETCHED_BYTES_MAX
+            {
                 break;
             }
         }

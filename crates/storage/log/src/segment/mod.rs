@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use milena_base::{Offset, Plant, Timestamp, planted};
-use milena_disk::{Disk, File, CachedFile, OpenMode, open_empty};
+use milena_disk::{CachedFile, Disk, File, OpenMode, open_empty};
 
 use crate::error::Fault;
 use crate::names::{CLEANED, DELETED, FileKind};
@@ -124,7 +124,12 @@ pub(crate) struct FoundBatch {
 
 impl Segment {
     /// A segment with existing files. They are not read yet; `next` is the offset after the last record.
-    pub(crate) fn from_files(env: &Arc<Env>, base: Offset, lens: FileLens, next: Offset) -> Segment {
+    pub(crate) fn from_files(
+        env: &Arc<Env>,
+        base: Offset,
+        lens: FileLens,
+        next: Offset,
+    ) -> Segment {
         let segment = Segment {
             env: Arc::clone(env),
             base,

@@ -72,7 +72,11 @@ impl BatchView {
         ((i64::from(self.base_sequence) + delta) & i64::from(i32::MAX)) as i32
     }
 
-    fn from_current_format(position: u32, size: u32, head: &[u8; HEADER_BYTES]) -> Option<BatchView> {
+    fn from_current_format(
+        position: u32,
+        size: u32,
+        head: &[u8; HEADER_BYTES],
+    ) -> Option<BatchView> {
         let base_offset = Offset(i64_at(head, 0));
         let delta = i32_at(head, 23);
         if delta < 0 || (size as usize) < HEADER_BYTES || base_offset < Offset::ZERO {

@@ -310,7 +310,8 @@ impl Segment {
             .count()
             * TXN_ENTRY_BYTES;
         if retained_bytes < self.txns_len.load(Ordering::Relaxed) as usize {
-            self.txns_len.store(retained_bytes as u32, Ordering::Release);
+            self.txns_len
+                .store(retained_bytes as u32, Ordering::Release);
             let file = self.txns_file()?;
             file.set_len(retained_bytes as u64)?;
             self.txns_file.mark_written();
@@ -381,7 +382,8 @@ impl Segment {
                 });
                 times.append_largest();
                 indexed_at = batch.position;
-                if self.offsets.is_buffer_full() && unless_full(times.write(&*self.times_file()?))? {
+                if self.offsets.is_buffer_full() && unless_full(times.write(&*self.times_file()?))?
+                {
                     unless_full(self.offsets.write(&*self.offsets_file()?))?;
                 }
             }
@@ -459,7 +461,8 @@ impl Segment {
         let mut bytes = vec![0; length];
         file.read_exact_at(&mut bytes, 0)?;
         let retained_bytes = valid_txns_below(from, &bytes) * TXN_ENTRY_BYTES;
-        self.txns_len.store(retained_bytes as u32, Ordering::Release);
+        self.txns_len
+            .store(retained_bytes as u32, Ordering::Release);
         file.set_len(retained_bytes as u64)
     }
 }

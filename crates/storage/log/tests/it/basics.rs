@@ -285,7 +285,8 @@ fn retention_deletes_the_oldest_segments_as_a_whole() {
     assert!(log.size_bytes() >= 40_000);
     assert_eq!(log.log_start(), log.first_segment_base());
     assert!(
-        fixture.file_names()
+        fixture
+            .file_names()
             .iter()
             .any(|name| name.ends_with(".deleted"))
     );
@@ -328,7 +329,11 @@ fn timestamps_in_the_future_do_not_stop_retention() {
     let unchanged = retain(&mut log, 1_000_100);
     let reported = unchanged.future_timestamp;
     assert_eq!((unchanged.segments, reported), (0, Some(Timestamp(future))));
-    assert_eq!(retain(&mut log, 1_000_100).future_timestamp, None, "told once");
+    assert_eq!(
+        retain(&mut log, 1_000_100).future_timestamp,
+        None,
+        "told once"
+    );
     let result = retain(&mut log, 1_000_101);
     assert_eq!(result.segments, 1, "the file's time counts");
     assert_eq!(result.reasons, ["retention.ms is 100"]);
@@ -455,7 +460,8 @@ fn a_preallocated_segment_is_full_of_zeros_until_it_is_closed() {
             .file_names()
             .into_iter()
             .filter(|name| name.ends_with(".log"));
-        logs.map(|name| fixture.bytes(&name).len()).collect::<Vec<_>>()
+        logs.map(|name| fixture.bytes(&name).len())
+            .collect::<Vec<_>>()
     };
     let mut log = fixture.open_new();
     for _ in 0..5 {

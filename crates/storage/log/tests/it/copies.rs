@@ -43,7 +43,8 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
     assert_eq!(epoch_end(&copy), epoch_end(&log));
     let name = "00000000000000000006.log";
     assert!(
-        copy_fixture.bytes(name) == fixture.bytes("00000000000000000000.log")[batch(6, 10, 500).len()..]
+        copy_fixture.bytes(name)
+            == fixture.bytes("00000000000000000000.log")[batch(6, 10, 500).len()..]
     );
     drop(copy);
     // The checkpoints may be from before the first batch, or from before the copy began.

@@ -188,7 +188,10 @@ fn a_flush_of_a_deleted_partition_succeeds() {
         .expect("there is something");
     drop(log);
     let deleted_dir = fixture.dir().with_file_name("t-0.0123-delete");
-    fixture.disk.rename(&fixture.dir(), &deleted_dir).expect("it is renamed");
+    fixture
+        .disk
+        .rename(&fixture.dir(), &deleted_dir)
+        .expect("it is renamed");
     flush.run().expect("nothing of it need last");
 }
 

@@ -16,7 +16,14 @@ fn open(disk: &SimDisk, partition: i32, hints: OpenHints) -> Log {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let path = format!("/data/t-{partition}");
     let name = TopicPartition::new("t", partition);
-    let opened = Log::open(disk, Path::new(&path), name, small_options(), hints, at(1_000));
+    let opened = Log::open(
+        disk,
+        Path::new(&path),
+        name,
+        small_options(),
+        hints,
+        at(1_000),
+    );
     opened.expect("the log opens").0
 }
 

@@ -90,14 +90,26 @@ fn checkpoints_of_a_deleted_topic_do_not_apply_to_a_new_one_with_its_name() {
         .unwrap();
     drop(dir);
     let dir = load(&disk);
-    assert_eq!((checkpointed_offsets(&dir, "old"), checkpointed_offsets(&dir, "kept")), (NOTHING, FIVE));
+    assert_eq!(
+        (
+            checkpointed_offsets(&dir, "old"),
+            checkpointed_offsets(&dir, "kept")
+        ),
+        (NOTHING, FIVE)
+    );
 }
 
 #[test]
 fn a_checkpoint_line_without_a_directory_applies_to_no_log() {
     let disk = disk_with_checkpoints(&["kept"], &["old", "kept"]);
     let dir = load(&disk);
-    assert_eq!((checkpointed_offsets(&dir, "old"), checkpointed_offsets(&dir, "kept")), (NOTHING, FIVE));
+    assert_eq!(
+        (
+            checkpointed_offsets(&dir, "old"),
+            checkpointed_offsets(&dir, "kept")
+        ),
+        (NOTHING, FIVE)
+    );
     dir.remove_stale_lines(&partition("old")).unwrap();
     assert_eq!(checkpoints_naming(&disk, "old"), [""; 0]);
 }

@@ -250,7 +250,9 @@ impl LogAndModel {
             .transactional(txn);
         let (batch, mut stored) = self.build(builder);
         stored.producer = Some((id, epoch, sequence, batch.header().last_sequence(), txn));
-        self.model.maybe_dropped.retain(|maybe_dropped| *maybe_dropped != id);
+        self.model
+            .maybe_dropped
+            .retain(|maybe_dropped| *maybe_dropped != id);
         self.store(batch, stored, AppendOrigin::Client);
     }
 

@@ -131,7 +131,11 @@ fn indexes_of_older_brokers_are_used_without_a_recovery() {
     append_mixed_formats(&mut log);
     log.close_cleanly(at(2_000)).expect("it closes");
     // Kafka 1.0 noted the first offset of a batch, and followers the last one of several batches.
-    for file in fixture.file_names().iter().filter(|n| n.ends_with(".index")) {
+    for file in fixture
+        .file_names()
+        .iter()
+        .filter(|n| n.ends_with(".index"))
+    {
         let base: i64 = file.split('.').next().unwrap().parse().unwrap();
         let log_file = fixture.bytes(&file.replace(".index", ".log"));
         let entries = parse_offset_index(&fixture.bytes(file)).expect("an index");

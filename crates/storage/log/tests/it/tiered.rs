@@ -12,7 +12,9 @@ use milena_log::{
     parse_txn_index,
 };
 
-use crate::harness::{LogFixture, append, at, batch, marker, producer_batch, small_options, try_append};
+use crate::harness::{
+    LogFixture, append, at, batch, marker, producer_batch, small_options, try_append,
+};
 
 const LATER: i64 = 1 << 42;
 
@@ -229,7 +231,8 @@ fn a_closed_segment_has_its_indexes_epochs_and_a_rebuilt_snapshot() {
     try_append(&mut log, marker(7, 0, false), 2, AppendOrigin::Coordinator).unwrap();
     drop(log.roll(at(1_000)).unwrap());
     for offset in [10, 20] {
-        fixture.disk
+        fixture
+            .disk
             .remove_file(&fixture.dir().join(format!("{offset:020}.snapshot")))
             .unwrap();
     }

@@ -347,7 +347,9 @@ impl Fetcher {
         let progress = self.partitions.get(&id)?;
         let is_paused = self.delayed.contains(&(progress.until, id));
         match progress.state {
-            FetchState::OutOfRange(kind, _) if !is_paused => Some((id, progress.leader_epoch, kind)),
+            FetchState::OutOfRange(kind, _) if !is_paused => {
+                Some((id, progress.leader_epoch, kind))
+            }
             _ => None,
         }
     }

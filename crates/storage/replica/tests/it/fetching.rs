@@ -60,7 +60,8 @@ impl Machine {
             }
             "refused" => {
                 let code = ErrorCode::from_code(command.word(0)).unwrap();
-                self.fetcher.on_fetch_done(RequestOutcome::Rejected(code), now);
+                self.fetcher
+                    .on_fetch_done(RequestOutcome::Rejected(code), now);
             }
             "lost" => self.fetcher.on_fetch_done(RequestOutcome::Lost, now),
             "told" => return self.partition_result(&command, now),

@@ -15,8 +15,8 @@ use milena_records::{
 };
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
-    AppendFailure, Assignment, Divergence, FollowerFetch, Isolation, IsrResult, IsrProposal,
-    LookupRequester, Lookup, Offsets, Partition, PartitionRead, ReadFrom, ReadFailure,
+    AppendFailure, Assignment, Divergence, FollowerFetch, Isolation, IsrProposal, IsrResult,
+    Lookup, LookupRequester, Offsets, Partition, PartitionRead, ReadFailure, ReadFrom,
 };
 use milena_testkit::Command;
 
@@ -339,7 +339,8 @@ impl Machine {
 
     /// The position of a fetch: the log's current one, unless `from` and `last` override it.
     fn position(&self, command: &Command, leader_epoch: &str) -> FetchPosition {
-        let current = FetchPosition::from_log(&self.partition.reader(), Epoch(command.get(leader_epoch)));
+        let current =
+            FetchPosition::from_log(&self.partition.reader(), Epoch(command.get(leader_epoch)));
         FetchPosition {
             offset: command.find("from").map_or(current.offset, Offset),
             last_epoch: command.find("last").map(Epoch).or(current.last_epoch),
@@ -367,7 +368,10 @@ impl Machine {
             Err(error) => return read_code(error),
         };
         if let Some(divergence) = result.divergence {
-            return format!("diverges epoch={} end={}", divergence.epoch, divergence.end_offset);
+            return format!(
+                "diverges epoch={} end={}",
+                divergence.epoch, divergence.end_offset
+            );
         }
         let mut out = match &result.slice {
             None => String::from("nothing"),
@@ -428,7 +432,11 @@ impl Machine {
 }
 
 fn flag(label: &str, is_set: bool) -> String {
-    if is_set { label.to_string() } else { String::new() }
+    if is_set {
+        label.to_string()
+    } else {
+        String::new()
+    }
 }
 
 fn format_result(result: Result<(), AppendFailure>) -> String {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use milena_base::{BrokerId, Epoch, Now, Offset};
 use milena_log::{AppendOrigin, LogOptions};
 use milena_replica::{
-    Assignment, Isolation, Offsets, Partition, PartitionRead, ReadResult, ReadFrom, ReadFailure,
+    Assignment, Isolation, Offsets, Partition, PartitionRead, ReadFailure, ReadFrom, ReadResult,
 };
 
 use crate::machine::{partition, records};

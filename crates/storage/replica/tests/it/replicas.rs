@@ -17,8 +17,8 @@ use milena_replica::fetcher::{
     PartitionResult, RequestOutcome,
 };
 use milena_replica::{
-    Assignment, FollowerFetch, IsrResult, IsrProposal, Partition, PartitionRead, ReadResult, ReadFrom,
-    ReadFailure,
+    Assignment, FollowerFetch, IsrProposal, IsrResult, Partition, PartitionRead, ReadFailure,
+    ReadFrom, ReadResult,
 };
 use milena_testkit::for_each_seed;
 
@@ -175,7 +175,10 @@ impl World {
         let acks_all = self.prng.chance(3, 4);
         let batch = builder.build();
         let origin = AppendOrigin::Client;
-        if let Ok(result) = node.partition.append_as_leader(batch, acks_all, origin, now) {
+        if let Ok(result) = node
+            .partition
+            .append_as_leader(batch, acks_all, origin, now)
+        {
             self.next_value += 1;
             if acks_all {
                 let pending = (value, broker, result.leader_epoch, result.end);
@@ -340,7 +343,10 @@ impl World {
     fn catch_up_metadata(&mut self, broker: i32) {
         let metadata_version = self.nodes[&broker].metadata_version;
         if self.nodes[&broker].alive && metadata_version + 1 < self.metadata.len() {
-            let more = 1 + self.prng.below((self.metadata.len() - metadata_version - 1) as u64) as usize;
+            let more = 1 + self
+                .prng
+                .below((self.metadata.len() - metadata_version - 1) as u64)
+                as usize;
             self.publish(broker, metadata_version + more);
         }
     }
@@ -417,7 +423,10 @@ impl World {
             }
         }
         let end_offsets: Vec<_> = self.nodes.values().map(offsets).collect();
-        panic!("the replicas do not meet: {end_offsets:?} {:?}", self.current());
+        panic!(
+            "the replicas do not meet: {end_offsets:?} {:?}",
+            self.current()
+        );
     }
 
     fn check(&self) {
@@ -509,7 +518,7 @@ fn serve(leader: &Partition, follower: i32, request: &NextRequest, now: Now) -> 
             })
         }
         NextRequest::Offsets(requested) => {
-            use milena_replica::{LookupRequester, Lookup, fetcher::LeaderOffset};
+            use milena_replica::{Lookup, LookupRequester, fetcher::LeaderOffset};
             let results = requested.iter().map(|(_, epoch, kind)| {
                 let lookup = match kind {
                     LeaderOffset::End => Lookup::Latest,
@@ -538,7 +547,8 @@ fn handle_fetch(
         error: result.as_ref().err().copied().unwrap_or(ErrorCode::None),
         divergence: result.as_ref().ok().and_then(|(a, _)| a.divergence),
     };
-    let (epoch, is_done, truncations) = match fetcher.on_partition_result(id(), response, now.mono) {
+    let (epoch, is_done, truncations) = match fetcher.on_partition_result(id(), response, now.mono)
+    {
         FollowerAction::Nothing => return 0,
         FollowerAction::Truncate {
             position,

@@ -7,8 +7,8 @@ use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset, Timestamp};
 use milena_disk::SimDisk;
 use milena_log::{AppendOrigin, FoundOffset, Log, LogOptions, OpenHints, Tiering};
 use milena_replica::{
-    Assignment, Isolation, LookupRequester, Lookup, Partition, PartitionRead, ReadFrom, ReadFailure,
-    copy_some,
+    Assignment, Isolation, Lookup, LookupRequester, Partition, PartitionRead, ReadFailure,
+    ReadFrom, copy_some,
 };
 
 use crate::machine::{partition_on, records};

@@ -102,7 +102,11 @@ impl RemoteLog {
 
     /// The segment from which a log reads `offset`, and the offset at which it stops being part of that log. Among
     /// several, that of the latest leader is preferred.
-    pub fn readable_segment_at(&self, epochs: &LeaderEpochs, offset: Offset) -> Option<(&Entry, Offset)> {
+    pub fn readable_segment_at(
+        &self,
+        epochs: &LeaderEpochs,
+        offset: Offset,
+    ) -> Option<(&Entry, Offset)> {
         epochs.epoch_for(offset)?;
         let candidates = || self.finished_in(offset..offset + 1);
         let shared = candidates().filter_map(|entry| Some((entry, entry.shared_end(epochs)?)));

@@ -103,14 +103,16 @@ impl Entry {
             _ => entry.start_offset,
         };
         let epoch_ranges = epoch_ranges.enumerate();
-        let epoch_ranges = epoch_ranges.map(move |(index, (entry, last))| (entry.epoch, first(index, entry), last));
+        let epoch_ranges = epoch_ranges
+            .map(move |(index, (entry, last))| (entry.epoch, first(index, entry), last));
         epoch_ranges.filter(|(_, first, last)| first <= last)
     }
 
     /// The epoch of the record at `offset`, with its first offset in this segment.
     pub fn epoch_at(&self, offset: Offset) -> Option<EpochEntry> {
         let mut epoch_ranges = self.epoch_ranges();
-        let (epoch, start_offset, _) = epoch_ranges.find(|run| (run.1..=run.2).contains(&offset))?;
+        let (epoch, start_offset, _) =
+            epoch_ranges.find(|run| (run.1..=run.2).contains(&offset))?;
         Some(EpochEntry {
             epoch,
             start_offset,
@@ -186,9 +188,11 @@ impl RemoteLog {
 
     /// The finished segment that holds `offset` in `epoch`. Among several, that of the latest leader is preferred.
     pub fn segment_at(&self, epoch: Epoch, offset: Offset) -> Option<SegmentMetadata> {
-        let holds = |(run_epoch, first, last)| run_epoch == epoch && (first..=last).contains(&offset);
+        let holds =
+            |(run_epoch, first, last)| run_epoch == epoch && (first..=last).contains(&offset);
         let candidates = self.entries(offset).take_while(|e| e.start <= offset);
-        let found = candidates.filter(|entry| entry.is_finished() && entry.epoch_ranges().any(holds));
+        let found =
+            candidates.filter(|entry| entry.is_finished() && entry.epoch_ranges().any(holds));
         let best = found.max_by_key(|entry| (entry.last_epoch, entry.end))?;
         Some(self.metadata(best))
     }

@@ -352,7 +352,10 @@ mod tests {
         let deleted = [segment(0, 0, 9, &[(0, 0)])];
         let mut shard = shard_of(&deleted);
         shard.apply(&transition(&deleted[0], crate::SegmentState::DeleteStarted));
-        shard.apply(&transition(&deleted[0], crate::SegmentState::DeleteFinished));
+        shard.apply(&transition(
+            &deleted[0],
+            crate::SegmentState::DeleteFinished,
+        ));
         write(&disk, path, ORIGIN, [&shard, &shard].into_iter()).unwrap();
         let log = log_in(&read(&disk, path, ORIGIN).unwrap().unwrap()[0]);
         assert_eq!((log.len(), log.deleted_below()), (0, Offset(10)));

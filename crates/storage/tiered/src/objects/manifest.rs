@@ -55,7 +55,8 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     pub fn to_json(&self, segment: &SegmentMetadata) -> io::Result<String> {
-        let location = |location: IndexLocation| json!({"position": location.position, "size": location.size});
+        let location =
+            |location: IndexLocation| json!({"position": location.position, "size": location.size});
         let locations = self.indexes.map(|it| it.map_or(Value::Null, location));
         let indexes: Map<_, _> = INDEX_NAMES
             .map(String::from)

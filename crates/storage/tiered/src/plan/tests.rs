@@ -241,7 +241,16 @@ fn mixed() -> impl Strategy<Value = (RemoteLog, Vec<(u64, i64, i64)>)> {
         let (mut shard, mut valid) = (shard_of(&[]), Vec::new());
         for (id, (start, len, history, state)) in (0_u64..).zip(drawn) {
             let end = (start + len).min(199);
-            let source = local(0, 0, 200, if history == 0 { &DIVERGED_EPOCHS } else { &LOCAL_EPOCHS });
+            let source = local(
+                0,
+                0,
+                200,
+                if history == 0 {
+                    &DIVERGED_EPOCHS
+                } else {
+                    &LOCAL_EPOCHS
+                },
+            );
             let mut new = segment(id, start, end, &[]);
             new.broker.0 = i32::from(history == 0);
             new.epochs = segment_epochs(&source.epochs, Offset(start), Offset(end + 1));

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use milena_records::crc32c;
 
 use super::cache::{
-    Cache, DELIVERED_LEASE, Download, Lookup, Key, Outcome, Part, SegmentKey, Value, segment_key,
+    Cache, DELIVERED_LEASE, Download, Key, Lookup, Outcome, Part, SegmentKey, Value, segment_key,
 };
 use super::{IndexKind, RemoteError, Shared};
 use crate::objects::{
@@ -265,7 +265,11 @@ impl Shared {
     }
 
     /// Downloads a range that the object must contain.
-    pub(super) async fn get_exact(&self, key: &str, range: Range<u64>) -> Result<Bytes, RemoteError> {
+    pub(super) async fn get_exact(
+        &self,
+        key: &str,
+        range: Range<u64>,
+    ) -> Result<Bytes, RemoteError> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }

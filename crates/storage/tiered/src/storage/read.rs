@@ -166,7 +166,10 @@ impl<'a> Read<'a> {
     /// Takes bytes from the cache, at least `needed` if it has them, and selects batches from them.
     fn step(&mut self, needed: usize) -> Result<Step, Invalid> {
         if self.scan.range.at_least_one {
-            let available = lock(&self.shared.cache).loans.available().max(SMALL_READ_BYTES);
+            let available = lock(&self.shared.cache)
+                .loans
+                .available()
+                .max(SMALL_READ_BYTES);
             self.scan.range.bytes_max = available.min(self.scan.range.bytes_max as usize) as u32;
         }
         let target_bytes = needed.max(self.response_bytes()) + LOG_OVERHEAD_BYTES;
@@ -191,7 +194,9 @@ impl<'a> Read<'a> {
         self.append(&extents, target_bytes);
         let before = self.location.position;
         let step = self.scan.select(&mut self.location, &self.buffered);
-        self.buffered = self.buffered.slice((self.location.position - before) as usize..);
+        self.buffered = self
+            .buffered
+            .slice((self.location.position - before) as usize..);
         if self.location.position > before {
             let skipped = before..self.location.position;
             self.shared

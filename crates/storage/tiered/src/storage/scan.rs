@@ -128,7 +128,8 @@ impl Scan<'_> {
 
     fn next(&self, at: &BatchLocation, bytes: &Bytes) -> Result<Next, Invalid> {
         let (position, remaining) = (at.position, (self.segment.size - at.position) as usize);
-        let invalid_batch = |reason: &str| invalid(format!("the batch at position {position} {reason}"));
+        let invalid_batch =
+            |reason: &str| invalid(format!("the batch at position {position} {reason}"));
         let size = prefix(bytes).map_or(LOG_OVERHEAD_BYTES, |(_, size)| size);
         if size > remaining.min(self.batch_bytes_max) {
             return invalid_batch("has an impossible size");

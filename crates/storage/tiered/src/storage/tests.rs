@@ -226,7 +226,10 @@ fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
         for offset in (100..140).rev() {
             let batch = &all[(offset as usize - 100) / 2];
             assert_eq!(
-                fixture.read(&sample, range_from(offset, 1)).unwrap().batches,
+                fixture
+                    .read(&sample, range_from(offset, 1))
+                    .unwrap()
+                    .batches,
                 batch.bytes()
             );
             let found = fixture.storage.find_timestamp(
@@ -252,13 +255,17 @@ fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
             at_least_one: false,
             ..range_from(100, 10)
         };
-        assert_eq!(fixture.read(&sample, too_small), Ok(RemoteRecords::default()));
+        assert_eq!(
+            fixture.read(&sample, too_small),
+            Ok(RemoteRecords::default())
+        );
         assert_eq!(
             fixture.read(&sample, range_from(140, MIB)),
             Ok(RemoteRecords::default())
         );
         let index = |kind| {
-            fixture.runtime
+            fixture
+                .runtime
                 .run(fixture.storage.index(&sample.segment, kind))
                 .unwrap()
         };
@@ -267,15 +274,22 @@ fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
             Some(sample.files.leader_epochs.clone())
         );
         assert_eq!(index(IndexKind::Transaction), None);
-        let listing = fixture
-            .runtime
-            .run(fixture.storage.list_segments("t", sample.segment.id.partition));
+        let listing = fixture.runtime.run(
+            fixture
+                .storage
+                .list_segments("t", sample.segment.id.partition),
+        );
         assert_eq!(
             listing.unwrap().segments,
             std::slice::from_ref(&sample.segment)
         );
-        fixture.runtime
-            .run(fixture.storage.delete(&SegmentDeletion(sample.segment.clone())))
+        fixture
+            .runtime
+            .run(
+                fixture
+                    .storage
+                    .delete(&SegmentDeletion(sample.segment.clone())),
+            )
             .unwrap();
         assert!(fixture.store.objects().is_empty());
     }
@@ -330,12 +344,14 @@ fn a_long_read_is_served_from_the_cache_across_segments() {
         .collect();
     let fixture = Fixture::new(settings(0, MIB));
     log.iter().for_each(|it| drop(fixture.upload(it).unwrap()));
-    fixture.runtime
+    fixture
+        .runtime
         .run(fixture.consume(&log, MIB, 4 * log[0].records.len()))
         .unwrap();
     fixture.runtime.advance_by(Duration::from_millis(1));
     assert!(
-        fixture.storage
+        fixture
+            .storage
             .read_cached(&log[4].segment, None, range_from(4000, MIB))
             .is_some()
     );
@@ -349,7 +365,8 @@ fn a_sequential_reader_leaves_no_leases_behind() {
         ..settings(0, MIB)
     });
     fixture.upload(&log[0]).unwrap();
-    fixture.runtime
+    fixture
+        .runtime
         .run(fixture.consume(&log, 512 * KIB, usize::MAX))
         .unwrap();
     // In simulated time, in which only the reader's pauses and waiting for a lease take any.
@@ -407,7 +424,8 @@ fn readers_take_turns_if_their_chunks_do_not_fit_into_the_cache() {
         .iter()
         .map(|log| fixture.consume(log, 32 * KIB, usize::MAX));
     assert!(
-        fixture.runtime
+        fixture
+            .runtime
             .run(join_all(consumers))
             .iter()
             .all(Result::is_ok)
@@ -477,13 +495,17 @@ fn a_damaged_object_gives_an_error_or_the_right_records_and_is_not_cached() {
                     "{key} {at}"
                 );
                 // This compares every byte that it receives.
-                let _ =
-                    fixture.runtime
-                        .run(fixture.consume(std::slice::from_ref(&sample), MIB, usize::MAX));
+                let _ = fixture.runtime.run(fixture.consume(
+                    std::slice::from_ref(&sample),
+                    MIB,
+                    usize::MAX,
+                ));
                 fixture.store.set_object(&key, Some(bytes.clone()));
-                let consumed =
-                    fixture.runtime
-                        .run(fixture.consume(std::slice::from_ref(&sample), MIB, usize::MAX));
+                let consumed = fixture.runtime.run(fixture.consume(
+                    std::slice::from_ref(&sample),
+                    MIB,
+                    usize::MAX,
+                ));
                 assert_eq!(consumed, Ok(sample.records.len()), "{key} {at}");
             }
         }
@@ -518,7 +540,8 @@ fn a_damaged_transaction_index_is_an_error() {
     );
     fixture.upload(&sample).unwrap();
     assert_eq!(
-        fixture.runtime
+        fixture
+            .runtime
             .run(fixture.storage.aborted(&sample.segment))
             .unwrap()[0]
             .producer_id,
@@ -529,7 +552,9 @@ fn a_damaged_transaction_index_is_an_error() {
     *bytes.iter_mut().nth_back(24).unwrap() = 8;
     fixture.store.set_object(&key, Some(bytes.into()));
     fixture.reopen(settings(0, MIB));
-    let aborted = fixture.runtime.run(fixture.storage.aborted(&sample.segment));
+    let aborted = fixture
+        .runtime
+        .run(fixture.storage.aborted(&sample.segment));
     assert!(
         matches!(aborted, Err(RemoteError::Corrupt { .. })),
         "{aborted:?}"
@@ -543,16 +568,27 @@ fn an_interrupted_upload_is_deleted_completely() {
     for steps in 0..12 {
         let fixture = Fixture::new(settings(1, KIB));
         fixture.set_latency(10);
-        let mut upload = Box::pin(fixture.storage.upload(&sample.segment, sample.files.clone()));
+        let mut upload = Box::pin(
+            fixture
+                .storage
+                .upload(&sample.segment, sample.files.clone()),
+        );
         for _ in 0..steps {
             assert!(upload.as_mut().now_or_never().is_none());
             fixture.runtime.advance_by(Duration::from_millis(5));
         }
         drop(upload);
-        fixture.runtime
-            .run(fixture.storage.delete(&SegmentDeletion(sample.segment.clone())))
+        fixture
+            .runtime
+            .run(
+                fixture
+                    .storage
+                    .delete(&SegmentDeletion(sample.segment.clone())),
+            )
             .unwrap();
-        assert!(fixture.store.objects().is_empty() && fixture.store.incomplete_uploads().is_empty());
+        assert!(
+            fixture.store.objects().is_empty() && fixture.store.incomplete_uploads().is_empty()
+        );
     }
 }
 
@@ -569,7 +605,10 @@ fn a_truncated_log_is_not_uploaded() {
         &sample.generation,
         earlier,
     );
-    assert!(matches!(fixture.upload(&sample), Err(RemoteError::Local(_))));
+    assert!(matches!(
+        fixture.upload(&sample),
+        Err(RemoteError::Local(_))
+    ));
     assert!(fixture.store.objects().is_empty() && fixture.store.incomplete_uploads().is_empty());
 }
 
@@ -584,7 +623,8 @@ fn custom_metadata_is_limited_and_locates_a_segment_after_the_prefix_has_changed
     let mut fixture = Fixture::new(settings_with("old/", 5));
     let mut sample = sample(0, 0, 4, KIB);
     assert!(
-        fixture.upload(&sample)
+        fixture
+            .upload(&sample)
             .unwrap_err()
             .to_string()
             .contains("max.bytes is 5")
@@ -597,8 +637,13 @@ fn custom_metadata_is_limited_and_locates_a_segment_after_the_prefix_has_changed
         fixture.read(&sample, range_from(0, MIB)).unwrap().batches,
         sample.records
     );
-    fixture.runtime
-        .run(fixture.storage.delete(&SegmentDeletion(sample.segment.clone())))
+    fixture
+        .runtime
+        .run(
+            fixture
+                .storage
+                .delete(&SegmentDeletion(sample.segment.clone())),
+        )
         .unwrap();
     assert!(fixture.store.objects().is_empty());
 }
@@ -616,7 +661,13 @@ fn uploads_share_the_rate_limit() {
     let uploads = samples
         .iter()
         .map(|it| fixture.storage.upload(&it.segment, it.files.clone()));
-    assert!(fixture.runtime.run(join_all(uploads)).iter().all(Result::is_ok));
+    assert!(
+        fixture
+            .runtime
+            .run(join_all(uploads))
+            .iter()
+            .all(Result::is_ok)
+    );
     assert!((49_000..53_000).contains(&fixture.runtime.now().mono.as_millis()));
 }
 
@@ -628,7 +679,12 @@ fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
         ..SimFaults::default()
     });
     for _ in 0..2 {
-        assert!(fixture.runtime.run(fixture.storage.probe("1", true)).is_err());
+        assert!(
+            fixture
+                .runtime
+                .run(fixture.storage.probe("1", true))
+                .is_err()
+        );
         fixture.runtime.advance_by(Duration::from_secs(5));
     }
     let health = fixture.storage.health();
@@ -638,13 +694,19 @@ fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
     );
     assert_eq!(health.of(Operation::List).errors, 2);
     fixture.set_latency(0);
-    fixture.runtime.run(fixture.storage.probe("1", false)).unwrap();
+    fixture
+        .runtime
+        .run(fixture.storage.probe("1", false))
+        .unwrap();
     assert_eq!(
         (fixture.store.counts().puts, fixture.store.counts().deletes),
         (0, 0)
     );
     assert!(fixture.storage.health().failure().is_none());
-    fixture.runtime.run(fixture.storage.probe("1", true)).unwrap();
+    fixture
+        .runtime
+        .run(fixture.storage.probe("1", true))
+        .unwrap();
     assert!(fixture.store.objects().is_empty());
 }
 
@@ -661,7 +723,10 @@ fn a_blob_is_read_back_and_any_damage_is_detected() {
         let fixture = Fixture::new(settings(mode, MIB));
         let mut bytes = vec![0; length];
         fixture.runtime.fill_random(&mut bytes);
-        let mut writer = fixture.runtime.run(fixture.storage.write_blob("blob")).unwrap();
+        let mut writer = fixture
+            .runtime
+            .run(fixture.storage.write_blob("blob"))
+            .unwrap();
         fixture.runtime.run(writer.write(&bytes)).unwrap();
         fixture.runtime.run(writer.finish()).unwrap();
         assert!(fixture.runtime.run(read_all(&fixture.storage)).unwrap() == bytes);
@@ -671,7 +736,10 @@ fn a_blob_is_read_back_and_any_damage_is_detected() {
             flipped[at] ^= 0x80;
             for damaged in [flipped, stored[..at].to_vec()] {
                 fixture.store.set_object("blob", Some(damaged.into()));
-                assert!(fixture.runtime.run(read_all(&fixture.storage)).is_err(), "{at}");
+                assert!(
+                    fixture.runtime.run(read_all(&fixture.storage)).is_err(),
+                    "{at}"
+                );
             }
         }
     }

@@ -1,8 +1,8 @@
 //! The ports through which tiered storage reaches an object store, timers and randomness.
 
+mod instrumented;
 mod sim_runtime;
 mod sim_store;
-mod instrumented;
 
 use std::fmt;
 use std::ops::Range;
@@ -14,9 +14,9 @@ pub use futures_util::future::BoxFuture;
 use milena_base::Now;
 use milena_disk::FileSlice;
 
+pub use instrumented::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
 pub use sim_runtime::SimRuntime;
 pub use sim_store::{SimCounts, SimFaults, SimStore};
-pub use instrumented::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
 
 /// The directory of backups, below the key prefix. Its objects contain secrets.
 pub const BACKUP_DIRECTORY: &str = "milena-backup/";

@@ -123,7 +123,10 @@ fn a_call_connects_negotiates_versions_and_gets_its_response() {
     assert_eq!(harness.poll_actions(at(0)), ["connect"]);
     harness.0.connected(at(0));
     let header = harness.next_header();
-    assert!(harness.next_request().is_none(), "no call before the versions");
+    assert!(
+        harness.next_request().is_none(),
+        "no call before the versions"
+    );
     harness.respond(&header, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
     let header = harness.next_header();
     assert_eq!(header.request_api_version, 3, "the highest common version");
@@ -245,7 +248,10 @@ fn an_unsupported_request_is_not_sent() {
     assert_eq!(harness.poll_actions(at(0)), ["1 UnsupportedVersion"]);
     let metadata = MetadataRequest::default();
     let sent = harness.0.send(&metadata, 11, at(30), Some(2), at(0));
-    assert!(matches!(sent, Err(SendError::Unsupported)), "12 is too high");
+    assert!(
+        matches!(sent, Err(SendError::Unsupported)),
+        "12 is too high"
+    );
     assert!(harness.next_request().is_none());
 }
 
@@ -259,7 +265,11 @@ fn the_backoff_doubles_until_a_connection_is_open() {
         harness.0.disconnected(CallError::Refused, at(now));
         assert_eq!(harness.poll_actions(at(now)), ["1 Refused"]);
         harness.0.call(heartbeat(2, at(now)), at(now));
-        assert_eq!(harness.poll_actions(at(now)), ["2 TimedOut"], "it waits for the pause");
+        assert_eq!(
+            harness.poll_actions(at(now)),
+            ["2 TimedOut"],
+            "it waits for the pause"
+        );
         now += pause;
     }
     harness.0.call(heartbeat(3, at(100)), at(now));
@@ -278,7 +288,11 @@ fn an_idle_connection_is_closed() {
     let mut harness = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     harness.0.call(heartbeat(1, at(300)), at(5));
     let header = harness.next_header();
-    assert_eq!(harness.poll_actions(at(200)), [""; 0], "an answer is awaited");
+    assert_eq!(
+        harness.poll_actions(at(200)),
+        [""; 0],
+        "an answer is awaited"
+    );
     harness.respond(&header, &HeartbeatResponse::default(), at(200));
     assert_eq!(harness.poll_actions(at(259)), ["1 answered"]);
     assert_eq!(
@@ -287,7 +301,11 @@ fn an_idle_connection_is_closed() {
     );
     assert_eq!(harness.0.deadline(), Instant::NEVER);
     harness.0.call(heartbeat(2, at(300)), at(260));
-    assert_eq!(harness.poll_actions(at(260)), ["connect"], "without a pause");
+    assert_eq!(
+        harness.poll_actions(at(260)),
+        ["connect"],
+        "without a pause"
+    );
 }
 
 /// A toy mechanism in which the server asks for a colour.
@@ -361,7 +379,10 @@ fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     let third = harness.next_header();
     assert_eq!(third.request_api_key, ApiKey::Heartbeat.code());
     harness.respond(&third, &HeartbeatResponse::default(), at(85));
-    assert_eq!(harness.poll_actions(at(85)), ["2 answered", "opened", "3 answered"]);
+    assert_eq!(
+        harness.poll_actions(at(85)),
+        ["2 answered", "opened", "3 answered"]
+    );
 }
 
 #[test]
@@ -409,7 +430,10 @@ fn a_login_that_waits_for_external_work_times_out() {
         harness
     };
     let mut harness = start_login();
-    assert!(harness.next_request().is_none(), "the ticket is not there yet");
+    assert!(
+        harness.next_request().is_none(),
+        "the ticket is not there yet"
+    );
     assert_eq!(harness.poll_actions(at(0)), ["ran an external login step"]);
     let (header, body) = harness.next_request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
@@ -421,7 +445,10 @@ fn a_login_that_waits_for_external_work_times_out() {
         panic!("there is something to wait for");
     };
     let end = harness.0.deadline();
-    assert_eq!(harness.poll_actions(end), ["close: it did not respond in time"]);
+    assert_eq!(
+        harness.poll_actions(end),
+        ["close: it did not respond in time"]
+    );
     harness.0.resume_login(work.run(), end);
     assert!(harness.next_request().is_none(), "it comes too late");
 }

@@ -103,8 +103,13 @@ pub fn when(versions: Versions, within: Versions) -> When {
         (true, true) => When::Always,
         (true, false) => When::If(format!("version <= {}", common.high)),
         (false, true) => When::If(format!("version >= {}", common.low)),
-        (false, false) if common.low == common.high => When::If(format!("version == {}", common.low)),
-        (false, false) => When::If(format!("({}..={}).contains(&version)", common.low, common.high)),
+        (false, false) if common.low == common.high => {
+            When::If(format!("version == {}", common.low))
+        }
+        (false, false) => When::If(format!(
+            "({}..={}).contains(&version)",
+            common.low, common.high
+        )),
     }
 }
 

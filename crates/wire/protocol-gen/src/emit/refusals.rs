@@ -32,7 +32,8 @@ pub fn requests(out: &mut String, messages: &[Message]) {
         let api = api.unwrap_or(&request.name);
         let response = messages.iter().find(|m| m.name == format!("{api}Response"));
         let response = response.filter(|response| !response.has_custom_error_response);
-        let Some(expression) = response.and_then(|response| error_response(request, response)) else {
+        let Some(expression) = response.and_then(|response| error_response(request, response))
+        else {
             continue;
         };
         line(
@@ -87,7 +88,8 @@ fn entry(request: &Message, q: &Type, response: &Message, r: &Struct) -> Option<
         Type::Struct(name) => Some(request.find(name)),
         _ => None,
     };
-    let fits = |f: &&Field| IDENTIFYING_FIELDS.contains(&&*f.name) && (q.is_some() || f.ty == *scalar);
+    let fits =
+        |f: &&Field| IDENTIFYING_FIELDS.contains(&&*f.name) && (q.is_some() || f.ty == *scalar);
     for field in r.fields.iter().filter(fits) {
         let source = match q {
             Some(q) => {
@@ -125,8 +127,16 @@ fn with_entries(
         return None;
     };
     let always = request_list.versions == request.versions && request_list.nullable.is_empty();
-    let entry = entry(request, element(request_list)?, response, response.find(name))?;
-    let (module, list) = (names::snake(&response.name), names::field(&response_list.name));
+    let entry = entry(
+        request,
+        element(request_list)?,
+        response,
+        response.find(name),
+    )?;
+    let (module, list) = (
+        names::snake(&response.name),
+        names::field(&response_list.name),
+    );
     let request_field = names::field(&request_list.name);
     always.then(|| {
         format!(
@@ -155,7 +165,10 @@ pub fn emit_failable(out: &mut String, message: &Message, s: &Struct) {
         return;
     }
     let body = if s.fields.iter().any(|field| field.name == CODE) {
-        let identifying = s.fields.iter().filter(|f| IDENTIFYING_FIELDS.contains(&&*f.name));
+        let identifying = s
+            .fields
+            .iter()
+            .filter(|f| IDENTIFYING_FIELDS.contains(&&*f.name));
         let copied = identifying.map(|f| format!("{0}: self.{0}, ", names::field(&f.name)));
         let copied: String = copied.collect();
         format!("Self {{ {copied}error_code: error.code(), ..Default::default() }}")

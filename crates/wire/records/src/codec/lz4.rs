@@ -157,7 +157,11 @@ impl<'a> Lz4Decoder<'a> {
             length
         } else {
             let capacity = length.saturating_mul(RATIO_MAX).min(self.block_bytes_max);
-            lz4::block::decompress_to_buffer(block, Some(capacity as i32), buffer.reserve(capacity))?
+            lz4::block::decompress_to_buffer(
+                block,
+                Some(capacity as i32),
+                buffer.reserve(capacity),
+            )?
         };
         if self.block_checksums && self.take_u32()? != xxh32(block, 0) {
             return Err(corrupt("invalid LZ4 block checksum"));

@@ -104,7 +104,11 @@ fn too_small_and_too_large_record_counts_are_refused() {
             bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
         })
     };
-    assert_eq!(code(with_count(1)), ErrorCode::InvalidRecord, "bytes are left");
+    assert_eq!(
+        code(with_count(1)),
+        ErrorCode::InvalidRecord,
+        "bytes are left"
+    );
     assert_eq!(
         code(with_count(3)),
         ErrorCode::InvalidRecord,

@@ -85,7 +85,8 @@ fn messages_that_compaction_keeps_become_a_batch_of_format_2() {
             let (records, bytes) = sample(magic, *compression, TimestampType::CreateTime);
             let batch = Batch::parse(bytes).expect("one batch");
             let keep: Vec<bool> = (0..records.len()).map(|at| at % 3 == 1).collect();
-            let retained = retain_records(&batch, &keep, None, Limits::default()).expect("rewritten");
+            let retained =
+                retain_records(&batch, &keep, None, Limits::default()).expect("rewritten");
             let retained = Batch::parse(retained).expect("one batch");
             retained.check_crc().expect("intact");
             let header = retained.header();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-use milena_config::alter::{self, AlterOp, ConfigValues, Context, AlterError, ResourceType};
+use milena_config::alter::{self, AlterError, AlterOp, ConfigValues, Context, ResourceType};
 use milena_config::{ConfigEntry, ConfigSource, Layers, NodeConfig, Properties};
 
 use super::super::java;
@@ -201,8 +201,10 @@ impl Cluster {
             }
             Err(refused) => refused.to_string(),
         };
-        self.comparer
-            .compare(&["create", name, &pairs(overrides.iter().copied())], &result)
+        self.comparer.compare(
+            &["create", name, &pairs(overrides.iter().copied())],
+            &result,
+        )
     }
 
     fn alter(

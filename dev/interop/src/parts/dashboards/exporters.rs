@@ -30,7 +30,10 @@ pub fn run() -> Result<(), String> {
                 break;
             }
             if Instant::now() > end {
-                return Err(format!("{library} says otherwise:\n{}", differences.join("\n")));
+                return Err(format!(
+                    "{library} says otherwise:\n{}",
+                    differences.join("\n")
+                ));
             }
             thread::sleep(Duration::from_secs(2));
         }
@@ -80,7 +83,9 @@ fn compare(nodes: &Nodes, program: &Path, library: &str) -> Result<Vec<String>, 
 fn merge_pages(pages: &[Page]) -> (Page, Vec<String>) {
     let (mut all, mut duplicates) = (BTreeMap::new(), Vec::new());
     for (series, value) in pages.iter().flatten() {
-        let is_cluster_wide = CLUSTER_FAMILIES.iter().any(|name| series.name.starts_with(name));
+        let is_cluster_wide = CLUSTER_FAMILIES
+            .iter()
+            .any(|name| series.name.starts_with(name));
         if is_cluster_wide && all.insert(series.clone(), *value).is_some() {
             duplicates.push(format!("{series:?} comes from two nodes"));
         }

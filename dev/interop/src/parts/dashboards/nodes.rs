@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::page::{self, Page};
-use crate::parts::server::{self, Vendor, Server, milena};
+use crate::parts::server::{self, Server, Vendor, milena};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABzg";
 const NODES: usize = 3;
@@ -174,7 +174,9 @@ fn properties(
 /// Runs a Milena tool and discards its output.
 fn tool(args: &[&str]) -> Result<(), String> {
     let mut command = Command::new("timeout");
-    command.args(["--kill-after=5", TIMEOUT_SECONDS]).arg(milena()?);
+    command
+        .args(["--kill-after=5", TIMEOUT_SECONDS])
+        .arg(milena()?);
     let command = command.args(args).stdin(Stdio::null());
     let output = command.output().map_err(|e| format!("{args:?}: {e}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -77,7 +77,11 @@ fn queried(list: &str) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
             .filter(|label| !label.is_empty() && !SCRAPER_LABELS.contains(label));
         Some((dashboard, metric, labels.collect()))
     });
-    fields.filter(|(_, metric, _)| NOT_EXPORTED.iter().all(|(name, _)| !metric.starts_with(name)))
+    fields.filter(|(_, metric, _)| {
+        NOT_EXPORTED
+            .iter()
+            .all(|(name, _)| !metric.starts_with(name))
+    })
 }
 
 fn missing(list: &str, pages: &[Page]) -> Vec<String> {

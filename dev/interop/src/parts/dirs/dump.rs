@@ -52,7 +52,8 @@ pub fn all(tools: &mut ToolHost, data: &Path) -> Result<Counts, String> {
     for (flag, files) in kinds.iter().filter(|(_, files)| !files.is_empty()) {
         let output = tools.ok("kafka-dump-log", &[flag, "--files", &files.join(",")], "")?;
         let bad = |line: &&str| {
-            ERROR_MARKERS.iter().any(|t| line.contains(t)) && !line.trim_start().starts_with(FALSE_ALARM)
+            ERROR_MARKERS.iter().any(|t| line.contains(t))
+                && !line.trim_start().starts_with(FALSE_ALARM)
         };
         if let Some(line) = output.out.lines().chain(output.err.lines()).find(bad) {
             return Err(format!("kafka-dump-log {flag}: {line}"));

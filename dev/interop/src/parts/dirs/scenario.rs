@@ -5,7 +5,7 @@ use std::fs;
 
 use super::dump;
 use crate::parts::node_dir::NodeDir;
-use crate::parts::server::{End, Vendor, Server, command_of};
+use crate::parts::server::{End, Server, Vendor, command_of};
 use crate::parts::tool_host::ToolHost;
 
 const CODECS: &[&str] = &["none", "gzip", "snappy", "lz4", "zstd"];
@@ -69,7 +69,8 @@ impl Scenario<'_> {
         let command = command_of(self.node_dir.release, vendor, &self.node_dir.properties())?;
         let server = Server::spawn(vendor, command, self.node_dir.port, &log)?;
         let result = self.exercise(end);
-        let state = result.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
+        let state = result
+            .map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
         server.end(end)?;
         let read = dump::all(self.tools, &self.node_dir.data())?;
         let compared = self.state.as_ref().map_or(0, |state| state.records.len());
@@ -140,7 +141,12 @@ impl Scenario<'_> {
         )
     }
 
-    fn create_topic(&mut self, topic: &str, partitions: u32, configs: &[&str]) -> Result<(), String> {
+    fn create_topic(
+        &mut self,
+        topic: &str,
+        partitions: u32,
+        configs: &[&str],
+    ) -> Result<(), String> {
         let partitions = partitions.to_string();
         let mut args = vec!["--create", "--topic", topic, "--partitions", &partitions];
         for config in configs {
@@ -185,8 +191,7 @@ impl Scenario<'_> {
             "--reader-property",
             "parse.headers=true",
         ];
-        self.tool("kafka-console-producer", &args, &input)
-            .map(drop)
+        self.tool("kafka-console-producer", &args, &input).map(drop)
     }
 
     fn change_config(&mut self) -> Result<(), String> {
@@ -226,8 +231,10 @@ impl Scenario<'_> {
         }
         for at in until - DELETED..until {
             let (run_number, at) = (at / LONG_RECORDS + 1, at % LONG_RECORDS);
-            self.written
-                .remove(&format!("{SEGMENTS}/{run_number}/{at}/{}", "v".repeat(1000)));
+            self.written.remove(&format!(
+                "{SEGMENTS}/{run_number}/{at}/{}",
+                "v".repeat(1000)
+            ));
         }
         Ok(())
     }

@@ -145,7 +145,11 @@ impl Case {
             self.input += &format!("{}\n", input.replace("\\t", "\t"));
         } else if let Some(rest) = line.strip_prefix("| ") {
             let (name, text) = named(rest)?;
-            match self.files.iter_mut().find(|(existing, _)| *existing == name) {
+            match self
+                .files
+                .iter_mut()
+                .find(|(existing, _)| *existing == name)
+            {
                 Some((_, all)) => *all += &format!("{text}\n"),
                 None => self.files.push((name, format!("{text}\n"))),
             }
@@ -302,7 +306,8 @@ differs tool: it says more
             elapsed: std::time::Duration::ZERO,
         };
         let masks = Masks::new();
-        let comparable = |case: &Case, out| case.comparable(&output(out), &masks).expect("no masks");
+        let comparable =
+            |case: &Case, out| case.comparable(&output(out), &masks).expect("no masks");
         let (forward, reversed) = ("a\nb\n", "b\na\n");
         assert_ne!(comparable(&case, forward), comparable(&case, reversed));
         let text = difference(&comparable(&case, forward), &comparable(&case, reversed));

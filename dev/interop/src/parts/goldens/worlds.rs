@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::cases::{Case, split_args};
 use crate::parts::java;
 use crate::parts::node_dir::NodeDir;
-use crate::parts::server::{End, Vendor, Server, milena};
+use crate::parts::server::{End, Server, Vendor, milena};
 use crate::parts::tool_host::ToolHost;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -64,8 +64,11 @@ impl World {
     pub fn start(tools: Tools, broker: Vendor) -> Result<World, String> {
         let node_dir = NodeDir::standalone()?;
         let properties = fs::read_to_string(node_dir.properties()).map_err(|e| e.to_string())?;
-        fs::write(node_dir.properties(), properties + TRANSACTIONS + AUTHORIZER)
-            .map_err(|e| e.to_string())?;
+        fs::write(
+            node_dir.properties(),
+            properties + TRANSACTIONS + AUTHORIZER,
+        )
+        .map_err(|e| e.to_string())?;
         node_dir.format(broker)?;
         fs::create_dir(node_dir.root.path().join("work")).map_err(|e| e.to_string())?;
         let log = node_dir.root.path().join("broker.log");
@@ -155,9 +158,11 @@ impl World {
 
     fn expand(&self, text: &str) -> String {
         let placeholders = self.placeholders();
-        placeholders.iter().fold(text.to_owned(), |text, (name, value)| {
-            text.replace(name, value)
-        })
+        placeholders
+            .iter()
+            .fold(text.to_owned(), |text, (name, value)| {
+                text.replace(name, value)
+            })
     }
 
     /// The placeholder for a port without a host has five characters, to preserve table alignment.
@@ -176,7 +181,12 @@ impl World {
             })
     }
 
-    fn run_milena_tool(&self, tool: &str, args: &[String], input: &str) -> Result<RawOutput, String> {
+    fn run_milena_tool(
+        &self,
+        tool: &str,
+        args: &[String],
+        input: &str,
+    ) -> Result<RawOutput, String> {
         let mut command = Command::new(milena()?);
         command.arg(tool);
         self.run(command, args, input)
@@ -195,8 +205,8 @@ impl World {
             .stderr(open(&err)?)
             .spawn()
             .map_err(|e| format!("{command:?}: {e}"))?;
-        let status =
-            wait_for_exit(&mut child, TIMEOUT).ok_or_else(|| format!("{command:?}: does not end"))?;
+        let status = wait_for_exit(&mut child, TIMEOUT)
+            .ok_or_else(|| format!("{command:?}: does not end"))?;
         let text = |path: &Path| {
             fs::read(path)
                 .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())

@@ -22,8 +22,12 @@ pub fn run() -> Result<(), String> {
     node.produce("facts", RECORDS)?;
     for protocol in ["classic", "consumer"] {
         let checked = check_protocol(&node, protocol);
-        checked
-            .map_err(|reason| format!("{protocol}: {reason}\n-- the broker said:\n{}", node.log_tail()))?;
+        checked.map_err(|reason| {
+            format!(
+                "{protocol}: {reason}\n-- the broker said:\n{}",
+                node.log_tail()
+            )
+        })?;
     }
     node.stop()
 }

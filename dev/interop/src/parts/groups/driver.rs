@@ -159,7 +159,8 @@ impl Driver {
         };
         let now = self.now();
         request.dispatch(&mut self.coordinator, (), context, now);
-        self.execute_effects().expect("a heartbeat is answered at once")
+        self.execute_effects()
+            .expect("a heartbeat is answered at once")
     }
 
     fn now(&self) -> Now {
@@ -218,7 +219,9 @@ impl Driver {
             }
             Key::ConsumerGroupTargetAssignmentMetadata(_) => return self.computed += 1,
             Key::ConsumerGroupMetadata(_) => return self.epochs += 1,
-            Key::ConsumerGroupTargetAssignmentMember(key_fields) => key_fields.member_id.to_string(),
+            Key::ConsumerGroupTargetAssignmentMember(key_fields) => {
+                key_fields.member_id.to_string()
+            }
             _ => return,
         };
         let value = GroupCoordinatorValue::decode(key.type_id(), value).expect("a value of ours");

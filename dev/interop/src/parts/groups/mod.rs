@@ -1,9 +1,9 @@
 //! Compares consumer groups with Kafka's classes, clients and broker.
 
 mod assignors;
+mod behavior;
 mod client;
 mod driver;
-mod behavior;
 mod leaders;
 mod node;
 pub(super) mod shares;

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::Command;
 
 use crate::parts::node_dir::NodeDir;
-use crate::parts::server::{End, Vendor, Server, milena};
+use crate::parts::server::{End, Server, Vendor, milena};
 
 /// An assignor that lets classic members keep their unchanged partitions during a rebalance.
 pub const COOPERATIVE: &str =
@@ -34,7 +34,12 @@ impl Node {
 
     fn serve(&mut self, vendor: Vendor) -> Result<(), String> {
         let log = self.node_dir.root.path().join("broker.log");
-        let server = Server::start(vendor, &self.node_dir.properties(), self.node_dir.port, &log)?;
+        let server = Server::start(
+            vendor,
+            &self.node_dir.properties(),
+            self.node_dir.port,
+            &log,
+        )?;
         self.server = Some(server);
         Ok(())
     }
@@ -55,7 +60,10 @@ impl Node {
     }
 
     pub fn log_tail(&self) -> String {
-        self.server.as_ref().map(Server::log_tail).unwrap_or_default()
+        self.server
+            .as_ref()
+            .map(Server::log_tail)
+            .unwrap_or_default()
     }
 
     pub fn bootstrap(&self) -> String {

@@ -26,7 +26,12 @@ pub fn run() -> Result<(), String> {
     for vendor in [Vendor::Kafka, Vendor::Milena] {
         node.restart_as(vendor)?;
         let result = check_after_swap(&node, &mut client, produced + RECORDS);
-        result.map_err(|reason| format!("{vendor:?} took over: {reason}\n-- it said:\n{}", node.log_tail()))?;
+        result.map_err(|reason| {
+            format!(
+                "{vendor:?} took over: {reason}\n-- it said:\n{}",
+                node.log_tail()
+            )
+        })?;
         produced += RECORDS;
     }
     let after = client.report()?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::java;
 use super::node_dir::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Vendor, Server, command, milena, with_options};
+use super::server::{End, Server, Vendor, command, milena, with_options};
 use realm::{Realm, by_keytab};
 
 const NODE: &str = "kafka/localhost";
@@ -66,9 +66,15 @@ fn results_on(vendor: Vendor, realm: &Realm) -> Result<String, String> {
     fs::write(&path, text).map_err(|e| e.to_string())?;
     node_dir.format(vendor)?;
     let node = with_options(command(vendor, &path)?, &options(realm));
-    let server = Server::spawn(vendor, node, node_dir.port, &node_dir.root.path().join("log"))?;
+    let server = Server::spawn(
+        vendor,
+        node,
+        node_dir.port,
+        &node_dir.root.path().join("log"),
+    )?;
     let result = login_results(&node_dir, port, realm);
-    let result = result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
+    let result =
+        result.map_err(|reason| format!("{reason}\n-- {vendor:?} said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(result)
 }
@@ -179,7 +185,11 @@ fn mixed_cluster(realm: &Realm) -> Result<(), String> {
         let output = with_options(tool, &options(realm)).output();
         let output = output.map_err(|error| error.to_string())?;
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        output.status.success().then_some(stdout.clone()).ok_or(stdout)
+        output
+            .status
+            .success()
+            .then_some(stdout.clone())
+            .ok_or(stdout)
     };
     cluster.until("both brokers take a topic", || {
         let assignment = ["--replica-assignment", "1:2,2:1"];

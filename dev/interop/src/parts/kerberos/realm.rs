@@ -25,7 +25,8 @@ impl Drop for Realm {
 /// Returns the first required program that is not installed.
 pub fn missing() -> Option<&'static str> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_installed = |name: &&str| std::env::split_paths(&path).any(|dir| dir.join(name).exists());
+    let is_installed =
+        |name: &&str| std::env::split_paths(&path).any(|dir| dir.join(name).exists());
     PROGRAMS.into_iter().find(|name| !is_installed(name))
 }
 

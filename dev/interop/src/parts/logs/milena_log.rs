@@ -328,11 +328,15 @@ impl MilenaLog {
         let (offset, bytes) = (Offset(number(offset)?), number(bytes)? as u32);
         let reader = self.log()?.reader();
         let stable = reader.last_stable_offset(reader.log_end());
-        let slice = reader.read(offset, bytes, stable, true).map_err(read_error)?;
+        let slice = reader
+            .read(offset, bytes, stable, true)
+            .map_err(read_error)?;
         let found = if slice.is_empty() {
             Vec::new()
         } else {
-            reader.aborted_in_slice(offset, &slice).map_err(read_error)?
+            reader
+                .aborted_in_slice(offset, &slice)
+                .map_err(read_error)?
         };
         let list: Vec<String> = found
             .iter()

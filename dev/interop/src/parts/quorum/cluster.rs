@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::super::java;
-use super::super::server::{End, Vendor, Server, command_of, milena, with_options};
+use super::super::server::{End, Server, Vendor, command_of, milena, with_options};
 use super::super::tool_host::ToolOutput;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
@@ -304,7 +304,9 @@ impl Cluster {
                 Err(_) if Instant::now() < deadline => {}
                 Ok(None) => return Err(self.report(&format!("waited in vain until {description}"))),
                 Err(reason) => {
-                    return Err(self.report(&format!("waited in vain until {description}: {reason}")));
+                    return Err(
+                        self.report(&format!("waited in vain until {description}: {reason}"))
+                    );
                 }
             }
             sleep(PAUSE);
@@ -483,7 +485,13 @@ impl Cluster {
 
     /// Waits until every partition of the topic has this leader and these in-sync replicas, as a broker sees them. An
     /// empty leader means any.
-    pub fn wait_for_leader(&self, broker_id: u16, topic: &str, leader: &str, isr: &str) -> Result<(), String> {
+    pub fn wait_for_leader(
+        &self,
+        broker_id: u16,
+        topic: &str,
+        leader: &str,
+        isr: &str,
+    ) -> Result<(), String> {
         self.until(
             &format!("{topic} is led by {leader:?}, in sync {isr}"),
             || {

@@ -122,10 +122,13 @@ fn milena_hands_over(cluster: &mut Cluster) -> Result<(), String> {
     let (_, epoch) = cluster.leader()?;
     cluster.wait_caught_up(&[1, 2, 3, 4])?;
     cluster.end(3, End::Clean)?;
-    let (leader, new_epoch) = cluster.until("Apache Kafka leads", || match cluster.leader()? {
-        (leader, new_epoch) if leader != 3 && new_epoch > epoch => Ok(Some((leader, new_epoch))),
-        other => Err(format!("{other:?}")),
-    })?;
+    let (leader, new_epoch) =
+        cluster.until("Apache Kafka leads", || match cluster.leader()? {
+            (leader, new_epoch) if leader != 3 && new_epoch > epoch => {
+                Ok(Some((leader, new_epoch)))
+            }
+            other => Err(format!("{other:?}")),
+        })?;
     for at in 0..TOPICS {
         cluster.create(4, &format!("between-{at}"), "4,1")?;
     }
@@ -200,7 +203,9 @@ fn the_leader_is_killed(cluster: &mut Cluster) -> Result<(), String> {
     cluster.create(4, "after", "4,4")?;
     cluster.wait_for_leader(4, "before-0", "4", "4")?;
     let vendor = cluster.vendor(next);
-    step!("{leader} is killed: {next}, {vendor:?}, leads in epoch {new_epoch}; a topic by way of 4");
+    step!(
+        "{leader} is killed: {next}, {vendor:?}, leads in epoch {new_epoch}; a topic by way of 4"
+    );
     Ok(())
 }
 
@@ -314,7 +319,10 @@ fn produce_and_consume(
     const RECORDS: usize = 20;
     let total = before + RECORDS;
     let lines: String = (0..RECORDS).map(|at| format!("{word}-{at}\n")).collect();
-    let (to, at) = (cluster.broker(producer_broker), cluster.broker(source_broker));
+    let (to, at) = (
+        cluster.broker(producer_broker),
+        cluster.broker(source_broker),
+    );
     let args = [
         "--bootstrap-server",
         &to,
@@ -375,7 +383,9 @@ fn same_snapshot(cluster: &Cluster, source_broker: u16, to: u16) -> Result<(), S
     let (sent, received) = (read(source_broker)?, read(to)?);
     let (vendor, other) = (cluster.vendor(source_broker), cluster.vendor(to));
     if sent != received {
-        return Err(format!("snapshot {first} of {source_broker} is another at {to}"));
+        return Err(format!(
+            "snapshot {first} of {source_broker} is another at {to}"
+        ));
     }
     step!(
         "node {to}, {other:?}, fetched the snapshot {first} of {vendor:?}'s {source_broker}: {} bytes",

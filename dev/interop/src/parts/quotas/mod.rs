@@ -5,7 +5,7 @@ mod scenarios;
 mod wire;
 
 use super::node_dir::NodeDir;
-use super::server::{End, Vendor, Server};
+use super::server::{End, Server, Vendor};
 use scenarios::Scenarios;
 
 /// The absolute tolerance, in addition to 10%, because two brokers and their clients share this machine.
@@ -50,8 +50,12 @@ fn measure(vendor: Vendor) -> Result<Vec<Measurement>, String> {
     node_dir.format(vendor)?;
     let log = node_dir.root.path().join("server.log");
     let server = Server::start(vendor, &node_dir.properties(), node_dir.port, &log)?;
-    let measured = Scenarios { port: node_dir.port }.all();
-    let measured = measured.map_err(|reason| format!("{vendor:?}: {reason}\n{}", server.log_tail()))?;
+    let measured = Scenarios {
+        port: node_dir.port,
+    }
+    .all();
+    let measured =
+        measured.map_err(|reason| format!("{vendor:?}: {reason}\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(measured)
 }

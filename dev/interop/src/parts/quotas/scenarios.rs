@@ -122,7 +122,10 @@ impl Scenarios {
         let read = measured("KB read", vec![], by_second?);
         // How many more fetches fit into the time depends on the machine's load.
         throttle_times.truncate(3);
-        Ok(vec![read, measured("throttle times", vec![], throttle_times)])
+        Ok(vec![
+            read,
+            measured("throttle times", vec![], throttle_times),
+        ])
     }
 
     fn mutator(self) -> Result<Vec<Measurement>, String> {
@@ -254,7 +257,9 @@ fn produce(wire: &mut Wire, bytes: usize) -> Result<i64, String> {
         value: Some(&value),
         ..NewRecord::default()
     };
-    batch.append(record).map_err(|reason| format!("{reason:?}"))?;
+    batch
+        .append(record)
+        .map_err(|reason| format!("{reason:?}"))?;
     let data = PartitionProduceData {
         index: 0,
         records: Some(Records::Bytes(batch.build().to_bytes())),
@@ -299,7 +304,10 @@ fn fetch(wire: &mut Wire) -> Result<(i64, i64), String> {
         ..FetchRequest::default()
     };
     let response = wire.call(11, &request)?;
-    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions);
     let records = partitions.filter_map(|partition| partition.records.as_ref());
     let bytes = records.map(|records| records.len() as i64).sum();
     Ok((i64::from(response.throttle_time_ms), bytes))

@@ -67,7 +67,15 @@ fn check(at: &str) -> Result<(), String> {
     let server_args = ["--bootstrap-server", at, "--topic", "plain"];
     let all = ["--from-beginning", "--max-messages", "301"];
     let timeout_args = ["--timeout-ms", "60000"];
-    let read = tool(&[&["kafka-console-consumer"], &server_args[..], &all, &timeout_args].concat())?;
+    let read = tool(
+        &[
+            &["kafka-console-consumer"],
+            &server_args[..],
+            &all,
+            &timeout_args,
+        ]
+        .concat(),
+    )?;
     match read.lines().count() {
         301 => Ok(()),
         count => Err(format!("{count} of 301 records")),

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::{OldBroker, populate};
 use crate::parts::java;
-use crate::parts::server::{End, Vendor, Server, command_of};
+use crate::parts::server::{End, Server, Vendor, command_of};
 use crate::parts::zookeeper::{NEW, ZooKeeper, tool, wait};
 
 pub fn run() -> Result<(), String> {
@@ -60,8 +60,11 @@ fn check_migrated(at: &str, format_output: &str) -> Result<(), String> {
         offsets.sum::<u32>() == 100
     })?;
     // Follow the tool's printed instructions verbatim.
-    let line = format_output.lines().find(|line| line.contains("kafka-features.sh"));
-    let line = line.ok_or_else(|| format!("eligible leader replicas are not named: {format_output}"))?;
+    let line = format_output
+        .lines()
+        .find(|line| line.contains("kafka-features.sh"));
+    let line =
+        line.ok_or_else(|| format!("eligible leader replicas are not named: {format_output}"))?;
     let line = line.replace("kafka-features.sh", "kafka-features");
     let line = line.replace("HOST:PORT", at);
     let args: Vec<&str> = line.split_whitespace().collect();

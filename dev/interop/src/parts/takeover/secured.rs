@@ -154,7 +154,15 @@ fn read(at: &str, expected: usize) -> Result<(), String> {
     let count = expected.to_string();
     let all = ["--from-beginning", "--max-messages", &count];
     let timeout_args = ["--timeout-ms", "60000"];
-    let read = tool(&[&["kafka-console-consumer"], &server_args[..], &all, &timeout_args].concat())?;
+    let read = tool(
+        &[
+            &["kafka-console-consumer"],
+            &server_args[..],
+            &all,
+            &timeout_args,
+        ]
+        .concat(),
+    )?;
     match read.lines().count() {
         count if count == expected => Ok(()),
         count => Err(format!("{count} of {expected} records")),

@@ -63,7 +63,12 @@ fn azurite() -> Result<PathBuf, String> {
             "--loglevel=error",
             AZURITE,
         ];
-        python::run(Command::new("npm").args(install).arg("--prefix").arg(&prefix))?;
+        python::run(
+            Command::new("npm")
+                .args(install)
+                .arg("--prefix")
+                .arg(&prefix),
+        )?;
     }
     Ok(program)
 }

@@ -52,7 +52,8 @@ impl Topic {
 
     pub fn append(&mut self, cluster: &Cluster) -> Result<(), String> {
         let (first, vendor) = (self.values.len(), cluster.vendor(self.leader));
-        let value = |at: usize| format!("{vendor:?}-{at}-{}", format!("{:x}", at * 7919).repeat(30));
+        let value =
+            |at: usize| format!("{vendor:?}-{at}-{}", format!("{:x}", at * 7919).repeat(30));
         self.values.extend((first..first + RECORDS).map(value));
         let lines = self.values[first..].join("\n") + "\n";
         let flags = "--producer-property acks=all";

@@ -5,13 +5,17 @@ use std::time::{Duration, Instant};
 
 use milena_base::Prng;
 
-use super::copier::{CopierKind, Copier, Progress};
+use super::copier::{Copier, CopierKind, Progress};
 use super::dirs::configured_dir;
 use crate::parts::java;
 use crate::parts::node_dir::NodeDir;
-use crate::parts::server::{End, Vendor, Server};
+use crate::parts::server::{End, Server, Vendor};
 
-const ALL: [CopierKind; 3] = [CopierKind::Librdkafka, CopierKind::Streams, CopierKind::Java];
+const ALL: [CopierKind; 3] = [
+    CopierKind::Librdkafka,
+    CopierKind::Streams,
+    CopierKind::Java,
+];
 const PARTITIONS: u64 = 4;
 /// About how long a transaction of the copier takes.
 const TRANSACTION_MS: u64 = 40;

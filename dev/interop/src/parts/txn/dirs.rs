@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::Clients;
 use crate::parts::node_dir::NodeDir;
-use crate::parts::server::{End, Vendor, Server};
+use crate::parts::server::{End, Server, Vendor};
 
 /// Additional properties for small topics and quick transaction completion.
 const PROPERTIES: &str = "\
@@ -35,7 +35,10 @@ pub fn run() -> Result<(), String> {
     ] {
         let node_dir = configured_dir()?;
         node_dir.format(first)?;
-        let mut scenario = Scenario { node_dir, starts: 0 };
+        let mut scenario = Scenario {
+            node_dir,
+            starts: 0,
+        };
         scenario
             .run(first, second, end)
             .map_err(|reason| format!("from {first:?} ({end:?}) to {second:?}: {reason}"))?;
@@ -54,15 +57,25 @@ struct Scenario {
 impl Scenario {
     fn start(&mut self, vendor: Vendor) -> Result<Server, String> {
         self.starts += 1;
-        let log = self.node_dir.root.path().join(format!("{}.log", self.starts));
-        Server::start(vendor, &self.node_dir.properties(), self.node_dir.port, &log)
+        let log = self
+            .node_dir
+            .root
+            .path()
+            .join(format!("{}.log", self.starts));
+        Server::start(
+            vendor,
+            &self.node_dir.properties(),
+            self.node_dir.port,
+            &log,
+        )
     }
 
     fn run(&mut self, first: Vendor, second: Vendor, end: End) -> Result<(), String> {
         let server = self.start(first)?;
         let mut clients = Clients::start(&self.node_dir.bootstrap())?;
-        let with_log =
-            |reason: String, server: &Server| format!("{reason}\n-- the broker said:\n{}", server.log_tail());
+        let with_log = |reason: String, server: &Server| {
+            format!("{reason}\n-- the broker said:\n{}", server.log_tail())
+        };
         before(&mut clients).map_err(|reason| with_log(reason, &server))?;
         server.end(end)?;
         let server = self.start(second)?;

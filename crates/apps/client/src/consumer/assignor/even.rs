@@ -75,7 +75,8 @@ impl EvenAssignment<'_> {
     /// Assigns the free partitions: first to members below their quota, then to those that can get one more.
     fn assign_free(&mut self) {
         let members = &self.input.members;
-        self.members_below_quota.sort_by_key(|index| &members[*index].id);
+        self.members_below_quota
+            .sort_by_key(|index| &members[*index].id);
         self.members_at_quota
             .make_contiguous()
             .sort_by_key(|index| &members[*index].id);
@@ -107,7 +108,9 @@ impl EvenAssignment<'_> {
 
     fn assign_to(&mut self, tp: TopicPartition, to: usize) {
         let previous_owner = self.revoked.get(&tp);
-        if previous_owner.is_some_and(|index| *index != to) || self.input.claimed_by_several.contains(&tp) {
+        if previous_owner.is_some_and(|index| *index != to)
+            || self.input.claimed_by_several.contains(&tp)
+        {
             self.moving.insert(tp.clone(), to);
         }
         self.assigned[to].insert(tp);

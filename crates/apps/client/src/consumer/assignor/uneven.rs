@@ -24,7 +24,9 @@ pub fn assign(input: &AssignorInput) -> Vec<BTreeSet<TopicPartition>> {
     let mut assignment = BalancedAssignment::new(input);
     let has_revoked = assignment.revoke_unsubscribed();
     let all = assignment.all_partitions();
-    let free = all.iter().filter(|item| !assignment.owners.contains_key(*item));
+    let free = all
+        .iter()
+        .filter(|item| !assignment.owners.contains_key(*item));
     let free: Vec<TopicPartition> = free.cloned().collect();
     let was_empty = assignment.assigned.iter().all(BTreeSet::is_empty);
     for tp in &free {

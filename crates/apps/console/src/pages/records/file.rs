@@ -8,12 +8,12 @@ use milena_client::consumer::ConsumerRecord;
 use milena_web::{Body, Response};
 use serde_json::{Value, json};
 
-use super::filter::{StartPosition, RecordFilter};
+use super::filter::{RecordFilter, StartPosition};
 use super::search::Search;
 use super::transactions::Outcome;
-use crate::queries;
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::queries;
 
 pub const PAGE: Page = Page {
     path: "/topics/{}/records.jsonl",
@@ -28,11 +28,10 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     let part = ctx.field("part").to_owned();
     if !part.is_empty() {
         let offset = ctx.field("offset");
-        filter.start = StartPosition::Offset(
-            offset
-                .parse()
-                .map_err(|_| PageError::bad_request(format!("{offset:?} is not a valid offset.")))?,
-        );
+        filter.start =
+            StartPosition::Offset(offset.parse().map_err(|_| {
+                PageError::bad_request(format!("{offset:?} is not a valid offset."))
+            })?);
     }
     let from = filter.start.clone();
     let decodes = part.is_empty() && matches!(ctx.field("as"), "" | "json");
@@ -56,11 +55,19 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         Ok(())
     });
     let response = Response::new(200, "application/x-ndjson", lines);
-    Ok(PageResponse::Other(as_attachment(response, &format!("{name}.jsonl"))))
+    Ok(PageResponse::Other(as_attachment(
+        response,
+        &format!("{name}.jsonl"),
+    )))
 }
 
 /// The key or value of the record at an offset.
-async fn download_part(search: &mut Search, topic: &str, part: &str, from: &StartPosition) -> Result<PageResponse, PageError> {
+async fn download_part(
+    search: &mut Search,
+    topic: &str,
+    part: &str,
+    from: &StartPosition,
+) -> Result<PageResponse, PageError> {
     let deleted = || PageError::not_found("This record no longer exists.");
     let record = search.next().await?.map_err(|_| deleted())?;
     // If it was deleted, the search finds a later one.

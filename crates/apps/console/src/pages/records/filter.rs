@@ -3,8 +3,8 @@
 use milena_base::UtcTime;
 use milena_client::now_millis;
 
-use crate::page_error::PageError;
 use crate::page::PageContext;
+use crate::page_error::PageError;
 
 pub const START_POSITIONS: [(&str, &str); 5] = [
     ("newest", "Newest"),
@@ -44,10 +44,9 @@ impl RecordFilter {
     pub fn from_page(ctx: &PageContext) -> Result<RecordFilter, PageError> {
         let partition = match ctx.field("partition") {
             "" => None,
-            text => Some(
-                text.parse()
-                    .map_err(|_| PageError::bad_request(format!("{text} is not a partition number.")))?,
-            ),
+            text => Some(text.parse().map_err(|_| {
+                PageError::bad_request(format!("{text} is not a partition number."))
+            })?),
         };
         let text = |name| ctx.field(name).to_owned();
         Ok(RecordFilter {
@@ -74,7 +73,9 @@ impl RecordFilter {
                 .first()
                 .map_or("0".into(), |(_, offset)| offset.to_string()),
             StartPosition::Live => "latest".into(),
-            StartPosition::Newest(_) | StartPosition::Oldest | StartPosition::Time(_) => "earliest".into(),
+            StartPosition::Newest(_) | StartPosition::Oldest | StartPosition::Time(_) => {
+                "earliest".into()
+            }
         };
         (partition.to_string(), offset)
     }
@@ -102,8 +103,9 @@ fn offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
     let pairs: Option<Vec<_>> = text.split(',').map(pair).collect();
-    pairs
-        .ok_or_else(|| PageError::bad_request(format!("{text:?} is not a list of partition:offset pairs.")))
+    pairs.ok_or_else(|| {
+        PageError::bad_request(format!("{text:?} is not a list of partition:offset pairs."))
+    })
 }
 
 /// Parses `15m`, `2026-12-24 18:00:05` or a timestamp into milliseconds since 1970.
@@ -185,7 +187,10 @@ mod tests {
             read("offset", "0:17,1:25"),
             Some(StartPosition::Offsets(vec![(0, 17), (1, 25)]))
         );
-        assert_eq!(read("newest", "0:17"), Some(StartPosition::Newest(vec![(0, 17)])));
+        assert_eq!(
+            read("newest", "0:17"),
+            Some(StartPosition::Newest(vec![(0, 17)]))
+        );
         assert_eq!((read("offset", "x"), read("offset", "0:x")), (None, None));
     }
 }

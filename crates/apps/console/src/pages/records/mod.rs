@@ -14,17 +14,17 @@ use std::io;
 
 use maud::{Markup, html};
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_web::{Pairs, ChunkSender, path};
+use milena_web::{ChunkSender, Pairs, path};
 
 use super::topic::tabs;
-use crate::queries;
-use crate::parts::{bytes, choice, count, field, pluralize, search as search_form, error_banner};
-use crate::schemas;
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
-use filter::{START_POSITIONS, RecordFilter};
+use crate::parts::{bytes, choice, count, error_banner, field, pluralize, search as search_form};
+use crate::queries;
+use crate::schemas;
+use filter::{RecordFilter, START_POSITIONS};
 use render::{FORMATS, Format};
-use search::{StopReason, Search};
+use search::{Search, StopReason};
 
 const TAB: &str = "records";
 pub const PAGE: Page = Page {
@@ -63,12 +63,13 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         div.filters { (fields) }
         div.toolbar.slim { (line) (download(&search, &name, &query)) }
     };
-    let stream = move |chunks: ChunkSender| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
-        Box::pin(async move {
-            chunks.send(head.into_string()).await?;
-            stream_results(search, &name, format, &query, &chunks).await
-        })
-    };
+    let stream =
+        move |chunks: ChunkSender| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
+            Box::pin(async move {
+                chunks.send(head.into_string()).await?;
+                stream_results(search, &name, format, &query, &chunks).await
+            })
+        };
     Ok(PageResponse::Streamed(title, Box::new(stream)))
 }
 
@@ -137,7 +138,8 @@ fn line(ctx: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -
         ("beginning", beginning),
         ("registry", registry),
     ];
-    ctx.commands.line("kafka-console-consumer", arguments, &values)
+    ctx.commands
+        .line("kafka-console-consumer", arguments, &values)
 }
 
 /// The query with another start position.
@@ -172,7 +174,8 @@ fn summary(search: &Search, end: StopReason, topic: &str, query: &Pairs) -> Mark
     let scanned = &search.scanned;
     let page = path(&["topics", topic, TAB]);
     let continuation = search.continuation();
-    let continuation = continuation.map(|start| format!("{page}?{}", starting_at(query, start).encode()));
+    let continuation =
+        continuation.map(|start| format!("{page}?{}", starting_at(query, start).encode()));
     html! {
         p role="status" {
             (pluralize(scanned.found, "record")) " found in " (count(scanned.records as i64)) " scanned (" (bytes(scanned.bytes as i64)) "). "

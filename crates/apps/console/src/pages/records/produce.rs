@@ -10,11 +10,11 @@ use milena_protocol::Str;
 use milena_web::path;
 
 use super::super::topic::tabs;
-use crate::queries;
-use crate::parts::{Button, field, form, hidden, long_field, switch, error_banner};
-use crate::schemas;
+use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext, new_client};
+use crate::parts::{Button, error_banner, field, form, hidden, long_field, switch};
+use crate::queries;
+use crate::schemas;
 
 const TAB: &str = "new-record";
 pub const PAGE: Page = Page {
@@ -73,9 +73,10 @@ async fn page(ctx: &PageContext, topic: &str, message: Markup) -> Markup {
         ("value-subject", &value_subject),
         ("value", &value),
     ];
-    values
-        .extend(["key", "headers", "null", "value-message"].map(|name| (name, ctx.field(name))));
-    let line = ctx.commands.line("kafka-console-producer", ARGUMENTS, &values);
+    values.extend(["key", "headers", "null", "value-message"].map(|name| (name, ctx.field(name))));
+    let line = ctx
+        .commands
+        .line("kafka-console-producer", ARGUMENTS, &values);
     html! {
         (tabs(topic, TAB))
         (message)
@@ -107,11 +108,7 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
     let value = ctx.text_area("value");
     let record = Record {
         topic: Str::copy(topic),
-        key: encode(
-            "key",
-            Some(ctx.field("key")).filter(|key| !key.is_empty()),
-        )
-        .await?,
+        key: encode("key", Some(ctx.field("key")).filter(|key| !key.is_empty())).await?,
         value: encode("value", ctx.field("null").is_empty().then_some(&value)).await?,
         headers: headers(ctx.field("headers"))?,
         ..Record::default()
@@ -122,11 +119,8 @@ async fn produce(ctx: &PageContext, topic: &str) -> Result<PageResponse, PageErr
         ("request.timeout.ms".to_owned(), "10000".to_owned()),
         ("max.block.ms".to_owned(), "10000".to_owned()),
     ]);
-    let mut producer = Producer::new(
-        new_client(&ctx.session),
-        ProducerConfig::new(&properties)?,
-    )
-    .with_receipts();
+    let mut producer =
+        Producer::new(new_client(&ctx.session), ProducerConfig::new(&properties)?).with_receipts();
     producer.append(record).await?;
     producer.flush().await?;
     if let Some(failed) = producer.take_failed().pop() {

@@ -7,9 +7,9 @@ use milena_client::Error;
 use milena_client::consumer::{Consumer, ConsumerConfig, ConsumerRecord, Start, Subscription};
 use tokio::time::Instant;
 
+use crate::page::new_client;
 use crate::queries::Partition;
 use crate::session::Session;
-use crate::page::new_client;
 
 /// These settings bound the memory that a page uses for prefetching.
 const PROPERTIES: [(&str, &str); 4] = [
@@ -42,7 +42,10 @@ impl Reader {
             |(partition, offset): (&Partition, &i64)| (partition.clone(), Start::Offset(*offset));
         let starts = Subscription::Partitions(starts.iter().map(start).collect());
         let consumer = Consumer::new(new_client(session), config, starts)?;
-        Ok(Reader { consumer, end_offsets })
+        Ok(Reader {
+            consumer,
+            end_offsets,
+        })
     }
 
     /// The next record; `None` at the end offsets or at the deadline.
@@ -56,7 +59,10 @@ impl Reader {
                 continue;
             };
             let partition = (record.topic.clone(), record.partition);
-            let end = self.end_offsets.as_ref().and_then(|end_offsets| end_offsets.get(&partition));
+            let end = self
+                .end_offsets
+                .as_ref()
+                .and_then(|end_offsets| end_offsets.get(&partition));
             if end.is_none_or(|end| record.offset < *end) {
                 return Ok(Some(record));
             }

@@ -44,7 +44,12 @@ impl Format {
 }
 
 /// A row of the table of records. It has one line, which expands to the whole record.
-pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, format: Format) -> Markup {
+pub fn row(
+    topic: &str,
+    record: &ConsumerRecord,
+    outcome: Option<Outcome>,
+    format: Format,
+) -> Markup {
     let (key, value) = (record.key.as_deref(), record.value.as_deref());
     html! {
         tr.aborted[outcome == Some(Outcome::Aborted)] {
@@ -146,7 +151,9 @@ fn text(content: &[u8], format: Format) -> String {
         return hex(content);
     }
     let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_MAX)]).into_owned();
-    let json = (format != Format::Text).then(|| indented(content)).flatten();
+    let json = (format != Format::Text)
+        .then(|| indented(content))
+        .flatten();
     readable(&json.unwrap_or_else(plain), format)
 }
 
@@ -161,7 +168,8 @@ fn readable(text: &str, format: Format) -> String {
 
 fn is_hex(content: &[u8], format: Format) -> bool {
     let prefix = &content[..content.len().min(TEXT_MAX)];
-    format == Format::Hex || format == Format::Auto && !is_text(prefix, content.len() > prefix.len())
+    format == Format::Hex
+        || format == Format::Auto && !is_text(prefix, content.len() > prefix.len())
 }
 
 /// Whether it is UTF-8 without control characters. Truncation may have split the last character.

@@ -11,14 +11,14 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
 
-use super::filter::{StartPosition, RecordFilter};
+use super::filter::{RecordFilter, StartPosition};
 use super::reader::Reader;
 use super::transactions::{Outcome, Transactions};
 use super::unescape::unescaped;
-use crate::queries::{Partition, OffsetSpec, offsets};
+use crate::page_error::PageError;
+use crate::queries::{OffsetSpec, Partition, offsets};
 use crate::schemas;
 use crate::session::Session;
-use crate::page_error::PageError;
 
 /// The number of records per page.
 const FOUND_MAX: usize = 50;
@@ -89,14 +89,19 @@ async fn starts(
     };
     Ok(match from {
         StartPosition::Newest(before) => {
-            let high =
-                |(p, end): (&Partition, &i64)| clamp((p, end), offset_of(before, p).unwrap_or(*end));
+            let high = |(p, end): (&Partition, &i64)| {
+                clamp((p, end), offset_of(before, p).unwrap_or(*end))
+            };
             end_offsets.iter().map(high).collect()
         }
         StartPosition::Oldest => start_offsets.clone(),
-        StartPosition::Offset(offset) => end_offsets.iter().map(|entry| clamp(entry, *offset)).collect(),
+        StartPosition::Offset(offset) => end_offsets
+            .iter()
+            .map(|entry| clamp(entry, *offset))
+            .collect(),
         StartPosition::Offsets(all) => {
-            let start = |(p, end): (&Partition, &i64)| clamp((p, end), offset_of(all, p).unwrap_or(*end));
+            let start =
+                |(p, end): (&Partition, &i64)| clamp((p, end), offset_of(all, p).unwrap_or(*end));
             end_offsets.iter().map(start).collect()
         }
         StartPosition::Time(time) => {
@@ -122,7 +127,8 @@ impl Search {
     ) -> Result<Search, PageError> {
         let name = topic.name.clone().unwrap_or_default();
         let partitions = topic.partitions.iter().map(|p| p.partition_index);
-        let partitions = partitions.filter(|p| filter.partition.is_none_or(|selected| selected == *p));
+        let partitions =
+            partitions.filter(|p| filter.partition.is_none_or(|selected| selected == *p));
         let partitions: Vec<Partition> = partitions.map(|p| (name.clone(), p)).collect();
         if partitions.is_empty() {
             return Err(PageError::not_found(format!(
@@ -244,7 +250,10 @@ impl Search {
 
     async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
-            let Direction::Backwards { ready, window_ends, .. } = &mut self.direction else {
+            let Direction::Backwards {
+                ready, window_ends, ..
+            } = &mut self.direction
+            else {
                 return Ok(Err(StopReason::Exhausted));
             };
             let time = |(_, found): &(&Partition, &mut VecDeque<ConsumerRecord>)| {
@@ -260,7 +269,9 @@ impl Search {
             // A continued search starts before the records that were read.
             self.positions.clone_from(window_ends);
             if window_ends.iter().all(|(partition, high)| {
-                self.start_offsets.get(partition).is_none_or(|begin| high <= begin)
+                self.start_offsets
+                    .get(partition)
+                    .is_none_or(|begin| high <= begin)
             }) {
                 return Ok(Err(StopReason::Exhausted));
             }
@@ -273,11 +284,21 @@ impl Search {
 
     /// Reads the records before the last window.
     async fn read_window(&mut self) -> Result<(), PageError> {
-        let Direction::Backwards { window, window_ends, .. } = &self.direction else {
+        let Direction::Backwards {
+            window,
+            window_ends,
+            ..
+        } = &self.direction
+        else {
             return Ok(());
         };
         let (window, end_offsets) = (*window, window_ends.clone());
-        let begin = |partition: &Partition| self.start_offsets.get(partition).copied().unwrap_or_default();
+        let begin = |partition: &Partition| {
+            self.start_offsets
+                .get(partition)
+                .copied()
+                .unwrap_or_default()
+        };
         let low = |(partition, high): (&Partition, &i64)| {
             (
                 partition.clone(),

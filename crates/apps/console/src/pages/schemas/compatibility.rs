@@ -5,10 +5,10 @@ use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 
 use super::JSON_HEADER;
+use crate::page::{PageContext, PageResponse};
+use crate::page_error::PageError;
 use crate::parts::{Button, choice, form};
 use crate::schemas::Api;
-use crate::page_error::PageError;
-use crate::page::{PageResponse, PageContext};
 
 const LEVELS: [&str; 7] = [
     "BACKWARD",

@@ -9,12 +9,12 @@ use milena_schemas::json::Json;
 use milena_web::path;
 
 use super::records::render::indented_within;
+use crate::page::{Page, PageContext, PageResponse};
+use crate::page_error::PageError;
 use crate::parts::{
-    self, ROWS_MAX, choice, field, left, pluralize, pagination, right, search, table, tiles,
+    self, ROWS_MAX, choice, field, left, pagination, pluralize, right, search, table, tiles,
 };
 use crate::schemas::Api;
-use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
 
 pub const LIST: Page = Page {
     path: "/schemas",
@@ -105,7 +105,10 @@ async fn subject(ctx: PageContext) -> Result<PageResponse, PageError> {
     let level = compatibility::level(&api, Some(name)).await?;
     let text = match ctx.field("against") {
         "" => html! { (lines(&selected)) },
-        other => difference(&lines(&version(&api, name, other).await?), &lines(&selected)),
+        other => difference(
+            &lines(&version(&api, name, other).await?),
+            &lines(&selected),
+        ),
     };
     let fields = html! {
         (choice("Version", "version", &options, &member(&selected, "version")))

@@ -6,10 +6,10 @@ use milena_schemas::json::Json;
 use milena_web::path;
 
 use super::{JSON_HEADER, format, schema_text, tabs, version};
-use crate::parts::{Button, choice, field, form, long_field, second_button, error_banner};
-use crate::schemas::Api;
+use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
-use crate::page::{Page, PageResponse, PageContext};
+use crate::parts::{Button, choice, error_banner, field, form, long_field, second_button};
+use crate::schemas::Api;
 
 pub const TAB: &str = "new-version";
 pub const NEW_VERSION: Page = Page {
@@ -69,7 +69,9 @@ impl Draft {
 
     fn request(&self) -> Result<Json, PageError> {
         if self.subject.is_empty() || self.schema.trim().is_empty() {
-            return Err(PageError::bad_request("A subject and a schema are required."));
+            return Err(PageError::bad_request(
+                "A subject and a schema are required.",
+            ));
         }
         let references = match self.references.as_str() {
             "" => Json::Array(Vec::new()),

@@ -89,7 +89,11 @@ impl Automaton {
             budget,
         };
         let mut passes = Vec::new();
-        for (expression, is_reversed) in parsed.look_arounds.into_iter().chain([(parsed.root, false)]) {
+        for (expression, is_reversed) in parsed
+            .look_arounds
+            .into_iter()
+            .chain([(parsed.root, false)])
+        {
             builder.is_reversed = is_reversed;
             passes.push((builder.expression(&expression, MATCH)?, is_reversed));
         }

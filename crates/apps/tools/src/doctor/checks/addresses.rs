@@ -14,7 +14,10 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
     let bootstrap = &cluster.bootstrap;
     for broker in cluster.snapshot.live_brokers() {
         let (id, address) = (broker.id, &broker.address);
-        if is_loopback(&address.host) && !is_loopback(&bootstrap.host) && broker.connectivity.is_ok() {
+        if is_loopback(&address.host)
+            && !is_loopback(&bootstrap.host)
+            && broker.connectivity.is_ok()
+        {
             report.problem(
                 SUBJECT,
                 format!("Broker {id} advertises the loopback address {address}, which remote clients cannot use."),

@@ -21,7 +21,10 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
                  max.poll.records.",
             );
         }
-        for (group, count) in metrics.series_of(BEYOND_END).filter(|(_, count)| *count > 0.0) {
+        for (group, count) in metrics
+            .series_of(BEYOND_END)
+            .filter(|(_, count)| *count > 0.0)
+        {
             let partitions = pluralize(count as usize, "partition", "partitions");
             report.problem(
                 "groups",

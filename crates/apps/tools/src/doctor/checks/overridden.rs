@@ -32,7 +32,8 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
             let mut synonyms = config.synonyms.iter();
             let in_file = synonyms.find(|it| it.source == ConfigSource::StaticBroker.id());
             let in_file = in_file.map(|it| (&*it.name, it.value.as_deref()));
-            if let Some(it) = in_file.and_then(|in_file| find_override(config, in_file, broker.id)) {
+            if let Some(it) = in_file.and_then(|in_file| find_override(config, in_file, broker.id))
+            {
                 found.entry(it).or_default().push(broker.id);
             }
         }

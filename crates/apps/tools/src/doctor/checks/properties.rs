@@ -95,7 +95,11 @@ fn distance(left: &str, right: &str) -> usize {
 }
 
 /// Reports dynamic configs that brokers read only from their properties files.
-pub fn check_ineffective_dynamic_configs(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+pub fn check_ineffective_dynamic_configs(
+    cluster: &Cluster,
+    command: CommandLine<'_>,
+    report: &mut Report,
+) {
     let mut found = BTreeSet::new();
     for broker in cluster.snapshot.brokers.values() {
         let Ok(configs) = &broker.configs else {

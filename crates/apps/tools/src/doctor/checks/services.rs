@@ -13,7 +13,8 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
             continue;
         };
         let setting = |listener: Option<&str>, key: &str| {
-            let listener_key = listener.map(|name| format!("listener.name.{}.{key}", name.to_lowercase()));
+            let listener_key =
+                listener.map(|name| format!("listener.name.{}.{key}", name.to_lowercase()));
             let value = listener_key
                 .and_then(|listener_key| configs.value(&listener_key))
                 .or(configs.value(key));

@@ -3,7 +3,7 @@
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_protocol::*;
 
-use super::{Script, Args, response_of, error};
+use super::{Args, Script, error, response_of};
 
 /// Parses a name, or a numeric code that may have no name.
 macro_rules! code {
@@ -60,7 +60,10 @@ impl Script {
         let response: DeleteAclsResponse = response_of(decision.clone());
         let result = &response.filter_results[0];
         let outcome = error(result.error_code, result.error_message.as_ref());
-        let lines = [format!("{outcome}, {} matching", result.matching_acls.len())];
+        let lines = [format!(
+            "{outcome}, {} matching",
+            result.matching_acls.len()
+        )];
         self.decision_text(&lines, &decision)
     }
 

@@ -2,7 +2,7 @@
 
 use milena_protocol::*;
 
-use super::{Script, Args, response_of, error, ids, topic_partition};
+use super::{Args, Script, error, ids, response_of, topic_partition};
 
 impl Script {
     pub(super) fn assign_dir(&mut self, args: &Args) -> String {

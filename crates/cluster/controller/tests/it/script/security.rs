@@ -2,7 +2,7 @@
 
 use milena_protocol::*;
 
-use super::{Script, response_of, error};
+use super::{Script, error, response_of};
 
 impl Script {
     /// Entries `entity,… : key=value,…`, separated by semicolons. An entity is `type=name`, or `type` for the default.

@@ -11,9 +11,9 @@ use milena_protocol::{ConfigRecord, Str};
 use super::takeover::{CLUSTER, files, old_machine, old_zookeeper};
 use super::*;
 use crate::convert::Options;
-use crate::rollback::roll_back_dirs;
 use crate::membership::mirror::Mirror;
 use crate::membership::{preview, record_rollback, write_final_metadata};
+use crate::rollback::roll_back_dirs;
 
 const BROKER: &str = "/config/brokers/1";
 const TOPIC: &str = "/config/topics/orders";
@@ -107,13 +107,19 @@ fn epochs_and_producer_ids_never_decrease() {
     image.provenance.epoch = Epoch(40);
     image.provenance.offset = Offset(1000);
     let result = write_final_metadata(&mut SimClient::new(&zookeeper), CLUSTER, Some(&image));
-    assert!(matches!(result, Err(MembershipError::Retriable(_))), "{result:?}");
+    assert!(
+        matches!(result, Err(MembershipError::Retriable(_))),
+        "{result:?}"
+    );
     zookeeper.borrow_mut().end_all_sessions();
     let mut tree = SimClient::new(&zookeeper);
     let before = zookeeper.borrow().dump();
     for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
         let result = write_final_metadata(&mut tree, cluster, image);
-        assert!(matches!(result, Err(MembershipError::Rejected(_))), "{result:?}");
+        assert!(
+            matches!(result, Err(MembershipError::Rejected(_))),
+            "{result:?}"
+        );
     }
     assert_eq!(zookeeper.borrow().dump(), before);
     write_final_metadata(&mut tree, CLUSTER, Some(&image)).expect("no node is running");

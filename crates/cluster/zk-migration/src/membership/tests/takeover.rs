@@ -166,9 +166,8 @@ fn a_takeover_survives_a_crash_at_each_request() {
         for (is_applied, restarts_first) in
             [(false, false), (false, true), (true, false), (true, true)]
         {
-            let context = format!(
-                "question {nth}, carried out: {is_applied}, back first: {restarts_first}"
-            );
+            let context =
+                format!("question {nth}, carried out: {is_applied}, back first: {restarts_first}");
             let (zookeeper, first) = (old_zookeeper(), old_machine(1));
             let before = files(&first);
             let mut crashing = CrashingClient {
@@ -233,7 +232,8 @@ fn an_old_broker_may_start_at_any_time() {
                 old.create("/brokers/ids/3", Some(registration), Mode::Ephemeral)
                     .expect("it is made");
                 let is_controller = br#"{"version":1,"brokerid":3}"#.to_vec();
-                let is_controller = old.create(nodes::CONTROLLER, Some(is_controller), Mode::Ephemeral);
+                let is_controller =
+                    old.create(nodes::CONTROLLER, Some(is_controller), Mode::Ephemeral);
                 *slot.borrow_mut() = Some((old.session(), is_controller.is_ok()));
             }
             Ok(())
@@ -245,7 +245,8 @@ fn an_old_broker_may_start_at_any_time() {
             Ok(_) => assert!(!is_controller, "{nth}: both lead"),
             Err(reason) => {
                 let reason = reason.to_string();
-                let is_reported = reason.contains("broker 3 at kafka3:9092") || reason.contains("controller");
+                let is_reported =
+                    reason.contains("broker 3 at kafka3:9092") || reason.contains("controller");
                 assert!(is_reported, "{nth}: {reason}");
                 zookeeper.borrow_mut().end_session(session);
                 machine.run(&zookeeper);
@@ -311,11 +312,7 @@ fn obstacles_are_reported_and_nothing_is_modified() {
         .boot(&mut client)
         .expect("nothing is in its way");
     let forbidden = move |sent: u32, _: &Shared| {
-        if sent >= 7 {
-            Err(Code::NoAuth)
-        } else {
-            Ok(())
-        }
+        if sent >= 7 { Err(Code::NoAuth) } else { Ok(()) }
     };
     let word = "not authorized to read";
     check_rejected(&old_zookeeper(), &old_machine(1), Box::new(forbidden), word);

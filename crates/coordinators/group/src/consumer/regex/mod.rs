@@ -71,7 +71,9 @@ impl Regex {
                 State::Fork(first, other) => stack.extend([other, first]),
                 State::Begin if at == 0 => stack.push(state + 1),
                 State::End if at == text.len() => stack.push(state + 1),
-                State::Word(required) if is_word_boundary(text, at) == required => stack.push(state + 1),
+                State::Word(required) if is_word_boundary(text, at) == required => {
+                    stack.push(state + 1)
+                }
                 State::Begin | State::End | State::Word(_) => {}
             }
         }

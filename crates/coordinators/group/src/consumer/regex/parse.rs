@@ -300,7 +300,11 @@ impl Parser<'_> {
             None => (c == 'P', name.as_str()),
         };
         let mask = unicode(name).ok_or("invalid character class range")?;
-        let mask = if self.case_insensitive { folded(mask) } else { mask };
+        let mask = if self.case_insensitive {
+            folded(mask)
+        } else {
+            mask
+        };
         Ok(Some(if negated { !mask } else { mask }))
     }
 

@@ -18,7 +18,7 @@ use milena_protocol::{
 use tracing::warn;
 
 use super::{check_topic, invalid};
-use crate::api::{ResponseFilters, Broker, Caller, Operation, Outbox, Resource, controller_call};
+use crate::api::{Broker, Caller, Operation, Outbox, Resource, ResponseFilters, controller_call};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
 use crate::view::configs::Overrides;
@@ -39,11 +39,14 @@ pub(in crate::api) fn extract_from_new_topics(
 ) -> ResponseFilters {
     let (mut extracted, mut rejected) = (ExtractedConfigs::new(), Vec::new());
     request.topics.retain_mut(|topic| {
-        let is_milena_key =
-            |config: &mut CreatableTopicConfig| ExtensionKey::find(Owner::Topic, &config.name).is_some();
+        let is_milena_key = |config: &mut CreatableTopicConfig| {
+            ExtensionKey::find(Owner::Topic, &config.name).is_some()
+        };
         // The last value of a key applies, as for Kafka's own keys.
         let milena_configs = topic.configs.extract_if(.., is_milena_key);
-        let milena_configs: BTreeMap<_, _> = milena_configs.map(|config| (config.name.clone(), config)).collect();
+        let milena_configs: BTreeMap<_, _> = milena_configs
+            .map(|config| (config.name.clone(), config))
+            .collect();
         let milena_configs: Vec<_> = milena_configs.into_values().collect();
         if milena_configs.is_empty() {
             return true;
@@ -98,7 +101,8 @@ fn check(
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
         .collect();
     for config in milena_configs {
-        let key = ExtensionKey::find(Owner::Topic, &config.name).expect("the key is Milena-specific");
+        let key =
+            ExtensionKey::find(Owner::Topic, &config.name).expect("the key is Milena-specific");
         let value = config.value.as_deref();
         let value = value.ok_or_else(|| invalid(format!("{} has no value", key.name)))?;
         key.check(value).map_err(|reason| invalid(reason.0))?;
@@ -154,7 +158,11 @@ struct LogStoreFailure;
 impl ControllerCallback for LogStoreFailure {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
-        for result in response.responses.iter().filter(|result| result.error_code != 0) {
+        for result in response
+            .responses
+            .iter()
+            .filter(|result| result.error_code != 0)
+        {
             let reason = result.error_message.as_deref().unwrap_or_default();
             let code = result.error_code;
             warn!("failed to store the configs of a new topic (error {code}): {reason}");

@@ -27,7 +27,10 @@ impl PendingAppend {
         let Some(hosted) = partitions.hosted(self.partition) else {
             return Some(ErrorCode::NotLeaderOrFollower);
         };
-        match hosted.partition.replicated(self.required_offset, self.epoch) {
+        match hosted
+            .partition
+            .replicated(self.required_offset, self.epoch)
+        {
             Some(Ok(())) => Some(ErrorCode::None),
             Some(Err(ErrorCode::NotEnoughReplicasAfterAppend)) => {
                 reached("too few replicas are in sync after an append");

@@ -9,7 +9,7 @@ use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
 
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 use crate::survey::next_record::{Lookup, NextRecord, Read};
 use crate::survey::{NamedPartition, Position, Survey};
@@ -46,7 +46,13 @@ impl Calls {
         self.by_tag.is_empty()
     }
 
-    pub fn request_end_offsets(&mut self, leader: BrokerId, partitions: Vec<NamedPartition>, now: Now, out: &mut Outbox) {
+    pub fn request_end_offsets(
+        &mut self,
+        leader: BrokerId,
+        partitions: Vec<NamedPartition>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let request = list_offsets(partitions, LATEST);
         self.call(leader, request, Call::EndOffsets, now, out);
     }

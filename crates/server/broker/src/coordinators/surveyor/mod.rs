@@ -230,9 +230,16 @@ impl LagSampler {
             }
             in_progress.has_end_offsets = true;
             if let Some(previous) = in_progress.previous.take() {
-                in_progress.survey.next_records = next_records::carry_over(&in_progress.survey, &previous);
+                in_progress.survey.next_records =
+                    next_records::carry_over(&in_progress.survey, &previous);
             }
-            next_records::look_up(&self.broker, &mut in_progress.survey, &mut self.calls, now, out);
+            next_records::look_up(
+                &self.broker,
+                &mut in_progress.survey,
+                &mut self.calls,
+                now,
+                out,
+            );
             self.in_progress = Some(in_progress);
         }
     }
@@ -250,7 +257,8 @@ impl LagSampler {
 
     fn on_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
         if let Some(in_progress) = &mut self.in_progress {
-            self.calls.on_response(response, &mut in_progress.survey, now);
+            self.calls
+                .on_response(response, &mut in_progress.survey, now);
         }
         self.advance(now, out);
     }
@@ -274,7 +282,10 @@ fn min_offsets(survey: &Survey) -> BTreeMap<NamedPartition, i64> {
 }
 
 /// The leader is −1 if the partition has none.
-fn leader_of(image: &Image, (topic, partition): &NamedPartition) -> Option<(TopicIdPartition, BrokerId)> {
+fn leader_of(
+    image: &Image,
+    (topic, partition): &NamedPartition,
+) -> Option<(TopicIdPartition, BrokerId)> {
     let topic = image.topics.named(topic)?;
     let leader = topic.partitions.get(partition)?.leader;
     Some((
@@ -307,7 +318,10 @@ impl Mailbox for LagSampler {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        if let Some((_, sampled)) = self.awaiting_shares.take_if(|(until, _)| *until <= now.mono) {
+        if let Some((_, sampled)) = self
+            .awaiting_shares
+            .take_if(|(until, _)| *until <= now.mono)
+        {
             self.begin(*sampled, now, out);
         }
         if self.next_load_sample <= now.mono {
@@ -319,7 +333,10 @@ impl Mailbox for LagSampler {
     }
 
     fn deadline(&self) -> Instant {
-        let shares_deadline = self.awaiting_shares.as_ref().map_or(Instant::NEVER, |shares_deadline| shares_deadline.0);
+        let shares_deadline = self
+            .awaiting_shares
+            .as_ref()
+            .map_or(Instant::NEVER, |shares_deadline| shares_deadline.0);
         self.next.min(shares_deadline).min(self.next_load_sample)
     }
 

@@ -22,8 +22,8 @@ use milena_replica::{CopyError, copy_some};
 use tracing::{info, warn};
 
 use crate::events::mailbox::Mailbox;
-use crate::events::reply::Outbox;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
+use crate::events::reply::Outbox;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::FutureReplica;
 use crate::partitions::hosted::Hosted;
@@ -140,8 +140,10 @@ impl Moves {
         let supports_assignment = image.metadata_version().supports_directory_assignment();
         let is_confirmed = |id: TopicIdPartition| {
             let assigned = image.topics.partition(id.topic_id, id.partition);
-            let assigned = assigned.and_then(|partition| partition.directory(partitions.view.node().0));
-            !supports_assignment || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
+            let assigned =
+                assigned.and_then(|partition| partition.directory(partitions.view.node().0));
+            !supports_assignment
+                || current_dir(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
         };
         for id in self.unconfirmed.due(now.mono, is_confirmed) {
             if let Some(dir) = current_dir(id) {
@@ -339,7 +341,9 @@ impl Mailbox for Moves {
     fn step(&mut self, event: MovesEvent, now: Now, out: &mut Outbox) {
         match event {
             MovesEvent::Request(request) => self.on_request(&request.0, request.1, now, out),
-            MovesEvent::Found { name, dir, path } => self.on_future_found(&name, dir, path, now, out),
+            MovesEvent::Found { name, dir, path } => {
+                self.on_future_found(&name, dir, path, now, out)
+            }
             MovesEvent::Check => {
                 let all = self.moves.values_mut();
                 all.for_each(|moving| moving.next = moving.next.min(now.mono));

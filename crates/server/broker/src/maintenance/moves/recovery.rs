@@ -10,8 +10,8 @@ use milena_replica::CopyError;
 use tracing::{info, warn};
 
 use super::Moves;
-use crate::events::reply::Outbox;
 use crate::events::maintenance::HousekeepingTask;
+use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::LoweredRecoveryPoints;
 

@@ -7,9 +7,9 @@ use milena_tiered::disabled::TieringDisabled;
 use tracing::warn;
 
 use super::Publisher;
+use crate::events::maintenance::CleanerEvent;
 use crate::events::replication::FollowersEvent;
 use crate::events::reply::Outbox;
-use crate::events::maintenance::CleanerEvent;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
 use crate::view::topic_rules;
@@ -32,10 +32,16 @@ impl Publisher {
             ConfigResource::default_broker(),
             ConfigResource::broker(self.node_id().0),
         ];
-        if broker_resources.iter().any(|resource| changed.contains(resource)) {
+        if broker_resources
+            .iter()
+            .any(|resource| changed.contains(resource))
+        {
             self.reconfigure_broker(image, out);
         }
-        let ids = if broker_resources.iter().any(|resource| may_affect_logs(delta, resource)) {
+        let ids = if broker_resources
+            .iter()
+            .any(|resource| may_affect_logs(delta, resource))
+        {
             self.all_partitions()
         } else {
             partitions_of_changed_topics(delta)

@@ -19,7 +19,9 @@ impl Publisher {
         }
         if let Some(incarnation) = self.incarnation {
             let registration = self.loader.image().cluster.broker(self.node_id().0);
-            let Some(registration) = registration.filter(|broker| broker.incarnation == incarnation) else {
+            let Some(registration) =
+                registration.filter(|broker| broker.incarnation == incarnation)
+            else {
                 self.broker.view.set_image(self.loader.image().clone());
                 return;
             };

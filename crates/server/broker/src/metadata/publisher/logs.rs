@@ -10,8 +10,8 @@ use tracing::warn;
 
 use super::Publisher;
 use crate::events::mailbox::Action;
-use crate::events::reply::Outbox;
 use crate::events::maintenance::{HousekeepingTask, MovesEvent};
+use crate::events::reply::Outbox;
 use crate::partitions::dirs::OpenLog;
 use crate::partitions::hosted::Hosted;
 

@@ -25,7 +25,9 @@ impl Publisher {
         let mut to_open = Vec::new();
         for change in delta.partitions() {
             let id = TopicIdPartition::new(change.topic_id, change.partition);
-            let local = change.new.filter(|assigned| self.is_assigned_here(assigned));
+            let local = change
+                .new
+                .filter(|assigned| self.is_assigned_here(assigned));
             let Some(assigned) = local.filter(|_| broker.partitions.dir_index(id).is_none()) else {
                 continue;
             };

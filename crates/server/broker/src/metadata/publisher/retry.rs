@@ -9,8 +9,8 @@ use milena_log::names::DirectoryKind;
 use milena_metadata::PartitionDelta;
 
 use super::Publisher;
-use crate::events::reply::Outbox;
 use crate::events::maintenance::HousekeepingTask;
+use crate::events::reply::Outbox;
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 

@@ -14,7 +14,8 @@ impl Publisher {
         }
         let (topics, changes) = (&delta.image().topics, delta.changes());
         let reassigned = delta.partitions();
-        let reassigned = reassigned.map(|change| TopicIdPartition::new(change.topic_id, change.partition));
+        let reassigned =
+            reassigned.map(|change| TopicIdPartition::new(change.topic_id, change.partition));
         let mut changed: Vec<TopicIdPartition> = reassigned.collect();
         let configs = || changes.configs.iter();
         let broker_resources = [

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use milena_base::{Epoch, ErrorCode, Now, reached};
 use milena_controller::{Decision, RECORDS_PER_BATCH_MAX};
 use milena_metadata::{Image, VersionedRecord};
-use milena_raft::{Event, Fault, AppendError, batches_of};
+use milena_raft::{AppendError, Event, Fault, batches_of};
 use tracing::error;
 
 use super::{Parked, Quorum};
@@ -129,7 +129,13 @@ impl Quorum {
 
     /// Abandons a decision whose records were not appended. None of them was replayed, so the controller's state is
     /// unchanged.
-    fn abandon(&mut self, failure: AppendFailure, call: Option<Box<ControllerCall>>, now: Now, out: &mut Outbox) {
+    fn abandon(
+        &mut self,
+        failure: AppendFailure,
+        call: Option<Box<ControllerCall>>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let code = match failure {
             AppendFailure::NotActive => {
                 if let Some(call) = call {

@@ -9,7 +9,11 @@ use crate::events::controller_call::ControllerCall;
 
 impl Quorum {
     /// Notes what a decision changes, before its records are replayed.
-    pub(super) fn describe_changes(&self, decision: &Decision, call: Option<&ControllerCall>) -> Vec<LogLine> {
+    pub(super) fn describe_changes(
+        &self,
+        decision: &Decision,
+        call: Option<&ControllerCall>,
+    ) -> Vec<LogLine> {
         let mut lines = self.controller.log_lines(&decision.records);
         if let Some(client) = call.and_then(|call| call.client.as_ref()) {
             let principal = client.caller.description();
@@ -26,7 +30,10 @@ impl Quorum {
     }
 
     pub(super) fn log_committed(&mut self, committed: Offset) {
-        while let Some((_, line)) = self.pending_log_lines.pop_front_if(|(until, _)| *until <= committed) {
+        while let Some((_, line)) = self
+            .pending_log_lines
+            .pop_front_if(|(until, _)| *until <= committed)
+        {
             if line.is_warning {
                 warn!("{}", line.text)
             } else {

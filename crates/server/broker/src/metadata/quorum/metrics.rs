@@ -36,7 +36,9 @@ impl Quorum {
         let high_watermark = raft.high_watermark();
         let index = ROLES.iter().position(|name| *name == role);
         counts.role.set(index.unwrap_or_default() as i64);
-        counts.leader.set(current.leader.map_or(-1, |id| id.0.into()));
+        counts
+            .leader
+            .set(current.leader.map_or(-1, |id| id.0.into()));
         counts.vote.set(raft.vote().map_or(-1, |id| id.0.into()));
         counts.epoch.set(current.epoch.0.into());
         counts
@@ -45,7 +47,9 @@ impl Quorum {
         counts.log_end.set(end.0);
         counts.log_end_epoch.set(raft.log().last_epoch().0.into());
         counts.voters.set(raft.voters().len() as i64);
-        counts.changes_voters.set(raft.has_uncommitted_voters().into());
+        counts
+            .changes_voters
+            .set(raft.has_uncommitted_voters().into());
         let is_leader = role == "leader";
         let grown = self.metrics.end.map_or(0, |before| end.0 - before.0);
         self.metrics.end = Some(end);
@@ -75,7 +79,11 @@ impl Quorum {
                 self.metrics.election_started_at.get_or_insert(now.mono);
             }
             _ => {
-                let started_at = self.metrics.election_started_at.take().filter(|_| is_leader);
+                let started_at = self
+                    .metrics
+                    .election_started_at
+                    .take()
+                    .filter(|_| is_leader);
                 started_at
                     .into_iter()
                     .for_each(|since| counts.elections.record(millis(since), now.mono));

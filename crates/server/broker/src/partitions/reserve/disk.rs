@@ -12,7 +12,7 @@ use milena_disk::{
 };
 use milena_raft::METADATA_TOPIC;
 
-use super::{Reserve, ReserveSize, Purpose};
+use super::{Purpose, Reserve, ReserveSize};
 use crate::view::topics;
 
 /// File systems allocate space in blocks of this size.
@@ -113,7 +113,8 @@ impl Disk for ReservingDisk {
             return self.disk.open(path, mode);
         };
         let purpose = self.file_purpose(reserve, path);
-        let is_small = matches!(purpose, Purpose::Partition | Purpose::Coordination) && !is_segment(path);
+        let is_small =
+            matches!(purpose, Purpose::Partition | Purpose::Coordination) && !is_segment(path);
         Ok(Arc::new(ReservingFile {
             file: self.open_in(reserve, purpose, path, mode)?,
             reserve: reserve.clone(),
@@ -131,7 +132,9 @@ impl Disk for ReservingDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let rename = || self.disk.rename(from, to);
         match (self.reserve_for(to), to.parent().map(dir_purpose)) {
-            (Some(reserve), Some(Purpose::Metadata)) => reserve.write_or_release(Purpose::Metadata, rename),
+            (Some(reserve), Some(Purpose::Metadata)) => {
+                reserve.write_or_release(Purpose::Metadata, rename)
+            }
             (Some(reserve), _) => reserve.write_or_release(Purpose::Maintenance, rename),
             (None, _) => rename(),
         }
@@ -246,7 +249,8 @@ impl File for ReservingFile {
             len_max.fetch_max(self.file.len()?, Ordering::AcqRel);
         }
         let purpose = self.purpose.min(Purpose::Maintenance);
-        self.reserve.write_or_release(purpose, || self.file.set_len(len))
+        self.reserve
+            .write_or_release(purpose, || self.file.set_len(len))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -323,7 +327,10 @@ mod tests {
         let path = Path::new("/data/t-0/00000000000000000000.log");
         let records = disk.open(path, OpenMode::Create).unwrap();
         let end = fill(&*records);
-        assert!(end > 0 && is_reserve_intact(&sim), "records get none of the reserve");
+        assert!(
+            end > 0 && is_reserve_intact(&sim),
+            "records get none of the reserve"
+        );
 
         let path = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
         disk.create_dir_all(path.parent().unwrap()).unwrap();

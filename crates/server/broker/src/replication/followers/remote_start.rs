@@ -207,7 +207,8 @@ impl RemoteStarts {
     }
 
     pub fn awaits(&self, tag: u64) -> bool {
-        self.in_flight.is_some_and(|(in_flight_tag, _)| in_flight_tag == tag)
+        self.in_flight
+            .is_some_and(|(in_flight_tag, _)| in_flight_tag == tag)
     }
 
     /// Applies the response to the request in flight.
@@ -345,7 +346,12 @@ impl RemoteStart {
         if result.is_ok() {
             info!(partition = %hosted.partition.name, local_start = state.end.0, "started the follower from remote storage");
         }
-        Some(to_outcome(&broker.partitions, hosted, result.map(|()| 1), out))
+        Some(to_outcome(
+            &broker.partitions,
+            hosted,
+            result.map(|()| 1),
+            out,
+        ))
     }
 }
 

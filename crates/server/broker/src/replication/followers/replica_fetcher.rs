@@ -8,13 +8,13 @@ use milena_coordinator::Owner;
 use milena_protocol::{FetchRequest, ListOffsetsRequest};
 use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 
-use super::responses::{on_fetched, on_offsets};
 use super::remote_start::{RemoteStarts, StartRequest};
 use super::requests::{fetch_request, offsets_request};
+use super::responses::{on_fetched, on_offsets};
 use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use crate::broker::Broker;
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::replication::Leader;
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
@@ -176,7 +176,9 @@ impl ReplicaFetcher {
             StartRequest::Offsets(request) => {
                 PeerCall::new(to, channel, request, deadline, requester, tag)
             }
-            StartRequest::Epochs(request) => PeerCall::new(to, channel, request, deadline, requester, tag),
+            StartRequest::Epochs(request) => {
+                PeerCall::new(to, channel, request, deadline, requester, tag)
+            }
         });
     }
 
@@ -210,7 +212,8 @@ impl ReplicaFetcher {
                 }
                 if role == Role::CatchUp && slot.fetcher.is_under_quota() {
                     // All fetchers may have a request in flight, and a response counts only once it has arrived.
-                    let quota_share = broker.partitions.throttles.follower_allowance(now) / fetchers;
+                    let quota_share =
+                        broker.partitions.throttles.follower_allowance(now) / fetchers;
                     let quota_share = i32::try_from(quota_share.max(1)).unwrap_or(i32::MAX);
                     request.max_bytes = request.max_bytes.min(quota_share);
                 }
@@ -284,11 +287,26 @@ impl ReplicaFetcher {
                     }
                 };
                 let (fetcher, retry) = (&mut slot.fetcher, &mut slot.retry);
-                on_fetched(&self.broker, fetcher, retry, response, now, out, on_caught_up);
+                on_fetched(
+                    &self.broker,
+                    fetcher,
+                    retry,
+                    response,
+                    now,
+                    out,
+                    on_caught_up,
+                );
             }
             RequestInFlight::Offsets(in_flight) => {
                 let response = response.decode::<ListOffsetsRequest>();
-                on_offsets(&self.broker, &mut slot.fetcher, &in_flight, response, now, out);
+                on_offsets(
+                    &self.broker,
+                    &mut slot.fetcher,
+                    &in_flight,
+                    response,
+                    now,
+                    out,
+                );
             }
         }
         for (id, _) in &caught_up {

@@ -17,9 +17,9 @@ use tracing::{info, warn};
 use super::remote_start::skips_uploaded;
 use super::retry::EarlyRetry;
 use crate::broker::Broker;
+use crate::events::maintenance::HousekeepingTask;
 use crate::events::peers::CallError;
 use crate::events::reply::Outbox;
-use crate::events::maintenance::HousekeepingTask;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::LoweredRecoveryPoints;
@@ -143,7 +143,9 @@ fn on_truncated(
     out: &mut Outbox,
 ) -> (Epoch, ActionOutcome) {
     let leader_epoch = position.leader_epoch;
-    let end = result.as_ref().map_or(position.offset, |result| result.log_end);
+    let end = result
+        .as_ref()
+        .map_or(position.offset, |result| result.log_end);
     if end < position.offset {
         let (name, removed) = (&hosted.partition.name, position.offset.0 - end.0);
         info!(partition = %name, end = end.0, removed, epoch = leader_epoch.0, "{reason}");
@@ -294,7 +296,10 @@ pub(super) fn on_offsets(
                 )
             );
             if has_restarted && skips_uploaded(&broker.view, &hosted) {
-                fetcher.suspend(*id, FetchPosition::from_log(&hosted.partition.reader(), *epoch));
+                fetcher.suspend(
+                    *id,
+                    FetchPosition::from_log(&hosted.partition.reader(), *epoch),
+                );
             }
         }
     }

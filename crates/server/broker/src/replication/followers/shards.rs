@@ -25,7 +25,7 @@ impl CatchUp {
 }
 
 fn route(event: FollowersEvent, count: usize, deliver: Deliver<'_, FollowersEvent>) {
-    use FollowersEvent::{Response, Assigned, CaughtUp, Reconfigured, Stop};
+    use FollowersEvent::{Assigned, CaughtUp, Reconfigured, Response, Stop};
     match event {
         Assigned(all) => split(all, |assignment| assignment.id, Assigned, count, deliver),
         CaughtUp(all) => split(all, |(id, _)| *id, CaughtUp, count, deliver),
@@ -36,7 +36,7 @@ fn route(event: FollowersEvent, count: usize, deliver: Deliver<'_, FollowersEven
 }
 
 fn route_catch_up(event: CatchUpEvent, count: usize, deliver: Deliver<'_, CatchUpEvent>) {
-    use CatchUpEvent::{Response, Assigned, Reconfigured, Stop};
+    use CatchUpEvent::{Assigned, Reconfigured, Response, Stop};
     match event {
         Assigned(all) => split(all, |(id, _)| *id, Assigned, count, deliver),
         Response(response) => deliver(shard_of_tag(response.tag, count), Response(response)),

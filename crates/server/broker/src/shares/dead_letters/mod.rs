@@ -20,9 +20,9 @@ use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::call_broker;
-use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
-use records::{DeadLetterBatch, BatchOptions, pack};
-use target::{TargetError, Target};
+use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
+use records::{BatchOptions, DeadLetterBatch, pack};
+use target::{Target, TargetError};
 
 /// The backoff between attempts, as in Kafka.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -51,7 +51,11 @@ pub(super) struct DeadLetterWrite {
 
 impl fmt::Debug for DeadLetterWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "dead letters of {}: {:?}", self.leader.share_partition, self.letter)
+        write!(
+            f,
+            "dead letters of {}: {:?}",
+            self.leader.share_partition, self.letter
+        )
     }
 }
 
@@ -134,7 +138,13 @@ impl DeadLetterWrite {
         }
     }
 
-    fn append(self: Box<Self>, target: &Target, packed: DeadLetterBatch, now: Now, out: &mut Outbox) {
+    fn append(
+        self: Box<Self>,
+        target: &Target,
+        packed: DeadLetterBatch,
+        now: Now,
+        out: &mut Outbox,
+    ) {
         let waiting = self.leader.waiting.clone();
         let appended = waiting.partitions.find(target.id).and_then(|hosted| {
             let bytes_max = hosted.rules().check.message_bytes_max;
@@ -188,14 +198,24 @@ impl DeadLetterWrite {
         let deadline = now.mono + 2 * REPLICATION_TIMEOUT;
         let callback = move |response: Result<ProduceResponse, _>, out: &mut Outbox| {
             let code = response.map_or(ErrorCode::NetworkException, |response| {
-                let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
+                let mut partitions = response
+                    .responses
+                    .iter()
+                    .flat_map(|t| &t.partition_responses);
                 let code = partitions.next().map(|partition| partition.error_code);
                 let code = code.and_then(ErrorCode::from_code);
                 code.unwrap_or(ErrorCode::UnknownServerError)
             });
             self.resume(code, out);
         };
-        call_broker(target.leader, request, PRODUCE_BY_NAME, deadline, callback, out);
+        call_broker(
+            target.leader,
+            request,
+            PRODUCE_BY_NAME,
+            deadline,
+            callback,
+            out,
+        );
     }
 
     fn resume(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
@@ -227,11 +247,16 @@ impl DeadLetterWrite {
 
     /// Logs the offsets, so that an operator can still find the records in their own topic.
     fn give_up(&self, reason: &str, out: &mut Outbox) {
-        let (share_partition, name) = (&self.leader.share_partition, &self.leader.hosted.partition.name);
+        let (share_partition, name) = (
+            &self.leader.share_partition,
+            &self.leader.hosted.partition.name,
+        );
         let (first, last) = (self.next, self.letter.last);
         let counts = &self.leader.waiting.partitions.view.counts;
         let records = (last + 1 - first).max(0) as u64;
-        counts.dead_letters.record_lost(&share_partition.group, records);
+        counts
+            .dead_letters
+            .record_lost(&share_partition.group, records);
         error!(group = %share_partition.group, partition = %name, first, last, "Dead letters cannot be written: {reason}");
         self.leader.dead_letter_written(self.letter.clone(), out);
     }
@@ -244,7 +269,8 @@ impl Parked for Retry {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         if slot.expired && slot.unpark() {
             let write = self.0.lock().expect("no panic while held").take();
-            out.actions.extend(write.map(|write| Action::Deferred(write)));
+            out.actions
+                .extend(write.map(|write| Action::Deferred(write)));
         }
     }
 }
@@ -260,7 +286,8 @@ struct AwaitingReplication {
 impl Parked for AwaitingReplication {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         let hosted = slot.waiting.partitions.hosted(self.id);
-        let outcome = match hosted.map(|h| h.partition.replicated(self.required_offset, self.epoch)) {
+        let outcome = match hosted.map(|h| h.partition.replicated(self.required_offset, self.epoch))
+        {
             Some(Some(Ok(()))) => ErrorCode::None,
             Some(Some(Err(code))) => code,
             Some(None) if !slot.expired => return,

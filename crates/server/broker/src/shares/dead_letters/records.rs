@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, Now, Offset};
 use milena_records::{Batch, BatchBuilder, Codec, Limits, NewRecord, Record, ValidBatch, batches};
-use milena_replica::{Isolation, PartitionRead, ReadFrom, ReadFailure};
+use milena_replica::{Isolation, PartitionRead, ReadFailure, ReadFrom};
 use milena_share::DeadLetter;
 use tracing::warn;
 
@@ -68,8 +68,13 @@ pub(super) fn pack(
             break;
         }
         let original_headers = original.iter().flat_map(|record| &record.headers);
-        let original_headers = original_headers.filter(|header| error_headers.iter().all(|(key, _)| *key.as_bytes() != header.key));
-        let original_headers = original_headers.map(|header| (&header.key[..], header.value.as_deref()));
+        let original_headers = original_headers.filter(|header| {
+            error_headers
+                .iter()
+                .all(|(key, _)| *key.as_bytes() != header.key)
+        });
+        let original_headers =
+            original_headers.map(|header| (&header.key[..], header.value.as_deref()));
         let error_headers = error_headers
             .iter()
             .map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
@@ -92,12 +97,18 @@ pub(super) fn pack(
 }
 
 fn size(original: Option<&Record>, error_headers: &[(&str, String)]) -> usize {
-    let error_headers = error_headers.iter().map(|(key, value)| key.len() + value.len() + 4);
+    let error_headers = error_headers
+        .iter()
+        .map(|(key, value)| key.len() + value.len() + 4);
     let original = original.map_or(0, |record| record.size as usize);
     RECORD_BYTES + original + error_headers.sum::<usize>()
 }
 
-fn error_headers<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a str, String)> {
+fn error_headers<'a>(
+    leader: &ShareLeader,
+    letter: &DeadLetter,
+    offset: i64,
+) -> Vec<(&'a str, String)> {
     let reason = if letter.is_rejected {
         "Offset rejected by client."
     } else {

@@ -61,7 +61,9 @@ impl Target {
         }
         let index = partition.rem_euclid(topic.partitions.len().max(1) as i32);
         let leader = topic.partitions.get(&index).map(|assigned| assigned.leader);
-        let leader = leader.filter(|leader| *leader >= 0).ok_or(TargetError::Retriable)?;
+        let leader = leader
+            .filter(|leader| *leader >= 0)
+            .ok_or(TargetError::Retriable)?;
         Ok(Target {
             id: TopicIdPartition::new(topic.id, index),
             topic: topic.name.clone(),

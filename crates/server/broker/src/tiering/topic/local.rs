@@ -11,7 +11,7 @@ use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
 use crate::partitions::hosted::Hosted;
-use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
+use crate::waiting::parked::{Parked, ParkedSlot, WatchKey};
 
 impl MetadataTopic {
     fn hosted(&self, index: usize) -> Result<Arc<Hosted>, ErrorCode> {

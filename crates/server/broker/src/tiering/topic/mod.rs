@@ -8,10 +8,10 @@
 //! once the replay passes an end offset that the leader reported after the ticket was taken. A fetch cannot provide
 //! that offset, because a new leader's high watermark may lag behind committed records (KIP-207).
 
+mod cross_shard;
 mod local;
 mod opening;
 mod peers;
-mod cross_shard;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

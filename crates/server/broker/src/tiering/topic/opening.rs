@@ -148,7 +148,12 @@ impl MetadataTopic {
         if let Some(request) = creation_request_for(view, [topic], now) {
             view.call_controller(request, Some(self.opening.rejection.clone()), out);
         }
-        let rejection = self.opening.rejection.0.lock().expect("no panic while held");
+        let rejection = self
+            .opening
+            .rejection
+            .0
+            .lock()
+            .expect("no panic while held");
         let rejection = rejection.as_deref().unwrap_or("no response");
         format!("the controller has not created it: {rejection}")
     }

@@ -14,7 +14,7 @@ use milena_records::ValidBatch;
 use milena_tiered::catalog::TOPIC;
 
 use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
-use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 
 const REPLICATION_TIMEOUT_MS: i32 = 15_000;

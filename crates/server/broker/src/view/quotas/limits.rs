@@ -94,7 +94,10 @@ impl Limits {
     pub fn new(quotas: &Quotas) -> Limits {
         let mut limits = Limits::default();
         for (entity, values) in quotas.iter() {
-            let client = [entity_name(entity, "user"), entity_name(entity, "client-id")];
+            let client = [
+                entity_name(entity, "user"),
+                entity_name(entity, "client-id"),
+            ];
             for (kind, key) in KINDS {
                 if let Some(quota) = values.get(key) {
                     limits.clients[kind as usize].insert(client.clone(), *quota);

@@ -11,14 +11,14 @@ use arc_swap::ArcSwap;
 use milena_base::Instant;
 use milena_connection::Incoming;
 use milena_protocol::{ApiKey, FetchRequest, Message};
-use milena_quota::{Allowance, Bucket, Rate, ExpiringMap, Windows};
+use milena_quota::{Allowance, Bucket, ExpiringMap, Rate, Windows};
 
 use super::settings::Settings;
-use crate::events::controller_call::ControllerCall;
 use crate::events::caller::{Caller, Operation, Resource};
+use crate::events::controller_call::ControllerCall;
 use crate::events::peers::PeerRequest;
-pub(crate) use limits::Kind;
 pub use limits::ClientQuota;
+pub(crate) use limits::Kind;
 use limits::{Limits, QuotaScope};
 
 /// The maximum number of clients tracked per kind of quota. Beyond it, the least recently used are evicted early.
@@ -120,7 +120,9 @@ impl Quotas {
         });
         let time_wait = self.time_quota(caller, incoming).map(|limit| {
             let mut clients = lock(&self.time);
-            let wait = clients.get(&limit.scope, now).throttle_time(limit.quota, windows, now);
+            let wait = clients
+                .get(&limit.scope, now)
+                .throttle_time(limit.quota, windows, now);
             wait.min(windows.size)
         });
         millis(bytes_wait.max(time_wait).unwrap_or_default())
@@ -148,7 +150,12 @@ impl Quotas {
 
     /// Records a consumer's fetched bytes and returns the throttle time in milliseconds. Returns it as `Err` if the
     /// response must be empty.
-    pub(crate) fn record_fetch(&self, limit: &ClientQuota, bytes: usize, now: Instant) -> Result<i32, i32> {
+    pub(crate) fn record_fetch(
+        &self,
+        limit: &ClientQuota,
+        bytes: usize,
+        now: Instant,
+    ) -> Result<i32, i32> {
         let mut clients = lock(&self.fetched);
         let rate = clients.get(&limit.scope, now);
         let result = rate.take(bytes as f64, limit.quota, self.windows, now);
@@ -174,7 +181,12 @@ impl Quotas {
     }
 
     /// Records the allowance that remains after a request was processed.
-    pub(crate) fn record_mutations(&self, call: &mut ControllerCall, remaining: Allowance, now: Instant) {
+    pub(crate) fn record_mutations(
+        &self,
+        call: &mut ControllerCall,
+        remaining: Allowance,
+        now: Instant,
+    ) {
         let client = call.client.as_ref();
         let limit = client.and_then(|client| self.find(Kind::Mutations, &client.caller));
         if let Some(limit) = limit {

@@ -39,7 +39,8 @@ use session::{EPOCH_INITIAL, Session, forgotten_partitions, requested_partitions
 use table::{Lookup, OwnedSession, Table};
 
 pub use session::{
-    RequestedPartition, Cursor, FetchKey, FetchParameters, FetchAuthState, PartitionResult, NextRead,
+    Cursor, FetchAuthState, FetchKey, FetchParameters, NextRead, PartitionResult,
+    RequestedPartition,
 };
 pub use table::SessionOwner;
 
@@ -117,7 +118,9 @@ impl FetchContext {
         };
         let mut session = lock(session);
         let incremental = self.full.is_none();
-        all.retain(|result| session.record_sent(&result.requested.key, &result.data) || !incremental);
+        all.retain(|result| {
+            session.record_sent(&result.requested.key, &result.data) || !incremental
+        });
     }
 }
 
@@ -344,7 +347,8 @@ impl FetchSessions {
                 session.full_scan_at = now + self.full_scan_interval;
                 session.mark_all_changed();
             }
-            let is_due = session.len() != len_before || now.since(session.used_at) >= USE_RECORDED_EVERY;
+            let is_due =
+                session.len() != len_before || now.since(session.used_at) >= USE_RECORDED_EVERY;
             if is_due {
                 session.used_at = now;
             }

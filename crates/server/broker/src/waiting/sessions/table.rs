@@ -120,7 +120,12 @@ impl Table {
 
     /// Records a session's use and its partition count. A session that no longer fits is closed, and its fetcher starts
     /// over.
-    pub fn record_use(&mut self, id: i32, partitions: usize, now: Instant) -> Result<(), ErrorCode> {
+    pub fn record_use(
+        &mut self,
+        id: i32,
+        partitions: usize,
+        now: Instant,
+    ) -> Result<(), ErrorCode> {
         let Some(before) = self.remove(id) else {
             return Ok(()); // closed meanwhile, but this request still gets a response
         };

@@ -44,7 +44,11 @@ fn sessions() -> FetchSessions {
 }
 
 /// Simulates reading the fetch's partitions, finding this high watermark and no records.
-fn read(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<PartitionResult> {
+fn read(
+    sessions: &FetchSessions,
+    context: &FetchContext,
+    high_watermark: i64,
+) -> Vec<PartitionResult> {
     let requested = first_page(context);
     let ids = requested.iter().map(|s| (s, id(s.key.partition)));
     sessions.watch(context, ids);

@@ -248,7 +248,11 @@ impl Run {
 
     fn check_responses(&mut self) {
         for mut sent in std::mem::take(&mut self.sent) {
-            let Some(bytes) = self.node.inner.response_bytes(sent.connection, sent.sequence) else {
+            let Some(bytes) = self
+                .node
+                .inner
+                .response_bytes(sent.connection, sent.sequence)
+            else {
                 sent.was_parked = true;
                 self.sent.push(sent);
                 continue;

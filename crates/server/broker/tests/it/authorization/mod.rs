@@ -226,8 +226,17 @@ fn another_principal_can_neither_use_nor_close_a_fetch_session() {
 struct AllowsOneWrite(AtomicBool);
 
 impl Authorizer for AllowsOneWrite {
-    fn allows(&self, _: &Principal, _: IpAddr, operation: Operation, resource: Resource<'_>) -> bool {
-        let is_write = matches!((operation, resource), (Operation::Write, Resource::Topic(_)));
+    fn allows(
+        &self,
+        _: &Principal,
+        _: IpAddr,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        let is_write = matches!(
+            (operation, resource),
+            (Operation::Write, Resource::Topic(_))
+        );
         !is_write || !self.0.swap(true, Ordering::Relaxed)
     }
 }
@@ -255,7 +264,8 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
             transactional_id: Some("txn".into()),
             ..produce(0, batch)
         };
-        let code = node.request("root", 12, &request).responses[0].partition_responses[0].error_code;
+        let code =
+            node.request("root", 12, &request).responses[0].partition_responses[0].error_code;
         (code, node.log_end(0))
     };
     node.inner.authorizer = Some(Arc::new(AllowsOneWrite::default()));

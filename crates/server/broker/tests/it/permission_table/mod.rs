@@ -2,8 +2,8 @@
 //! by clients with all but one. `interop` records Apache Kafka's responses in `dev/interop/rights.txt`, and a test here
 //! compares Milena's. One rejection of each kind is recorded in full, with its message and other fields.
 
-mod users;
 mod requests;
+mod users;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -24,7 +24,13 @@ pub enum Listener {
 /// A node with an authorizer whose super user is `root`.
 pub trait Node {
     /// Sends a request as this user and returns the response.
-    fn request_as<R: Request>(&mut self, user: &str, listener: Listener, version: i16, request: &R) -> R::Response;
+    fn request_as<R: Request>(
+        &mut self,
+        user: &str,
+        listener: Listener,
+        version: i16,
+        request: &R,
+    ) -> R::Response;
 
     /// Lets some time pass.
     fn wait(&mut self);
@@ -63,7 +69,10 @@ impl<N: Node> Table<'_, N> {
     fn prepare(&mut self) {
         let creations = users::acls();
         let created = self.as_root(3, &CreateAclsRequest { creations });
-        assert!(created.results.iter().all(|r| r.error_code == 0), "{created:?}");
+        assert!(
+            created.results.iter().all(|r| r.error_code == 0),
+            "{created:?}"
+        );
     }
 
     pub fn as_root<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
@@ -120,7 +129,12 @@ impl<N: Node> Table<'_, N> {
     }
 
     /// Sends a different request as each user, built from the user's number.
-    pub fn probe_numbered<R: Request>(&mut self, label: &str, version: i16, request: impl Fn(usize) -> R) {
+    pub fn probe_numbered<R: Request>(
+        &mut self,
+        label: &str,
+        version: i16,
+        request: impl Fn(usize) -> R,
+    ) {
         self.probe_each::<R>(label, version, |table, name, number| {
             table.as_user(name, version, &request(number))
         });
@@ -128,7 +142,8 @@ impl<N: Node> Table<'_, N> {
 
     /// Sends one request as a user, without recording it.
     pub fn as_user<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
-        self.node.request_as(user, Listener::Brokers, version, request)
+        self.node
+            .request_as(user, Listener::Brokers, version, request)
     }
 
     /// Records the result of `probe` for each user, identified by name and number.
@@ -150,8 +165,18 @@ impl<N: Node> Table<'_, N> {
         }
         let api = format!("{:?}", R::API_KEY);
         let _ = writeln!(self.text, "\n== {api} v{version}{label}");
-        self.write_outcomes(&outcomes, "with nothing", TestUser::NoGrants, TestUser::Only);
-        self.write_outcomes(&outcomes, "with everything", TestUser::AllGrants, TestUser::AllBut);
+        self.write_outcomes(
+            &outcomes,
+            "with nothing",
+            TestUser::NoGrants,
+            TestUser::Only,
+        );
+        self.write_outcomes(
+            &outcomes,
+            "with everything",
+            TestUser::AllGrants,
+            TestUser::AllBut,
+        );
         let mut rejections: Vec<Json> = rejections.into_values().flatten().collect();
         rejections.dedup();
         for rejection in rejections {
@@ -160,7 +185,13 @@ impl<N: Node> Table<'_, N> {
     }
 
     /// Records one user's result, and the permissions that change it.
-    fn write_outcomes(&mut self, outcomes: &BTreeMap<TestUser, String>, label: &str, user: TestUser, variant: fn(Grant) -> TestUser) {
+    fn write_outcomes(
+        &mut self,
+        outcomes: &BTreeMap<TestUser, String>,
+        label: &str,
+        user: TestUser,
+        variant: fn(Grant) -> TestUser,
+    ) {
         let baseline = &outcomes[&user];
         let _ = writeln!(self.text, "{label}: {baseline}");
         for permission in users::GRANTS {
@@ -222,7 +253,13 @@ fn authorization_error(name: &str, value: &Json) -> Option<ErrorCode> {
 fn first_rejection(json: &Json) -> Option<&Json> {
     match json {
         Json::Array(items) => items.iter().find_map(first_rejection),
-        Json::Object(members) if members.iter().any(|(n, v)| authorization_error(n, v).is_some()) => Some(json),
+        Json::Object(members)
+            if members
+                .iter()
+                .any(|(n, v)| authorization_error(n, v).is_some()) =>
+        {
+            Some(json)
+        }
         Json::Object(members) => members.iter().find_map(|(_, value)| first_rejection(value)),
         _ => None,
     }
@@ -239,8 +276,9 @@ fn normalize(json: &Json) -> Json {
     let code = members
         .iter()
         .find_map(|(name, value)| authorization_error(name, value));
-    let is_usual =
-        |text: &str| code.and_then(authorization_message) == Some(text) || text.starts_with("Request Request(");
+    let is_usual = |text: &str| {
+        code.and_then(authorization_message) == Some(text) || text.starts_with("Request Request(")
+    };
     let members = members.iter().map(|(name, value)| {
         let value = match (&**name, value) {
             ("topicId", Json::Text(id)) if **id != Uuid::ZERO.to_string() => {

@@ -248,9 +248,9 @@ fn topics<N: Node>(table: &mut Table<'_, N>) {
         });
         table.probe(label, 12, &request);
         let named = |name: &'static str| {
-            vec![request_with!(describe_topic_partitions_request::TopicRequest {
-                name: name.into()
-            })]
+            vec![request_with!(
+                describe_topic_partitions_request::TopicRequest { name: name.into() }
+            )]
         };
         let request = request_with!(DescribeTopicPartitionsRequest {
             topics: name.map(named).unwrap_or_default(),
@@ -613,7 +613,11 @@ fn cluster<N: Node>(table: &mut Table<'_, N>) {
         path: "/nowhere".into(),
         topics: vec![topic],
     });
-    table.probe("", 2, &request_with!(AlterReplicaLogDirsRequest { dirs: vec![dir] }));
+    table.probe(
+        "",
+        2,
+        &request_with!(AlterReplicaLogDirsRequest { dirs: vec![dir] }),
+    );
     cluster_membership(table);
 }
 
@@ -647,7 +651,11 @@ fn cluster_membership<N: Node>(table: &mut Table<'_, N>) {
             voter_id: 99
         }),
     );
-    table.probe("", 0, &request_with!(UnregisterBrokerRequest { broker_id: 99 }));
+    table.probe(
+        "",
+        0,
+        &request_with!(UnregisterBrokerRequest { broker_id: 99 }),
+    );
     let feature = request_with!(update_features_request::FeatureUpdateKey {
         feature: "no.such.feature".into(),
         max_version_level: 1,
@@ -662,7 +670,11 @@ fn cluster_membership<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn security<N: Node>(table: &mut Table<'_, N>) {
-    table.probe("", 1, &request_with!(DescribeClientQuotasRequest { strict: false }));
+    table.probe(
+        "",
+        1,
+        &request_with!(DescribeClientQuotasRequest { strict: false }),
+    );
     let user = request_with!(alter_client_quotas_request::EntityData {
         entity_type: "user".into(),
         entity_name: Some("u".into()),
@@ -673,7 +685,8 @@ fn security<N: Node>(table: &mut Table<'_, N>) {
         validate_only: true,
     });
     table.probe("", 1, &request);
-    let user = request_with!(describe_user_scram_credentials_request::UserName { name: "u".into() });
+    let user =
+        request_with!(describe_user_scram_credentials_request::UserName { name: "u".into() });
     table.probe(
         "",
         0,

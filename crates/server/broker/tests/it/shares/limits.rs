@@ -120,7 +120,9 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
         let (mut accepted, mut acks) = (0, Vec::new());
         for _ in 0..100 {
             let acquired = member.fetch(node, &acks, 10).into_iter();
-            acks = acquired.map(|(first, last, _)| (first, last, ACCEPT)).collect();
+            acks = acquired
+                .map(|(first, last, _)| (first, last, ACCEPT))
+                .collect();
             if acks.is_empty() {
                 break;
             }
@@ -157,7 +159,10 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
     let sequence = node.send(member.connection, 1, &request);
     produce(&mut node, "t", 1);
     let response = node.response::<ShareFetchRequest>(member.connection, sequence, 1);
-    assert_eq!(acquired_ranges(&Member::partition_data(&response.unwrap())), [(0, 0, 1)]);
+    assert_eq!(
+        acquired_ranges(&Member::partition_data(&response.unwrap())),
+        [(0, 0, 1)]
+    );
 
     let hosted = node
         .parts
@@ -171,7 +176,10 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
         ..Default::default()
     };
     let connection = node.connect();
-    assert_eq!(node.request(connection, 5, &request).responses[0].error_code, 0);
+    assert_eq!(
+        node.request(connection, 5, &request).responses[0].error_code,
+        0
+    );
     node.advance(1000);
     assert_eq!(log.strong_count(), 0);
 }
@@ -229,5 +237,8 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
         partitions: partitions.collect(),
     });
     request.forgotten_topics_data = forgotten.collect();
-    assert_eq!(node.request(member.connection, 1, &request).responses.len(), 1);
+    assert_eq!(
+        node.request(member.connection, 1, &request).responses.len(),
+        1
+    );
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{LogLimit, WhenFull, Timestamp};
+use milena_base::{LogLimit, Timestamp, WhenFull};
 use milena_http_client::{Client, Method, Options, Request};
 use milena_telemetry::Export;
 use tokio::task::spawn_blocking;

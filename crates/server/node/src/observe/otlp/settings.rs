@@ -42,13 +42,15 @@ impl Settings {
             return Ok(None);
         }
         let specific = variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT");
-        let general = || variable("OTEL_EXPORTER_OTLP_ENDPOINT").map(|base| with_metrics_path(&base));
+        let general =
+            || variable("OTEL_EXPORTER_OTLP_ENDPOINT").map(|base| with_metrics_path(&base));
         let Some(endpoint) = specific.or_else(general) else {
             return Ok(None);
         };
         let url = Url::parse(endpoint.trim())
             .map_err(|reason| format!("the endpoint of OTEL_EXPORTER_OTLP_… {reason}"))?;
-        if let Some(protocol) = metrics_variable("PROTOCOL").filter(|name| name != "http/protobuf") {
+        if let Some(protocol) = metrics_variable("PROTOCOL").filter(|name| name != "http/protobuf")
+        {
             return Err(format!(
                 "OTEL_EXPORTER_OTLP_PROTOCOL={protocol}: only http/protobuf is supported"
             ));

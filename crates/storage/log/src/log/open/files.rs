@@ -62,7 +62,11 @@ pub(super) fn clean_up_and_list(env: &Env) -> io::Result<Listing> {
     Ok(listing)
 }
 
-fn add_entry(listing: &mut Listing, indexes: &mut BTreeMap<(FileKind, Offset), u64>, entry: &DirEntry) {
+fn add_entry(
+    listing: &mut Listing,
+    indexes: &mut BTreeMap<(FileKind, Offset), u64>,
+    entry: &DirEntry,
+) {
     match FileKind::parse(&entry.name) {
         Some((FileKind::Log, base)) => {
             listing.segments.entry(base).or_default().log = entry.len;

@@ -3,8 +3,8 @@
 use milena_disk::SimDisk;
 use milena_testkit::for_each_seed;
 
-use super::workload::Workload;
 use super::model::ComparisonCounts;
+use super::workload::Workload;
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -32,7 +32,12 @@ fn a_crash_at_any_step_of_a_cleaning_loses_no_record() {
 }
 
 /// Cleans a log twice, with a crash in the second cleaning. Returns the number of disk operations of that cleaning.
-fn clean_with_crash(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut ComparisonCounts) -> u64 {
+fn clean_with_crash(
+    seed: u64,
+    crash_at: Option<u64>,
+    counts: &mut Counts,
+    compared: &mut ComparisonCounts,
+) -> u64 {
     let disk = SimDisk::new(seed);
     let mut workload = Workload::new(seed, &disk);
     workload.grow(50);
@@ -65,7 +70,11 @@ fn clean_with_crash(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compa
     changes
 }
 
-fn recover_and_continue(mut workload: Workload, counts: &mut Counts, compared: &mut ComparisonCounts) {
+fn recover_and_continue(
+    mut workload: Workload,
+    counts: &mut Counts,
+    compared: &mut ComparisonCounts,
+) {
     let swaps = |workload: &Workload| {
         let names = workload.fixture.file_names();
         names.iter().filter(|name| name.ends_with(".swap")).count()

@@ -1,10 +1,10 @@
 //! Compaction: each rule by itself, and then random operations beside a simple model, with crashes.
 
 mod crashes;
-mod workload;
 mod model;
 mod power;
 mod rules;
+mod workload;
 
 use milena_base::Offset;
 use milena_log::{CleanError, CleanStats, CleanStep, CleanerOptions, Cleanup, Log, LogOptions};

@@ -129,7 +129,10 @@ impl Model {
             let first = self.first_cleaned(offset).unwrap_or(i64::MAX);
             let may_be_removed = record.value.is_none()
                 && first.saturating_add(delete_retention_ms) <= last_cleaning;
-            assert!(is_present || may_be_removed, "the newest of {key:?}, at {offset}");
+            assert!(
+                is_present || may_be_removed,
+                "the newest of {key:?}, at {offset}"
+            );
             match (&record.value, is_present) {
                 (None, true) => compared.tombstones_kept += 1,
                 (None, false) => {

@@ -7,8 +7,8 @@ use milena_disk::SimDisk;
 use milena_log::{CleanError, Fault, Flush, OpenHints};
 use milena_testkit::for_each_seed;
 
-use super::workload::Workload;
 use super::model::ComparisonCounts;
+use super::workload::Workload;
 use crate::harness::at;
 
 const STEPS: u64 = 70;
@@ -94,7 +94,9 @@ impl CrashRun {
             0..40 => workload.append_plain(),
             40..58 => workload.append_of_producer(),
             58..66 => workload.end_transaction(),
-            66..74 => self.pending_flushes.extend(workload.log.roll(now).map_err(fault)?),
+            66..74 => self
+                .pending_flushes
+                .extend(workload.log.roll(now).map_err(fault)?),
             74..82 if !self.pending_flushes.is_empty() => {
                 let flush = self.pending_flushes.remove(0);
                 flush.run().map_err(fault)?;
@@ -149,9 +151,13 @@ impl CrashRun {
         workload.log = log;
         workload.log.on_high_watermark(workload.log.log_end());
         let end = workload.log.log_end();
-        let context = format!("seed {seed}, change {nth}, {crash_kind}, checkpoint {recovery_point}");
+        let context =
+            format!("seed {seed}, change {nth}, {crash_kind}, checkpoint {recovery_point}");
         println!("{context}");
-        assert!(end >= durable_end, "{context}: {end}, not {durable_end}: {opened:?}");
+        assert!(
+            end >= durable_end,
+            "{context}: {end}, not {durable_end}: {opened:?}"
+        );
         workload.model.truncate(end.0);
         let retention = workload.fixture.options.delete_retention_ms;
         workload.model.check(&workload.log, retention, compared);

@@ -126,7 +126,14 @@ fn the_newest_record_of_each_key_keeps_its_offset() {
     assert_eq!(log.reader().segment_count(), 2);
     let names = fixture.file_names();
     let count_files = |suffix: &str| names.iter().filter(|n| n.ends_with(suffix)).count();
-    assert_eq!((count_files(".cleaned"), count_files(".swap"), count_files(".log")), (0, 0, 2));
+    assert_eq!(
+        (
+            count_files(".cleaned"),
+            count_files(".swap"),
+            count_files(".log")
+        ),
+        (0, 0, 2)
+    );
     // After a restart, the log is the same.
     let before = dump(&log);
     log.close_cleanly(at(2_000)).expect("it closes");
@@ -361,7 +368,10 @@ fn a_cleaning_is_abandoned_if_the_log_was_truncated_meanwhile() {
     let mut cleaning = started.expect("it begins");
     while cleaning.step().expect("a step") != CleanStep::Ready {}
     log.truncate_to(Offset(1), now).expect("it is cut");
-    assert!(!log.replace_segments(&mut cleaning, now).expect("it is tried"));
+    assert!(
+        !log.replace_segments(&mut cleaning, now)
+            .expect("it is tried")
+    );
     cleaning.abandon().expect("it is given up");
     assert!(
         !fixture

@@ -10,7 +10,7 @@ use milena_log::{
 use milena_records::{BatchBuilder, Compression, NewRecord, ValidBatch};
 use milena_testkit::for_each_seed;
 
-use super::model::{ComparisonCounts, TxnEnd, Model, Stored};
+use super::model::{ComparisonCounts, Model, Stored, TxnEnd};
 use super::{cleaner, compacted};
 use crate::harness::*;
 
@@ -158,7 +158,8 @@ impl Workload {
         self.model.cleanings.push((self.now, uncleanable));
         self.model.dirty_from = uncleanable.max(dirty_from);
         let log = &mut self.log;
-        let mut cleaning = log.begin_cleaning(&cleanable, high_watermark, now.wall, &self.cleaner)?;
+        let mut cleaning =
+            log.begin_cleaning(&cleanable, high_watermark, now.wall, &self.cleaner)?;
         let mut steps = 0;
         loop {
             if interrupt_after.is_some_and(|after| steps >= after) {
@@ -204,7 +205,10 @@ impl Workload {
         } else {
             Offset(self.prng.below(self.flushed.0 as u64 + 1) as i64)
         };
-        self.log = self.fixture.open_after_crash(recovery_point, Offset::ZERO).0;
+        self.log = self
+            .fixture
+            .open_after_crash(recovery_point, Offset::ZERO)
+            .0;
         self.log.on_high_watermark(self.log.log_end());
     }
 

@@ -5,9 +5,9 @@
 use milena_base::Prng;
 use milena_disk::{Disk, OpenMode, SimDisk};
 
+use super::expected::ExpectedState;
 use super::node::{Node, TestError};
 use super::script::Script;
-use super::expected::ExpectedState;
 use super::{Counts, root};
 
 /// One damaged bit for this many bytes of a file.
@@ -75,7 +75,8 @@ fn a_damaged_bit_in_a_derived_file_loses_no_record() {
                 let path = root().join("t-0").join(name);
                 damaged.flip_bit(&path, position, bit).expect("it is there");
                 let context = format!("seed {seed}, bit {bit} of byte {position} of {name}");
-                let node = start(&damaged, &expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
+                let node =
+                    start(&damaged, &expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
                 check_records(&node, &expected_state, &context);
                 flips += 1;
             }
@@ -106,7 +107,8 @@ fn a_lost_or_truncated_derived_file_is_rebuilt() {
                     }
                 }
                 let context = format!("seed {seed}, {name} left with {cut:?} bytes");
-                let node = start(&damaged, &expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
+                let node =
+                    start(&damaged, &expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
                 check_records(&node, &expected_state, &context);
                 counts.recoveries += 1;
             }
@@ -138,7 +140,8 @@ fn a_damaged_batch_is_never_returned_and_is_removed_after_a_crash() {
                         .expect("it is there");
                 }
                 let context = format!("seed {seed}, bit {bit} of byte {position} of {name}");
-                let mut node = start(&damaged, &expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
+                let mut node =
+                    start(&damaged, &expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
                 let found = node.read_state(&context);
                 let stored = |batch| expected_state.batches.contains(batch);
                 let same = found.batches.iter().filter(|batch| stored(batch)).count();

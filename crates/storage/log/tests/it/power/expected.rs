@@ -75,7 +75,11 @@ impl ExpectedState {
 
     /// The offset below which no record can be missing.
     fn guaranteed_end(&self, is_power_cut: bool) -> Offset {
-        if is_power_cut { self.flushed } else { self.appended }
+        if is_power_cut {
+            self.flushed
+        } else {
+            self.appended
+        }
     }
 
     /// Number of records that have to survive.
@@ -102,13 +106,20 @@ impl ExpectedState {
         let has_topic_id = found.topic_id == Some(TOPIC_ID);
         let has_records = !found.batches.is_empty() || guaranteed > Offset::ZERO;
         let needs_topic_id = self.has_id && has_records;
-        assert!(has_topic_id || !needs_topic_id, "{context}: the topic's id is lost");
+        assert!(
+            has_topic_id || !needs_topic_id,
+            "{context}: the topic's id is lost"
+        );
         let matches_current = is_run_of(&found.batches, &self.batches, self.start);
         let matches_earlier = self
             .before_truncations
             .iter()
             .any(|old| is_run_of(&found.batches, old, self.start));
-        assert!(matches_current || matches_earlier, "{context}: {}", self.difference(found));
+        assert!(
+            matches_current || matches_earlier,
+            "{context}: {}",
+            self.difference(found)
+        );
         assert!(
             found.is_contiguous(self.start.min(self.guaranteed_end(is_power_cut))),
             "{context}: a hole in {}",
@@ -121,7 +132,11 @@ impl ExpectedState {
             let pairs: Vec<_> = batches.iter().map(|b| (b.base.0, b.last.0)).collect();
             format!("{pairs:?}")
         };
-        let before_truncations: Vec<_> = self.before_truncations.iter().map(|old| offsets(old)).collect();
+        let before_truncations: Vec<_> = self
+            .before_truncations
+            .iter()
+            .map(|old| offsets(old))
+            .collect();
         format!(
             "found {}\nstored {}\ncut off {before_truncations:?}",
             found.summary(),

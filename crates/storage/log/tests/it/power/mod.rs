@@ -2,10 +2,10 @@
 //! others, a valid prefix survives, or none. Indexes and producer states are the same as if they were built from the
 //! batches. A recovery that is interrupted gives the same result the next time.
 
-mod node;
 mod corruption;
-mod script;
 mod expected;
+mod node;
+mod script;
 
 use std::path::Path;
 
@@ -13,9 +13,9 @@ use milena_base::Prng;
 use milena_disk::SimDisk;
 use milena_testkit::for_each_seed;
 
+use expected::ExpectedState;
 use node::Node;
 use script::Script;
-use expected::ExpectedState;
 
 pub const ROOT: &str = "/data";
 
@@ -68,7 +68,9 @@ fn a_log_is_recovered_after_any_power_cut() {
                 .crashed()
                 .unwrap_or_else(|| panic!("no crash at change {crash_at}"));
             for (attempt, stop_kind) in STOPS.into_iter().enumerate() {
-                let disk = run.disk.fork(seed ^ crash_at << 20 ^ (attempt as u64) << 50);
+                let disk = run
+                    .disk
+                    .fork(seed ^ crash_at << 20 ^ (attempt as u64) << 50);
                 stop(&disk, stop_kind);
                 let context = format!("seed {seed}, {stop_kind:?} at change {crash_at} ({at})");
                 check_recovery(&disk, &run.expected_state, stop_kind, &context, &mut counts);
@@ -87,10 +89,17 @@ fn scripts_and_step() -> (u64, u64) {
     }
 }
 
-fn check_recovery(disk: &SimDisk, expected_state: &ExpectedState, stop_kind: Stop, context: &str, counts: &mut Counts) {
+fn check_recovery(
+    disk: &SimDisk,
+    expected_state: &ExpectedState,
+    stop_kind: Stop,
+    context: &str,
+    counts: &mut Counts,
+) {
     let uninterrupted = disk.fork(1);
     let before = uninterrupted.mutations();
-    let mut node = Node::start(&uninterrupted, expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
+    let mut node =
+        Node::start(&uninterrupted, expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
     let changes = uninterrupted.mutations() - before;
     let found = node.read_state(context);
     expected_state.check(&found, stop_kind != Stop::Kill, context);
@@ -102,7 +111,15 @@ fn check_recovery(disk: &SimDisk, expected_state: &ExpectedState, stop_kind: Sto
 
     let mut prng = Prng::new(disk.mutations() ^ changes << 30);
     if prng.chance(1, 3) {
-        recovery_is_idempotent(disk, expected_state, stop_kind, changes, &found, context, counts);
+        recovery_is_idempotent(
+            disk,
+            expected_state,
+            stop_kind,
+            changes,
+            &found,
+            context,
+            counts,
+        );
     }
     if prng.chance(1, 2) {
         check_appends_after_recovery(node, &uninterrupted, expected_state, &found, context);
@@ -141,7 +158,8 @@ fn recovery_is_idempotent(
             },
         );
         let context = format!("{context}, then at change {at} of its recovery ({call})");
-        let mut node = Node::start(&again, expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
+        let mut node =
+            Node::start(&again, expected_state).unwrap_or_else(|e| panic!("{context}: {e}"));
         let found = node.read_state(&context);
         expected.check_same(&found, &context);
         found.check_against_rebuilt(&again, expected_state.now, &context);
@@ -150,7 +168,13 @@ fn recovery_is_idempotent(
 }
 
 /// The recovered log accepts records, and keeps them after a flush.
-fn check_appends_after_recovery(mut node: Node, disk: &SimDisk, expected_state: &ExpectedState, found: &node::RecoveredState, context: &str) {
+fn check_appends_after_recovery(
+    mut node: Node,
+    disk: &SimDisk,
+    expected_state: &ExpectedState,
+    found: &node::RecoveredState,
+    context: &str,
+) {
     let mut expected_state = expected_state.after(found);
     for _ in 0..3 {
         node.append_plain(&mut expected_state, 50)
@@ -158,7 +182,8 @@ fn check_appends_after_recovery(mut node: Node, disk: &SimDisk, expected_state: 
     }
     node.flush(&mut expected_state)
         .unwrap_or_else(|e| panic!("{context}: {e}"));
-    node.checkpoint().unwrap_or_else(|e| panic!("{context}: {e}"));
+    node.checkpoint()
+        .unwrap_or_else(|e| panic!("{context}: {e}"));
     drop(node);
     disk.power_cut_losing_all();
     let context = format!("{context}, then more records and another cut");

@@ -15,8 +15,8 @@ use milena_records::{
     BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, batches, control_record_key,
 };
 
+use super::expected::{ExpectedState, Stored};
 use super::root;
-use super::expected::{Stored, ExpectedState};
 
 /// Any error. In these tests, all errors come from the disk.
 #[derive(Debug)]
@@ -99,7 +99,12 @@ impl Node {
     }
 
     /// Appends as leader. The batch is added to the truth first, since a crash may leave it in the log.
-    pub fn append(&mut self, expected_state: &mut ExpectedState, batch: ValidBatch, origin: AppendOrigin) -> TestResult {
+    pub fn append(
+        &mut self,
+        expected_state: &mut ExpectedState,
+        batch: ValidBatch,
+        origin: AppendOrigin,
+    ) -> TestResult {
         let base = self.log.log_end();
         let mut stamped = batch.clone();
         stamped.stamp(base, self.epoch, None);
@@ -117,7 +122,12 @@ impl Node {
         Ok(())
     }
 
-    fn on_appended(&mut self, expected_state: &mut ExpectedState, base: Offset, appended: LogAppended) {
+    fn on_appended(
+        &mut self,
+        expected_state: &mut ExpectedState,
+        base: Offset,
+        appended: LogAppended,
+    ) {
         if appended.duplicate {
             expected_state.batches.retain(|batch| batch.base < base);
         }
@@ -125,20 +135,38 @@ impl Node {
         self.pending_flushes.extend(appended.rolled);
     }
 
-    pub fn append_plain(&mut self, expected_state: &mut ExpectedState, value_bytes: usize) -> TestResult {
+    pub fn append_plain(
+        &mut self,
+        expected_state: &mut ExpectedState,
+        value_bytes: usize,
+    ) -> TestResult {
         let count = 1 + value_bytes % 4;
-        let batch = build(expected_state.now.wall, None, value_bytes * expected_state.scale, count);
+        let batch = build(
+            expected_state.now.wall,
+            None,
+            value_bytes * expected_state.scale,
+            count,
+        );
         self.append(expected_state, batch, AppendOrigin::Client)
     }
 
     /// Appends batches as a follower, in one call.
-    pub fn append_replicated(&mut self, expected_state: &mut ExpectedState, value_bytes: usize) -> TestResult {
+    pub fn append_replicated(
+        &mut self,
+        expected_state: &mut ExpectedState,
+        value_bytes: usize,
+    ) -> TestResult {
         let base = self.log.log_end();
         let mut next = base;
         let mut batches = Vec::new();
         expected_state.batches.retain(|batch| batch.base < base);
         for count in 1..=3 {
-            let mut batch = build(expected_state.now.wall, None, value_bytes * expected_state.scale, count);
+            let mut batch = build(
+                expected_state.now.wall,
+                None,
+                value_bytes * expected_state.scale,
+                count,
+            );
             batch.stamp(next, self.epoch, None);
             let last = batch.header().last_offset();
             let bytes = batch.to_bytes();
@@ -207,9 +235,14 @@ impl Node {
     }
 
     pub fn truncate(&mut self, expected_state: &mut ExpectedState, offset: Offset) -> TestResult {
-        let retained = expected_state.batches.iter().filter(|batch| batch.last < offset);
+        let retained = expected_state
+            .batches
+            .iter()
+            .filter(|batch| batch.last < offset);
         let retained: Vec<Stored> = retained.cloned().collect();
-        expected_state.before_truncations.push(expected_state.batches.clone());
+        expected_state
+            .before_truncations
+            .push(expected_state.batches.clone());
         expected_state.flushed = expected_state.flushed.min(offset);
         expected_state.appended = expected_state.appended.min(offset);
         expected_state.batches = retained;
@@ -351,11 +384,14 @@ impl RecoveredState {
         let mut at = start;
         while at < end {
             let slice = reader.read(at, 300, end, true);
-            let slice = slice.unwrap_or_else(|e| panic!("{context}: {at} of {start}..{end}: {e:?}"));
+            let slice =
+                slice.unwrap_or_else(|e| panic!("{context}: {at} of {start}..{end}: {e:?}"));
             let file = slice
                 .file
                 .unwrap_or_else(|| panic!("{context}: nothing at {at} of {end}"));
-            let bytes = file.read().unwrap_or_else(|e| panic!("{context}: {at}: {e}"));
+            let bytes = file
+                .read()
+                .unwrap_or_else(|e| panic!("{context}: {at}: {e}"));
             let from = found.len();
             for batch in batches(Bytes::from(bytes)) {
                 let batch = batch.unwrap_or_else(|e| panic!("{context}: {at}: {e}"));
@@ -510,7 +546,10 @@ impl RecoveredState {
         expected.clear_before_start();
         let mut actual = rebuilt.clone();
         actual.clear_before_start();
-        assert_eq!(expected, actual, "{context}: rebuilt; producers {producers:?}");
+        assert_eq!(
+            expected, actual,
+            "{context}: rebuilt; producers {producers:?}"
+        );
     }
 
     /// Leaves out what cannot be read from the batches of a log that does not begin at 0.

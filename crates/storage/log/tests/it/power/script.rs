@@ -4,9 +4,9 @@ use milena_base::{Epoch, Now, Offset, Prng};
 use milena_disk::{Disk, SimDisk};
 use milena_log::{AppendOrigin, DeletionRequest};
 
-use super::node::{TestResult, Node, build, marker};
-use super::root;
 use super::expected::ExpectedState;
+use super::node::{Node, TestResult, build, marker};
+use super::root;
 
 const STEPS: u64 = 60;
 const PRODUCERS: u64 = 3;
@@ -133,7 +133,12 @@ impl Script {
         let open = (0..PRODUCERS).find(|index| self.producers[*index as usize].in_transaction);
         let Some(index) = open else { return Ok(()) };
         self.producers[index as usize].in_transaction = false;
-        let end = marker(self.expected_state.now.wall, index as i64, 0, self.prng.chance(1, 2));
+        let end = marker(
+            self.expected_state.now.wall,
+            index as i64,
+            0,
+            self.prng.chance(1, 2),
+        );
         node.append(&mut self.expected_state, end, AppendOrigin::Coordinator)
     }
 
@@ -162,7 +167,12 @@ impl Script {
 
     /// Truncates the log at a batch, as a follower does. The producers begin again.
     fn truncate(&mut self, node: &mut Node) -> TestResult {
-        let candidates: Vec<Offset> = self.expected_state.batches.iter().map(|batch| batch.base).collect();
+        let candidates: Vec<Offset> = self
+            .expected_state
+            .batches
+            .iter()
+            .map(|batch| batch.base)
+            .collect();
         let within = candidates
             .into_iter()
             .filter(|base| *base > node.log.log_start());

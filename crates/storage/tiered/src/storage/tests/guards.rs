@@ -35,7 +35,12 @@ fn nothing_is_written_or_deleted_without_the_marker_or_against_the_settings() {
         gate.set_identity(identity);
         assert_eq!((passes(&fixture), changes()), ([false; 5], (0, 0)));
     }
-    assert!(fixture.runtime.run(fixture.storage.probe("1", true)).is_err());
+    assert!(
+        fixture
+            .runtime
+            .run(fixture.storage.probe("1", true))
+            .is_err()
+    );
     let id = fixture.runtime.run(fixture.storage.mark()).unwrap();
     assert_eq!(fixture.runtime.run(fixture.storage.mark()), Ok(id));
     gate.set_identity(Identity::Marker(id));
@@ -49,7 +54,9 @@ fn nothing_is_written_or_deleted_without_the_marker_or_against_the_settings() {
     gate.set_access(Access::ReadOnly);
     assert_eq!(passes(&fixture), [false; 5]);
     gate.set_access(Access::Full);
-    fixture.store.set_object(&format!("milena-store/{id}"), None);
+    fixture
+        .store
+        .set_object(&format!("milena-store/{id}"), None);
     assert_eq!((passes(&fixture), changes()), ([false; 5], before));
     assert!(!gate.is_verified());
 }
@@ -61,7 +68,9 @@ fn unsent_responses_share_one_range_and_cannot_take_the_whole_cache() {
         ..settings(0, MIB)
     });
     let samples: Vec<_> = (0..20).map(|at| sample(at, 0, 70, 16 * KIB)).collect();
-    samples.iter().for_each(|it| drop(fixture.upload(it).unwrap()));
+    samples
+        .iter()
+        .for_each(|it| drop(fixture.upload(it).unwrap()));
     let read = |sample| fixture.read(sample, range_from(0, MIB)).unwrap().batches;
     let same: Vec<_> = (0..30).map(|_| read(&samples[0])).collect();
     assert!(same.iter().all(|it| it.as_ptr() == same[0].as_ptr()));
@@ -81,7 +90,9 @@ fn idle_leases_are_reclaimed_for_other_readers() {
         ..settings(1, 256 * KIB)
     });
     let samples: Vec<_> = (0..8).map(|at| sample(at, 0, 60, 5 * KIB)).collect();
-    samples.iter().for_each(|it| drop(fixture.upload(it).unwrap()));
+    samples
+        .iter()
+        .for_each(|it| drop(fixture.upload(it).unwrap()));
     for sample in &samples {
         fixture.read(sample, range_from(0, KIB)).unwrap();
     }

@@ -26,7 +26,8 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     table.probe_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
         create_topic(table, "t-doomed");
         let id = table.until(|table| {
-            Some(super::topic_id(table, "t-doomed")).filter(|id| *id != Uuid::ZERO && *id != deleted_id)
+            Some(super::topic_id(table, "t-doomed"))
+                .filter(|id| *id != Uuid::ZERO && *id != deleted_id)
         });
         let response = table.as_user(name, 6, &deletion(id));
         if response.responses[0].error_code == 0 {

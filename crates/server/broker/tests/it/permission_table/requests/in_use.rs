@@ -205,7 +205,9 @@ fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     let creations = vec![denial];
     table.as_root(3, &CreateAclsRequest { creations });
     let denied = ErrorCode::TopicAuthorizationFailed.code();
-    table.until(|table| (code(table.as_user("everybody", 11, &sessionless)) == denied).then_some(()));
+    table.until(|table| {
+        (code(table.as_user("everybody", 11, &sessionless)) == denied).then_some(())
+    });
     let label = ", in a session from before a denial";
     table.probe_each::<FetchRequest>(label, 11, |table, name, number| {
         table.as_user(name, 11, &next(sessions[number], 2))

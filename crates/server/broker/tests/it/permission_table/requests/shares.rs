@@ -11,7 +11,11 @@ const GROUP: &str = "g-shares";
 pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     members(table);
     let ids = || vec![Str::from(GROUP)];
-    table.probe("", 1, &request_with!(ShareGroupDescribeRequest { group_ids: ids() }));
+    table.probe(
+        "",
+        1,
+        &request_with!(ShareGroupDescribeRequest { group_ids: ids() }),
+    );
     let request = request_with!(StreamsGroupDescribeRequest { group_ids: ids() });
     table.probe("", 0, &request);
     let id = super::topic_id(table, TOPIC);
