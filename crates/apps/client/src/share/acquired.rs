@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use milena_protocol::share_fetch_response::AcquiredRecords;
 
-use super::acks::{Acks, Part};
+use super::acks::{Acks, TopicIdPartition};
 use super::{Acknowledge, Delivery};
 use crate::Error;
 use crate::consumer::{ConsumerRecord, Fetched, PART_BYTES};
@@ -17,7 +17,7 @@ pub(super) struct Acquired(VecDeque<Unread>);
 /// The rest of one partition in a ShareFetch response.
 struct Unread {
     node: i32,
-    part: Part,
+    part: TopicIdPartition,
     fetched: Fetched,
     /// The acquired offsets in ascending order, with their delivery counts.
     ranges: VecDeque<(RangeInclusive<i64>, i16)>,
@@ -26,7 +26,13 @@ struct Unread {
 }
 
 impl Acquired {
-    pub fn push(&mut self, node: i32, part: Part, fetched: Fetched, ranges: &[AcquiredRecords]) {
+    pub fn push(
+        &mut self,
+        node: i32,
+        part: TopicIdPartition,
+        fetched: Fetched,
+        ranges: &[AcquiredRecords],
+    ) {
         let range = |it: &AcquiredRecords| (it.first_offset..=it.last_offset, it.delivery_count);
         let mut ranges: Vec<_> = ranges.iter().map(range).collect();
         ranges.sort_by_key(|(offsets, _)| *offsets.start());
@@ -107,7 +113,7 @@ mod tests {
 
     use super::*;
 
-    const PART: Part = (Uuid::ZERO, 0);
+    const PART: TopicIdPartition = (Uuid::ZERO, 0);
 
     /// `batches` has the base offset and the number of records of each batch.
     fn acquired(

@@ -9,7 +9,7 @@ use std::path::Path;
 use milena_disk::Disk;
 use milena_raft::Fault;
 
-use super::at;
+use super::io_fault;
 use super::snapshots::remove_if_exists;
 
 /// The name of the file in the metadata partition.
@@ -37,7 +37,7 @@ pub(super) fn record(disk: &dyn Disk, dir: &Path) -> Fault {
 /// Fails if the metadata partition in `dir` has the file.
 pub fn check_recovery_stop(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
     let path = dir.join(RECOVERY_STOP_FILE);
-    match disk.stat(&path).map_err(|error| at(&path, error))? {
+    match disk.stat(&path).map_err(|error| io_fault(&path, error))? {
         Some(_) => Err(refusal(&path)),
         None => Ok(()),
     }
@@ -46,7 +46,7 @@ pub fn check_recovery_stop(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
 /// Removes the file durably, after the log in `dir` has itself been recovered.
 pub(crate) fn clear_recovery_stop(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
     remove_if_exists(disk, &dir.join(RECOVERY_STOP_FILE))?;
-    disk.sync_dir(dir).map_err(|error| at(dir, error))
+    disk.sync_dir(dir).map_err(|error| io_fault(dir, error))
 }
 
 fn refusal(path: &Path) -> Fault {

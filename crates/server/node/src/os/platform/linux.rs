@@ -18,7 +18,7 @@ const NICENESS: i32 = 10;
 
 /// Sends bytes that more bytes will follow at once, so that they can share a packet.
 pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
-    Ok(rustix::net::send(socket, bytes, SendFlags::PROPERTIES)?)
+    Ok(rustix::net::send(socket, bytes, SendFlags::MORE)?)
 }
 
 /// Sends at most `length` bytes of a file without copying them. Returns 0 at the end of the file.
