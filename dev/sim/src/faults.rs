@@ -127,26 +127,7 @@ impl World {
         {
             return Some("it has one log directory");
         }
-        let needs_process = !matches!(
-            kind,
-            Kind::ClockJump { .. }
-                | Kind::Slow { .. }
-                | Kind::Isolate { .. }
-                | Kind::CutLink { .. }
-                | Kind::Store { .. }
-                | Kind::Damage { .. }
-                | Kind::Voter
-                | Kind::Scale(_)
-                | Kind::Copy
-                | Kind::Recreate { .. }
-                | Kind::DeleteRecords { .. }
-                | Kind::Configure { .. }
-                | Kind::AddPartition
-                | Kind::Permit { .. }
-                | Kind::Elect
-                | Kind::Reorder { .. }
-        );
-        if needs_process && target.live.is_none() {
+        if needs_process(kind) && target.live.is_none() {
             return Some("it is down");
         }
         if matches!(kind, Kind::Blackout { .. }) {
@@ -225,19 +206,7 @@ impl World {
             }
             Kind::Stall { mailbox, time } => self.stall(node, &[mailbox], time),
             Kind::StallFetchers { time } => self.stall(node, &[FOLLOWERS, CATCH_UP], time),
-            Kind::Isolate { peers, cut, time } => {
-                let nodes = self.nodes.len();
-                let others = match peers {
-                    Peers::All => 0..nodes + self.clients.len(),
-                    Peers::Nodes => 0..nodes,
-                    Peers::Clients => nodes..nodes + self.clients.len(),
-                };
-                let others = others.filter(|host| *host != node);
-                let blocked = others
-                    .flat_map(|other| directions(node, other, cut))
-                    .collect();
-                self.block(blocked, time);
-            }
+            Kind::Isolate { peers, cut, time } => self.isolate(node, peers, cut, time),
             Kind::CutLink { other, cut, time } => {
                 let other = other % (self.nodes.len() + self.clients.len());
                 self.block(directions(node, other, cut), time);
@@ -267,6 +236,20 @@ impl World {
             } => self.reorder(partition, rotation),
             kind => self.apply_other_fault(node, kind),
         }
+    }
+
+    fn isolate(&mut self, node: usize, peers: Peers, cut: Cut, time: Time) {
+        let nodes = self.nodes.len();
+        let others = match peers {
+            Peers::All => 0..nodes + self.clients.len(),
+            Peers::Nodes => 0..nodes,
+            Peers::Clients => nodes..nodes + self.clients.len(),
+        };
+        let others = others.filter(|host| *host != node);
+        let blocked = others
+            .flat_map(|other| directions(node, other, cut))
+            .collect();
+        self.block(blocked, time);
     }
 
     /// Injects losses of data, faults of the object store and admin changes to topics.
@@ -479,6 +462,29 @@ impl World {
             }
         }
     }
+}
+
+/// Whether a fault applies only to a running node.
+fn needs_process(kind: &Kind) -> bool {
+    !matches!(
+        kind,
+        Kind::ClockJump { .. }
+            | Kind::Slow { .. }
+            | Kind::Isolate { .. }
+            | Kind::CutLink { .. }
+            | Kind::Store { .. }
+            | Kind::Damage { .. }
+            | Kind::Voter
+            | Kind::Scale(_)
+            | Kind::Copy
+            | Kind::Recreate { .. }
+            | Kind::DeleteRecords { .. }
+            | Kind::Configure { .. }
+            | Kind::AddPartition
+            | Kind::Permit { .. }
+            | Kind::Elect
+            | Kind::Reorder { .. }
+    )
 }
 
 /// The directions that a network partition between two hosts blocks.

@@ -3,6 +3,8 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
+mod replica;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -11,6 +13,9 @@ use milena_broker::{Broker, Hosted};
 use milena_records::{Batch, Limits, batches};
 use milena_replica::Offsets;
 
+use self::replica::{
+    check_log_start, check_monotonic, check_offset_order, check_single_copy, check_survives_restart,
+};
 use crate::bucket::Bucket;
 use crate::clients::jobs::DeadLetter;
 use crate::node::{Corruption, Node};
@@ -63,6 +68,23 @@ pub struct CommittedPartition {
 }
 
 impl CommittedPartition {
+    fn new(hosted: &Hosted, compacts: bool) -> CommittedPartition {
+        CommittedPartition {
+            name: hosted.partition.name.to_string(),
+            table: (compacts && may_have_gaps(hosted)).then(Table::default),
+            ..CommittedPartition::default()
+        }
+    }
+
+    /// Records the high watermark that a replica has shown.
+    fn expose(&mut self, replica: &Replica) {
+        self.exposed = self.exposed.max(replica.high_watermark.0);
+        if replica.is_leader {
+            self.exposed_in
+                .insert(replica.epoch.0, replica.high_watermark.0);
+        }
+    }
+
     /// Whether it is one of these topics' partitions.
     pub fn belongs_to(&self, topics: &[String]) -> bool {
         let topic = self.name.rsplit_once('-').map(|(topic, _)| topic);
@@ -267,28 +289,19 @@ impl PartitionChecks {
             check_single_copy(node, id, hosted)?;
         }
         check_log_start(&offsets, self.log_start_max(id, hosted), replica_name)?;
-        let mut replica = Replica {
+        let replica = Replica {
             incarnation: node.incarnation,
             epoch: role.leader_epoch,
             is_leader,
             high_watermark: offsets.high_watermark,
             log_start: offsets.log_start,
-            verified: before.map_or(offsets.log_start, |before| {
-                before.verified.max(offsets.log_start)
-            }),
+            verified: offsets.high_watermark,
             is_outrun,
         };
         let is_new_leader =
             is_leader && before.is_none_or(|b| !b.is_leader || b.epoch != role.leader_epoch);
-        let cleaned = self.compacts && may_have_gaps(hosted);
-        let known = self
-            .partitions
-            .entry(id)
-            .or_insert_with(|| CommittedPartition {
-                name: partition.name.to_string(),
-                table: cleaned.then(Table::default),
-                ..CommittedPartition::default()
-            });
+        let known = self.partitions.entry(id);
+        let known = known.or_insert_with(|| CommittedPartition::new(hosted, self.compacts));
         if is_new_leader {
             self.leader_epochs += 1;
             check_new_leader(known, node, broker, id, hosted)?;
@@ -297,27 +310,16 @@ impl PartitionChecks {
             let exposed = Offset(known.exposed_before(role.leader_epoch));
             (offsets.log_start, exposed.max(offsets.high_watermark))
         } else {
-            (replica.verified, offsets.high_watermark)
+            let verified = before.map_or(offsets.log_start, |before| before.verified);
+            (verified.max(offsets.log_start), offsets.high_watermark)
         };
         let log = (hosted, node.corruption == Corruption::Corrupt);
-        compare(
-            known,
-            &mut self.locations,
-            id,
-            log,
-            from,
-            upto,
-            &replica_name(),
-        )?;
-        replica.verified = offsets.high_watermark;
+        let (locations, name) = (&mut self.locations, replica_name());
+        compare(known, locations, id, log, from, upto, &name)?;
         if is_leader && !role.offline && offsets.high_watermark.0 > known.exposed {
             check_isr_has_records(hosted, node, nodes, id, offsets.high_watermark)?;
         }
-        known.exposed = known.exposed.max(offsets.high_watermark.0);
-        if is_leader {
-            let exposed = &mut known.exposed_in;
-            exposed.insert(role.leader_epoch.0, offsets.high_watermark.0);
-        }
+        known.expose(&replica);
         self.replicas.insert((node.index, id), replica);
         Ok(())
     }
@@ -442,100 +444,6 @@ impl PartitionChecks {
         }
         Ok(())
     }
-}
-
-/// [4] and [14]: no topic that is checked here allows unclean elections.
-fn check_monotonic(
-    before: &Replica,
-    offsets: &Offsets,
-    replica_name: impl Fn() -> String,
-) -> Check {
-    if offsets.high_watermark < before.high_watermark || offsets.log_start < before.log_start {
-        violation(
-            "high-watermark-goes-on",
-            format!("{}: {offsets:?} after {before:?}", replica_name()),
-        )
-    } else {
-        Ok(())
-    }
-}
-
-/// [44]: records that a replica knew to be committed survive any exit of its process.
-///
-/// An outrun follower deletes its log in order to continue at the leader's local start offset, so a crash may leave any
-/// prefix. Its records are all in remote storage or below the log start offset. It already lacked committed records, so
-/// it is neither in sync nor eligible, and `leads` fails if it is elected.
-fn check_survives_restart(
-    last: &Replica,
-    offsets: &Offsets,
-    replica_name: impl Fn() -> String,
-) -> Check {
-    if offsets.log_end < last.high_watermark && !last.is_outrun {
-        violation(
-            "a-log-outlives-its-process",
-            format!("{}: {offsets:?} after {last:?}", replica_name()),
-        )
-    } else {
-        Ok(())
-    }
-}
-
-/// A log's start offset is no higher than the requested deletion offset.
-fn check_log_start(offsets: &Offsets, trimmed: i64, replica_name: impl Fn() -> String) -> Check {
-    if offsets.log_start.0 > trimmed {
-        violation(
-            "nothing-goes-unasked",
-            format!(
-                "{}: {offsets:?}, and it was trimmed to {trimmed}",
-                replica_name()
-            ),
-        )
-    } else {
-        Ok(())
-    }
-}
-
-/// [3]: the offsets of a log are in order.
-fn check_offset_order(offsets: &Offsets, replica_name: impl Fn() -> String) -> Check {
-    let ordered = [
-        offsets.log_start,
-        offsets.last_stable,
-        offsets.high_watermark,
-        offsets.log_end,
-    ];
-    if ordered.is_sorted() {
-        Ok(())
-    } else {
-        violation(
-            "offsets-ordered",
-            format!("{}: {offsets:?}", replica_name()),
-        )
-    }
-}
-
-/// A replica in an unusable directory must not be recreated in another one.
-fn check_single_copy(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Check {
-    let name = &hosted.partition.name;
-    let topic = id.topic_id.to_string();
-    for (index, dir) in node.config.log_dirs().iter().enumerate() {
-        let files = node.disk.files(&dir.join(name.to_string()));
-        let is_log =
-            |(file, bytes): (&String, &Vec<u8>)| file.ends_with(".log") && !bytes.is_empty();
-        // A topic that was deleted while the directory was offline has left its log there, under the same name.
-        let stored_metadata = files.get("partition.metadata");
-        let is_other_topic = stored_metadata.is_some_and(|text| !text.ends_with(topic.as_bytes()));
-        if index != hosted.dir() && !is_other_topic && files.iter().any(is_log) {
-            return violation(
-                "a-replica-lies-once",
-                format!(
-                    "{name} on n{} is recreated, but exists in {}",
-                    node.id(),
-                    dir.display()
-                ),
-            );
-        }
-    }
-    Ok(())
 }
 
 /// [10] and [11]: a new leader is named by committed metadata, is unique in its epoch, and has all exposed records.

@@ -563,20 +563,7 @@ fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
         load.join().unwrap()
     });
 
-    let ports = free_ports::<3>();
-    let node_dirs = [1, 2, 3].map(|id| {
-        with_backups(node_dir(id, "broker,controller", &ports), bucket.path())
-            .with("controller.quorum.voters", "")
-            .with(
-                "controller.quorum.bootstrap.servers",
-                &format!("127.0.0.1:{}", ports[0]),
-            )
-    });
-    let printed = restore_ok(&node_dirs[0], &[]);
-    let cluster_id: Uuid = printed.split_whitespace().nth(2).unwrap().parse().unwrap();
-    for node_dir in &node_dirs[1..] {
-        node_dir.format_with(&cluster_id.to_string(), InitialControllers::None);
-    }
+    let (node_dirs, printed) = restore_three_nodes(bucket.path());
     let nodes = start_all(&node_dirs);
     let addresses = nodes
         .iter()
@@ -599,4 +586,23 @@ fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
             assert_eq!(&records[offset], value);
         }
     }
+}
+
+/// Restores node 1 and formats two more nodes for its cluster. Also returns the output of the restore.
+fn restore_three_nodes(bucket: &Path) -> ([NodeDir; 3], String) {
+    let ports = free_ports::<3>();
+    let node_dirs = [1, 2, 3].map(|id| {
+        with_backups(node_dir(id, "broker,controller", &ports), bucket)
+            .with("controller.quorum.voters", "")
+            .with(
+                "controller.quorum.bootstrap.servers",
+                &format!("127.0.0.1:{}", ports[0]),
+            )
+    });
+    let printed = restore_ok(&node_dirs[0], &[]);
+    let cluster_id: Uuid = printed.split_whitespace().nth(2).unwrap().parse().unwrap();
+    for node_dir in &node_dirs[1..] {
+        node_dir.format_with(&cluster_id.to_string(), InitialControllers::None);
+    }
+    (node_dirs, printed)
 }

@@ -459,37 +459,39 @@ fn containers_may_all_advertise_the_same_address() {
     ];
     assert_eq!(hosts, BTreeSet::from(expected));
     // All partitions are reachable from inside each container.
-    let run = |node_dir: &NodeDir, line: &str, input: &str| {
-        let namespace = node_dir.namespace.as_ref().expect("it has one");
-        let mut child = Command::new("ip")
-            .args(["netns", "exec", namespace, env!("CARGO_BIN_EXE_milena")])
-            .args(line.split(' '))
-            .args(["--bootstrap-server", "localhost:9092"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("a tool is started");
-        let mut stdin = child.stdin.take().expect("it is piped");
-        stdin.write_all(input.as_bytes()).expect("it listens");
-        drop(stdin);
-        let output = child.wait_with_output().expect("it ends");
-        assert!(output.status.success(), "{line}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
     let create = "kafka-topics --create --topic t --partitions 6 --replication-factor 3";
-    run(&node_dirs[0], create, "");
+    run_in_container(&node_dirs[0], create, "");
     let lines: Vec<String> = (100..130).map(|n| n.to_string()).collect();
-    run(
+    run_in_container(
         &node_dirs[1],
         "kafka-console-producer --topic t",
         &(lines.join("\n") + "\n"),
     );
     for node_dir in &node_dirs {
         let read = "kafka-console-consumer --topic t --from-beginning --max-messages 30 --timeout-ms 30000";
-        let read = run(node_dir, read, "");
+        let read = run_in_container(node_dir, read, "");
         let mut read: Vec<&str> = read.lines().collect();
         read.sort_unstable();
         assert_eq!(read, lines);
     }
     println!("zookeeper: 3 containers, 1 address");
+}
+
+/// Runs a tool in the network namespace of a node, and returns its output.
+fn run_in_container(node_dir: &NodeDir, line: &str, input: &str) -> String {
+    let namespace = node_dir.namespace.as_ref().expect("it has one");
+    let mut child = Command::new("ip")
+        .args(["netns", "exec", namespace, env!("CARGO_BIN_EXE_milena")])
+        .args(line.split(' '))
+        .args(["--bootstrap-server", "localhost:9092"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("a tool is started");
+    let mut stdin = child.stdin.take().expect("it is piped");
+    stdin.write_all(input.as_bytes()).expect("it listens");
+    drop(stdin);
+    let output = child.wait_with_output().expect("it ends");
+    assert!(output.status.success(), "{line}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -1,5 +1,7 @@
 //! Rolls migrated clusters back from Milena to ZooKeeper mode. The old brokers must have all data written in between.
 
+use std::path::Path;
+
 use super::takeover::{OldBroker, produce, start_all};
 use super::tool_host::ToolHost;
 use super::zookeeper::{OLD, ZooKeeper, tool};
@@ -17,16 +19,7 @@ fn migrate_and_roll_back(version: &'static str, brokers: i32) -> Result<(), Stri
     // A 1.0 broker needs older tools.
     let is_oldest = version == "1.0.2";
     let tools = if is_oldest { "2.5.0" } else { version };
-    let mut nodes = Vec::new();
-    for id in 1..=brokers {
-        let dir = temp_dir.path().join(id.to_string());
-        let extra = format!(
-            "log.dirs={0}/a,{0}/b\noffsets.topic.replication.factor={brokers}\n\
-             transaction.state.log.replication.factor={brokers}",
-            dir.display()
-        );
-        nodes.push(OldBroker::prepare(&dir, id, &connect, &extra)?);
-    }
+    let mut nodes = prepare_brokers(temp_dir.path(), brokers, &connect)?;
     start_all(version, &mut nodes)?;
     let at = nodes[0].address();
     let mut old_tools = ToolHost::start(tools)?;
@@ -65,14 +58,7 @@ fn migrate_and_roll_back(version: &'static str, brokers: i32) -> Result<(), Stri
     produce(&at, "later", 0..10)?;
     nodes.iter_mut().try_for_each(OldBroker::stop)?;
 
-    let mut output = String::new();
-    for node in &nodes {
-        let file = node.dir.join("server.properties").display().to_string();
-        output = tool(&["kafka-storage", "back-to-zookeeper", "-c", &file])?;
-    }
-    if !output.contains("The rollback is complete") {
-        return Err(format!("the old brokers may not start: {output}"));
-    }
+    roll_back(&nodes)?;
     start_all(version, &mut nodes)?;
     check(&at, &mut old_tools)?;
     transact(&at)?;
@@ -86,6 +72,32 @@ fn migrate_and_roll_back(version: &'static str, brokers: i32) -> Result<(), Stri
     )?;
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)?;
     migrate_again(&mut nodes)
+}
+
+fn prepare_brokers(root: &Path, brokers: i32, connect: &str) -> Result<Vec<OldBroker>, String> {
+    let mut nodes = Vec::new();
+    for id in 1..=brokers {
+        let dir = root.join(id.to_string());
+        let extra = format!(
+            "log.dirs={0}/a,{0}/b\noffsets.topic.replication.factor={brokers}\n\
+             transaction.state.log.replication.factor={brokers}",
+            dir.display()
+        );
+        nodes.push(OldBroker::prepare(&dir, id, connect, &extra)?);
+    }
+    Ok(nodes)
+}
+
+fn roll_back(nodes: &[OldBroker]) -> Result<(), String> {
+    let mut output = String::new();
+    for node in nodes {
+        let file = node.dir.join("server.properties").display().to_string();
+        output = tool(&["kafka-storage", "back-to-zookeeper", "-c", &file])?;
+    }
+    if !output.contains("The rollback is complete") {
+        return Err(format!("the old brokers may not start: {output}"));
+    }
+    Ok(())
 }
 
 /// A second migration keeps the topic that was created after the first.

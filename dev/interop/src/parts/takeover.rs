@@ -386,6 +386,10 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
             return Err(format!("{args:?}: {output}"));
         }
     }
+    check_single_clean_takeover(nodes)
+}
+
+fn check_single_clean_takeover(nodes: &[OldBroker]) -> Result<(), String> {
     let logs = nodes
         .iter()
         .map(|node| fs::read_to_string(node.dir.join("milena.log")));

@@ -133,31 +133,18 @@ impl Reconciler<'_> {
     fn next_assignment(&self, member: &StreamsMember, epoch: i32) -> StreamsMember {
         let assigned = &*member.assigned;
         let (mut active, mut standby, mut warmup) = self.differences(member);
-        assigned
-            .active
-            .keys()
-            .for_each(|task| _ = standby.switch_role(task));
-        for task in &assigned.standby {
-            if warmup.switch_role(task) {
-                standby.revoked.remove(task);
-            }
-        }
-        for task in &assigned.warmup {
-            if standby.switch_role(task) {
-                warmup.revoked.remove(task);
-            }
-        }
+        switch_roles(assigned, &mut standby, &mut warmup);
         // A standby is promoted in place: it is not revoked, but kept until the active task is free.
         let becomes_active = |task: &Task| self.target.active.contains(task);
         standby.revoked.retain(|task| !becomes_active(task));
         warmup.revoked.retain(|task| !becomes_active(task));
         let with_epoch = |task: Task| {
-            let with_epoch = assigned
+            let epoch = assigned
                 .active
                 .get(&task)
                 .copied()
                 .unwrap_or(self.target_epoch);
-            (task, with_epoch)
+            (task, epoch)
         };
         let revoked = MemberTasks {
             active: std::mem::take(&mut active.revoked)
@@ -225,5 +212,23 @@ impl Reconciler<'_> {
             is_active_in_process(task) || other_standby(task) || group.has_warmup(task, process)
         });
         (active, standby, warmup)
+    }
+}
+
+/// Lets the tasks that a member already has change their roles in place.
+fn switch_roles(assigned: &MemberTasks, standby: &mut Difference, warmup: &mut Difference) {
+    assigned
+        .active
+        .keys()
+        .for_each(|task| _ = standby.switch_role(task));
+    for task in &assigned.standby {
+        if warmup.switch_role(task) {
+            standby.revoked.remove(task);
+        }
+    }
+    for task in &assigned.warmup {
+        if standby.switch_role(task) {
+            warmup.revoked.remove(task);
+        }
     }
 }

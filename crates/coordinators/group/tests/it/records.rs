@@ -12,49 +12,15 @@ use milena_protocol::{
 };
 use milena_testkit::Command;
 
+type VersionedRecord = (GroupCoordinatorKey, GroupCoordinatorValue, i16);
+
 /// A record that a transcript's `kafka_record` names.
 pub fn kafka_record(kind: &str, c: &Command) -> KeyValue {
     let group_id = Str::from(c.find::<String>("group").unwrap_or("g".to_string()));
     let tombstone = c.find("tombstone").unwrap_or(false);
-    let (key, value, version): (GroupCoordinatorKey, GroupCoordinatorValue, i16) = match kind {
-        "offset" => {
-            let (topic, partition): (String, i32) =
-                (c.get("topic"), c.find("partition").unwrap_or(0));
-            let topic_id = Uuid::from_parts(0, c.find("id").unwrap_or(0));
-            let group = group_id;
-            let key = OffsetCommitKey {
-                group,
-                topic: topic.into(),
-                partition,
-            };
-            let offset = c.find("offset").unwrap_or(0);
-            let value = OffsetCommitValue {
-                offset,
-                topic_id,
-                ..Default::default()
-            };
-            (key.into(), value.into(), 4)
-        }
-        "classic" => {
-            let members: Vec<String> = c.list("members");
-            let members = members.into_iter().map(|id| MemberMetadata {
-                member_id: id.into(),
-                session_timeout: 10_000,
-                rebalance_timeout: 20_000,
-                subscription: Bytes::from_static(b"x"),
-                ..Default::default()
-            });
-            let members: Vec<MemberMetadata> = members.collect();
-            let value = GroupMetadataValue {
-                protocol: members.first().map(|_| "range".into()),
-                leader: members.first().map(|member| member.member_id.clone()),
-                members,
-                protocol_type: c.find("type").unwrap_or("consumer".to_string()).into(),
-                generation: c.find("generation").unwrap_or(1),
-                current_state_timestamp: c.find("since").unwrap_or(-1),
-            };
-            (GroupMetadataKey { group: group_id }.into(), value.into(), 3)
-        }
+    let (key, value, version): VersionedRecord = match kind {
+        "offset" => offset_record(group_id, c),
+        "classic" => classic_record(group_id, c),
         "consumer" => {
             let value = ConsumerGroupMetadataValue {
                 epoch: 1,
@@ -108,4 +74,42 @@ pub fn kafka_record(kind: &str, c: &Command) -> KeyValue {
         key: key.encode().unwrap(),
         value: (!tombstone).then(|| value.encode(version).unwrap()),
     }
+}
+
+fn offset_record(group: Str, c: &Command) -> VersionedRecord {
+    let (topic, partition): (String, i32) = (c.get("topic"), c.find("partition").unwrap_or(0));
+    let topic_id = Uuid::from_parts(0, c.find("id").unwrap_or(0));
+    let key = OffsetCommitKey {
+        group,
+        topic: topic.into(),
+        partition,
+    };
+    let offset = c.find("offset").unwrap_or(0);
+    let value = OffsetCommitValue {
+        offset,
+        topic_id,
+        ..Default::default()
+    };
+    (key.into(), value.into(), 4)
+}
+
+fn classic_record(group: Str, c: &Command) -> VersionedRecord {
+    let members: Vec<String> = c.list("members");
+    let members = members.into_iter().map(|id| MemberMetadata {
+        member_id: id.into(),
+        session_timeout: 10_000,
+        rebalance_timeout: 20_000,
+        subscription: Bytes::from_static(b"x"),
+        ..Default::default()
+    });
+    let members: Vec<MemberMetadata> = members.collect();
+    let value = GroupMetadataValue {
+        protocol: members.first().map(|_| "range".into()),
+        leader: members.first().map(|member| member.member_id.clone()),
+        members,
+        protocol_type: c.find("type").unwrap_or("consumer".to_string()).into(),
+        generation: c.find("generation").unwrap_or(1),
+        current_state_timestamp: c.find("since").unwrap_or(-1),
+    };
+    (GroupMetadataKey { group }.into(), value.into(), 3)
 }

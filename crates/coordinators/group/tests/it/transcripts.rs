@@ -359,39 +359,11 @@ impl TranscriptRunner {
                 .into(),
             ),
             "txn_commit" => (5, txn_commit(c, generation, group, member_id, instance)),
-            "fetch" => (9, fetch(c, group)),
-            "fetch_old" => (7, legacy_fetch(c, group)),
-            "delete_offsets" => (
-                0,
-                OffsetDeleteRequest {
-                    group_id: group,
-                    topics: deletions(c),
-                }
-                .into(),
-            ),
-            "list" => (
-                5,
-                ListGroupsRequest {
-                    states_filter: strs(c, "states"),
-                    types_filter: strs(c, "types"),
-                }
-                .into(),
-            ),
-            "describe" => (
-                6,
-                DescribeGroupsRequest {
-                    groups: positional_args(c),
-                    ..Default::default()
-                }
-                .into(),
-            ),
             "beat" => (
                 1,
                 consumer::heartbeat_request(c, group, member_id, instance),
             ),
-            "describe_consumer" => (1, consumer::describe(positional_args(c))),
-            "delete" => (3, delete(c)),
-            other => panic!("not recognized: {other:?}"),
+            _ => admin_request(c, group),
         };
         (c.find("v").unwrap_or(version), client, request)
     }
@@ -441,6 +413,41 @@ impl TranscriptRunner {
             }
         });
         members.collect()
+    }
+}
+
+/// A request that needs no membership, with its default version.
+fn admin_request(c: &Command, group: Str) -> (i16, GroupRequest) {
+    match c.name() {
+        "fetch" => (9, fetch(c, group)),
+        "fetch_old" => (7, legacy_fetch(c, group)),
+        "delete_offsets" => (
+            0,
+            OffsetDeleteRequest {
+                group_id: group,
+                topics: deletions(c),
+            }
+            .into(),
+        ),
+        "list" => (
+            5,
+            ListGroupsRequest {
+                states_filter: strs(c, "states"),
+                types_filter: strs(c, "types"),
+            }
+            .into(),
+        ),
+        "describe" => (
+            6,
+            DescribeGroupsRequest {
+                groups: positional_args(c),
+                ..Default::default()
+            }
+            .into(),
+        ),
+        "describe_consumer" => (1, consumer::describe(positional_args(c))),
+        "delete" => (3, delete(c)),
+        other => panic!("not recognized: {other:?}"),
     }
 }
 

@@ -95,11 +95,11 @@ impl GroupStates {
         out: &mut Outbox,
     ) {
         let deadline = now.mono + TIMEOUT;
-        let post_result = move |post_result, out: &mut Outbox| {
+        let post_result = move |result, out: &mut Outbox| {
             out.post(GroupsEvent::ShareStateResult {
                 collector_id,
                 partition,
-                result: post_result,
+                result,
             });
         };
         match operation {
@@ -113,14 +113,11 @@ impl GroupStates {
                     start_offset,
                 };
                 let deadline = now.mono + self.initialize_timeout;
-                let callback = move |result: Result<_>, out: &mut Outbox| {
-                    post_result(result.map(|_| ShareStateResult::Done), out);
-                };
                 request_state::<InitializeShareGroupStateRequest>(
                     share_partition,
                     data,
                     deadline,
-                    callback,
+                    on_done(post_result),
                     out,
                 );
             }
@@ -128,14 +125,11 @@ impl GroupStates {
                 let data = delete::PartitionData {
                     partition: share_partition.partition,
                 };
-                let callback = move |result: Result<_>, out: &mut Outbox| {
-                    post_result(result.map(|_| ShareStateResult::Done), out);
-                };
                 request_state::<DeleteShareGroupStateRequest>(
                     share_partition,
                     data,
                     deadline,
-                    callback,
+                    on_done(post_result),
                     out,
                 );
             }
@@ -145,10 +139,8 @@ impl GroupStates {
                     leader_epoch: -1,
                 };
                 let callback = move |result: Result<_>, out: &mut Outbox| {
-                    post_result(
-                        result.map(|summary| ShareStateResult::Summary(Box::new(summary))),
-                        out,
-                    );
+                    let result = result.map(|summary| ShareStateResult::Summary(Box::new(summary)));
+                    post_result(result, out);
                 };
                 request_state::<ReadShareGroupStateSummaryRequest>(
                     share_partition,
@@ -286,6 +278,13 @@ impl GroupStates {
         };
         Some((collector.shard, results))
     }
+}
+
+/// The callback for a request whose response has nothing but an error code.
+fn on_done<T>(
+    post_result: impl FnOnce(Result<ShareStateResult>, &mut Outbox),
+) -> impl FnOnce(Result<T>, &mut Outbox) {
+    move |result, out| post_result(result.map(|_| ShareStateResult::Done), out)
 }
 
 /// `end` is the partition's end offset, if the lag is to be computed.

@@ -249,6 +249,30 @@ impl Groups {
     }
 }
 
+impl GroupHooks {
+    /// Adds the groups of this mailbox to a sample, and passes it on. The last mailbox reports it.
+    fn sample_groups(
+        &self,
+        mut sampled: Box<SampledGroups>,
+        include_shares: bool,
+        dispatcher: &mut DispatcherOf<GroupsKind>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        add_groups(dispatcher, &mut sampled, now);
+        let mailbox = self.owner.index + 1;
+        if mailbox < self.owner.count {
+            out.post(GroupsEvent::Survey {
+                include_shares,
+                mailbox,
+                sampled,
+            });
+        } else {
+            report(dispatcher, sampled, include_shares, now, out);
+        }
+    }
+}
+
 impl CoordinatorHooks for GroupHooks {
     type Kind = GroupsKind;
     const TOPIC: &'static str = topics::CONSUMER_OFFSETS;
@@ -305,21 +329,9 @@ impl CoordinatorHooks for GroupHooks {
             }
             GroupsEvent::Survey {
                 include_shares,
-                mut sampled,
+                sampled,
                 ..
-            } => {
-                add_groups(dispatcher, &mut sampled, now);
-                let mailbox = self.owner.index + 1;
-                if mailbox < self.owner.count {
-                    out.post(GroupsEvent::Survey {
-                        include_shares,
-                        mailbox,
-                        sampled,
-                    });
-                } else {
-                    report(dispatcher, sampled, include_shares, now, out);
-                }
-            }
+            } => self.sample_groups(sampled, include_shares, dispatcher, now, out),
             GroupsEvent::Handoff(handoff) => dispatcher.handle_handoff(handoff, now),
             GroupsEvent::TopicsChanged { names, created } => {
                 let names = names.into();

@@ -325,6 +325,17 @@ impl Lifecycle {
         }
     }
 
+    fn on_directory_failed(&mut self, id: Uuid, now: Now, out: &mut Outbox) {
+        self.failed_dirs.push(id);
+        let timeout = self
+            .registration
+            .as_ref()
+            .map(|registration| registration.dir_failure_timeout);
+        let deadline = timeout.map_or(Instant::NEVER, |timeout| now.mono + timeout);
+        self.dir_report_deadline = self.dir_report_deadline.min(deadline);
+        self.send_heartbeat(now, out);
+    }
+
     /// Starts serving clients once both the controller and the published image show this broker as unfenced.
     fn start_serving_if_ready(&mut self, out: &mut Outbox) {
         let is_ready = self.state == LifecycleState::Running && self.is_unfenced_in_image;
@@ -448,16 +459,7 @@ impl Mailbox for Lifecycle {
                     self.send_heartbeat(now, out);
                 }
             }
-            LifecycleEvent::DirectoryFailed(id) => {
-                self.failed_dirs.push(id);
-                let timeout = self
-                    .registration
-                    .as_ref()
-                    .map(|registration| registration.dir_failure_timeout);
-                let deadline = timeout.map_or(Instant::NEVER, |timeout| now.mono + timeout);
-                self.dir_report_deadline = self.dir_report_deadline.min(deadline);
-                self.send_heartbeat(now, out);
-            }
+            LifecycleEvent::DirectoryFailed(id) => self.on_directory_failed(id, now, out),
             LifecycleEvent::DisksStalled(disks_stalled) => {
                 self.disks_stalled = disks_stalled;
                 self.send_heartbeat(now, out);

@@ -42,12 +42,7 @@ pub(super) fn lock_dirs(
     if is_metadata_separate {
         paths.push(metadata.clone());
     }
-    let lock = |path: &PathBuf| match LogDir::lock(disk.clone(), path) {
-        Err(fault) if path != &metadata && is_disk_failure(&fault) => {
-            Ok(offline(disk, path, &fault))
-        }
-        locked => locked.map_err(|fault| StartError(lock_error(path, &fault))),
-    };
+    let lock = |path: &PathBuf| lock_dir(disk, path, path == &metadata);
     let locked = paths.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
     let cluster_id = check(config, &**disk, &locked)?;
     unmounted::check_empty(config, disk, &locked, now)?;
@@ -69,10 +64,7 @@ pub(super) fn lock_dirs(
         let id = match dir.meta().and_then(|meta| meta.directory_id) {
             Some(id) => id,
             None => {
-                let mut random_ids = std::iter::repeat_with(|| Uuid::random(prng));
-                let id = random_ids
-                    .find(|id| ids.insert(*id))
-                    .expect("there is no end");
+                let id = unused_id(&mut ids, prng);
                 assign_directory_id(config.node_id(), &mut dir, &result.cluster_id, id, now)?;
                 id
             }
@@ -102,6 +94,22 @@ pub(super) fn lock_dirs(
     }
     result.clean_epoch = clean_epoch.unwrap_or(-1);
     Ok(result)
+}
+
+/// A disk failure takes the directory offline, unless it holds the metadata log, which the node needs to start.
+fn lock_dir(disk: &Arc<dyn Disk>, path: &Path, has_metadata: bool) -> Result<LogDir, StartError> {
+    match LogDir::lock(disk.clone(), path) {
+        Err(fault) if !has_metadata && is_disk_failure(&fault) => Ok(offline(disk, path, &fault)),
+        locked => locked.map_err(|fault| StartError(lock_error(path, &fault))),
+    }
+}
+
+/// Generates a directory id that is not in `ids`, and adds it.
+fn unused_id(ids: &mut BTreeSet<Uuid>, prng: &mut Prng) -> Uuid {
+    let mut random_ids = std::iter::repeat_with(|| Uuid::random(prng));
+    random_ids
+        .find(|id| ids.insert(*id))
+        .expect("there is no end")
 }
 
 /// The broker epoch from the directory's clean shutdown marker, or −1 after an unclean shutdown.

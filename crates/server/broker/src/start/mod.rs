@@ -138,18 +138,7 @@ pub fn start(
     let broker = Broker::new(settings, config.clone(), dirs, prng.fork());
     let log = open_metadata_log(&config, disk.clone(), now)?;
     let has_no_users = controllers_use_scram(&config) && !load_scram_users(&broker, &log)?;
-    let stored = metadata_log::read_quorum_state(&*disk, &metadata_dir)
-        .map_err(|fault| StartError(fault.to_string()))?;
-    let mut initial_effects = Vec::new();
-    let raft = Raft::open(
-        raft,
-        Box::new(log),
-        stored,
-        prng.fork(),
-        now,
-        &mut initial_effects,
-    )
-    .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
+    let (raft, initial_effects) = open_raft(raft, log, &*disk, &metadata_dir, &mut prng, now)?;
     if has_no_users && raft.voters().len() > 1 {
         return fail(
             "controllers authenticate to each other with SCRAM, but the metadata on this disk has no SCRAM user: \
@@ -176,6 +165,30 @@ pub fn start(
         lifecycle: lifecycle(&config, &broker, registration, &mut prng, now),
     };
     Ok(Parts::new(prepared, Context { broker, prng, now }))
+}
+
+/// Opens the quorum from its stored state, and returns it with its initial effects.
+fn open_raft(
+    config: RaftConfig,
+    log: MetadataLog,
+    disk: &dyn Disk,
+    dir: &Path,
+    prng: &mut Prng,
+    now: Now,
+) -> Result<(Raft, Vec<milena_raft::Effect>), StartError> {
+    let stored = metadata_log::read_quorum_state(disk, dir)
+        .map_err(|fault| StartError(fault.to_string()))?;
+    let mut effects = Vec::new();
+    let raft = Raft::open(
+        config,
+        Box::new(log),
+        stored,
+        prng.fork(),
+        now,
+        &mut effects,
+    )
+    .map_err(|fault| StartError(format!("the quorum can't be opened: {fault}")))?;
+    Ok((raft, effects))
 }
 
 fn open_metadata_log(

@@ -154,33 +154,46 @@ impl Log {
         }
         if let Some(ms_max) = ms_max {
             let reason = || format!("{prefix}retention.ms is {ms_max}");
-            let mut future_timestamp = None;
-            // Records with old timestamps would otherwise become a remote segment at every check.
-            let arrival = match check.removal {
-                Removal::LocalCopy => self.first_arrival()?,
-                Removal::Records => Timestamp::NONE,
-            };
-            self.drop_while(&mut result, check, reason, |segment, next| {
-                let newest = segment.age_timestamp()?;
-                let time = if newest > now.wall {
-                    future_timestamp = Some((segment.base(), newest));
-                    segment.written_at()?
-                } else {
-                    newest
-                };
-                let time = if next.is_none() {
-                    time.max(arrival)
-                } else {
-                    time
-                };
-                Ok(now.wall.0 - time.0 > ms_max)
-            })?;
-            result.future_timestamp = future_timestamp
-                .filter(|(_, time)| time.0.saturating_sub(now.wall.0) > FUTURE_TOLERANCE_MS)
-                .filter(|(base, _)| self.reported_future.replace(*base) != Some(*base))
-                .map(|(_, time)| time);
+            self.drop_expired(&mut result, check, reason, ms_max)?;
         }
         Ok(result)
+    }
+
+    /// Deletes the segments that are older than `ms_max`.
+    fn drop_expired(
+        &mut self,
+        result: &mut RetentionResult,
+        check: Check,
+        reason: impl FnOnce() -> String,
+        ms_max: i64,
+    ) -> Result<(), Fault> {
+        let now = check.now;
+        let mut future_timestamp = None;
+        // Records with old timestamps would otherwise become a remote segment at every check.
+        let arrival = match check.removal {
+            Removal::LocalCopy => self.first_arrival()?,
+            Removal::Records => Timestamp::NONE,
+        };
+        self.drop_while(result, check, reason, |segment, next| {
+            let newest = segment.age_timestamp()?;
+            let time = if newest > now.wall {
+                future_timestamp = Some((segment.base(), newest));
+                segment.written_at()?
+            } else {
+                newest
+            };
+            let time = if next.is_none() {
+                time.max(arrival)
+            } else {
+                time
+            };
+            Ok(now.wall.0 - time.0 > ms_max)
+        })?;
+        result.future_timestamp = future_timestamp
+            .filter(|(_, time)| time.0.saturating_sub(now.wall.0) > FUTURE_TOLERANCE_MS)
+            .filter(|(base, _)| self.reported_future.replace(*base) != Some(*base))
+            .map(|(_, time)| time);
+        Ok(())
     }
 
     /// Size of all log files.

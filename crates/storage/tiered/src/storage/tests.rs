@@ -222,26 +222,7 @@ fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
         let mut fixture = Fixture::new(settings(mode, KIB));
         let sample = sample(0, 100, 20, 700);
         assert_eq!(fixture.upload(&sample), Ok(None));
-        let all: Vec<_> = batches(sample.records.clone()).flatten().collect();
-        for offset in (100..140).rev() {
-            let batch = &all[(offset as usize - 100) / 2];
-            assert_eq!(
-                fixture
-                    .read(&sample, range_from(offset, 1))
-                    .unwrap()
-                    .batches,
-                batch.bytes()
-            );
-            let found = fixture.storage.find_timestamp(
-                &sample.segment,
-                Timestamp(10 * offset - 3),
-                Offset(105),
-            );
-            assert_eq!(
-                fixture.runtime.run(found).unwrap().unwrap().offset,
-                Offset(offset.max(105))
-            );
-        }
+        assert_every_offset_is_found(&fixture, &sample);
         fixture.reopen(settings(mode | 2, 4 * KIB));
         let bounded = RecordRange {
             bound: Offset(106),
@@ -292,6 +273,27 @@ fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
             )
             .unwrap();
         assert!(fixture.store.objects().is_empty());
+    }
+}
+
+/// Looks up the offsets 100 to 139, both directly and by their timestamps.
+fn assert_every_offset_is_found(fixture: &Fixture, sample: &Sample) {
+    let all: Vec<_> = batches(sample.records.clone()).flatten().collect();
+    for offset in (100..140).rev() {
+        let batch = &all[(offset as usize - 100) / 2];
+        assert_eq!(
+            fixture.read(sample, range_from(offset, 1)).unwrap().batches,
+            batch.bytes()
+        );
+        let found = fixture.storage.find_timestamp(
+            &sample.segment,
+            Timestamp(10 * offset - 3),
+            Offset(105),
+        );
+        assert_eq!(
+            fixture.runtime.run(found).unwrap().unwrap().offset,
+            Offset(offset.max(105))
+        );
     }
 }
 

@@ -103,7 +103,7 @@ impl<N: Node> Table<'_, N> {
         self.probe_on(Listener::Controllers, label, version, request, |_| ());
     }
 
-    /// Like `ask`, running `before` ahead of each request.
+    /// Like `probe`, running `before` ahead of each request.
     pub fn probe_after<R: Request>(
         &mut self,
         label: &str,
