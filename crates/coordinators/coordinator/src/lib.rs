@@ -9,11 +9,11 @@
 //!
 //! In Kafka's `CoordinatorRuntime` an operation is a closure. Here it is a value with two methods, because it is either
 //! executed or rejected, and both need the whole request. Requests to a coordinator on another node are sent by the
-//! owner (`broker/coordinators/own_requests.rs`), which tracks the leaders.
+//! owner (`broker/coordinators/internal_requests.rs`), which tracks the leaders.
 //!
 //! Rules:
-//! - A decision ([`ShardOperation::decide`], [`Shard::timer`]) does not change the replicated state. Only [`Shard::replay`]
-//!   does, after the append has succeeded, so a failed append needs no rollback.
+//! - A decision ([`ShardOperation::decide`], [`Shard::on_timer`]) does not change the replicated state. Only
+//!   [`Shard::replay`] does, after the append has succeeded, so a failed append needs no rollback.
 //! - A shard has at most one append in progress. Everything else waits for it.
 //! - A response is sent once the high watermark reaches the end of its records. Responses without records
 //!   ([`ShardContext::reply`]) use [`ShardContext::committed`], the state at the high watermark.

@@ -69,7 +69,7 @@ pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
     type Output: Failable + Send + 'static;
 
     /// Executes the operation. The result is returned through [`crate::ShardContext::reply`], or together with records through
-    /// [`Write::output`](crate::Write::output). The shard may also keep the ticket and respond later.
+    /// [`Write::respond`](crate::Write::respond). The shard may also keep the ticket and respond later.
     fn decide(
         self,
         shard: &mut S,

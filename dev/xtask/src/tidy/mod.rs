@@ -35,7 +35,7 @@ const FUTURES: &[&str] = &["async fn", ".await"];
 const THREADS: &[&str] = &["thread::"];
 /// Banned everywhere: placeholders, debug output, and tests that are ignored without a reason.
 const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "#[ignore]"];
-/// Macros that panic on a closed pipe, as with `| head`. Tools use `say` instead.
+/// Macros that panic on a closed pipe, as with `| head`. Tools use `output::out` and `output::err` instead.
 const PRINT_MACROS: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
 const TOOLS: &[&str] = &["tools", "container", "milena"];
 /// Prefixes of user- and machine-specific paths. They are split so that this file does not contain them.

@@ -69,7 +69,7 @@ impl DecommissionStatus {
         })
     }
 
-    /// The standing as text for the operator.
+    /// The status as text for the operator.
     pub fn describe(&self, broker: i32) -> String {
         let state = match (self.is_registered, self.is_running, self.is_cordoned) {
             (false, true, _) => "is running, but is not listed on this listener",

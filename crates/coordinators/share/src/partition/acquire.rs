@@ -120,7 +120,7 @@ impl Deliveries {
         rules: &DeliveryRules,
         now: Now,
     ) -> Acquisition {
-        // Check this before locks expire and free capacity: if the partition was full, `hold_back` has ignored the
+        // Check this before locks expire and free capacity: if the partition was full, `delay` has ignored the
         // records beyond the in-flight window.
         let has_capacity = self.free_capacity(rules) > 0;
         self.expire(rules, now);

@@ -1,10 +1,10 @@
 //! The leader's state of one share partition: which records may be delivered, which member holds them and until when,
 //! how often they were delivered, and with what result. This module does no I/O and reads no clock.
 //!
-//! Start at [`Deliveries`]. A fetch gets the [`next`](Deliveries::next) offset, reads the log from there, and calls
+//! Start at [`Deliveries`]. A fetch reads the log from [`Deliveries::next_fetch_offset`], and calls
 //! [`acquire`](Deliveries::acquire). The member later calls [`acknowledge`](Deliveries::acknowledge). Changes go to the
 //! share coordinator through [`next_write`](Deliveries::next_write), one write at a time, and take effect with
-//! [`written`](Deliveries::written).
+//! [`on_write_complete`](Deliveries::on_write_complete).
 //!
 //! Source: KIP-932, KIP-1191, KIP-1222; Kafka's `SharePartition`. Invariants:
 //! - At most one member holds a record.

@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(25);
 /// The offsets and numbers read from each partition, in order.
 pub type Read = BTreeMap<i32, Vec<(i64, i64)>>;
 
-/// A consumer process that commits after each batch, unless `more` overrides that.
+/// A consumer process that commits after each batch, unless `extra_args` overrides that.
 pub struct Reader {
     group: &'static str,
     child: Child,

@@ -14,7 +14,7 @@
 //! 5. The coordinators drop the offsets of the deleted topic. The broker's next heartbeat reports the batch's offset.
 //!
 //! A snapshot also arrives as a delta. So does the complete metadata at startup, which is published once the broker has
-//! caught up (`initial`). Its logs are opened in parallel (`ahead`).
+//! caught up (`initial`). Its logs are opened in parallel (`preload`).
 
 mod configs;
 mod elections;

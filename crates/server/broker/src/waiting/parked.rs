@@ -37,7 +37,7 @@ impl Watchable for WatchKey {
 
 /// A parked request and its continuation.
 pub(crate) trait Parked: Send + Sync {
-    /// Responds if the request is complete or has expired. It must call [`ParkedSlot::leave`] first.
+    /// Responds if the request is complete or has expired. It must call [`ParkedSlot::unpark`] first.
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox);
 
     /// The kind of delayed operation, if Kafka has metrics for it.
@@ -119,7 +119,7 @@ impl Waiting {
         self.park(delayed, Some(to.connection), Vec::new(), until, out);
     }
 
-    /// Parks a request without rechecking it, which is up to the caller. The returned id is for [`Waiting::take`].
+    /// Parks a request without rechecking it, which is up to the caller. The returned id is for [`Waiting::unpark`].
     pub(crate) fn park_unchecked(
         &self,
         parked: Arc<dyn Parked>,
@@ -135,7 +135,7 @@ impl Waiting {
         id
     }
 
-    /// Like [`ParkedSlot::leave`], for a request parked by [`Waiting::leave`].
+    /// Like [`ParkedSlot::unpark`], for a request parked by [`Waiting::park_unchecked`].
     pub(crate) fn unpark(&self, id: WaiterId) -> bool {
         self.waiters.take(id)
     }

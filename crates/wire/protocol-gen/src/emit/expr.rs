@@ -76,7 +76,7 @@ fn differs_from_zero(ty: &Type, option: bool, field_expr: &str) -> String {
     }
 }
 
-/// Whether a version of `within` lies in `wanted`.
+/// Whether a version of `within` lies in `versions`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum When {
     Always,
