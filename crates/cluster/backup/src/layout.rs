@@ -40,8 +40,8 @@ pub fn copy_id(cluster_id: &str) -> String {
 }
 
 /// Whether two cluster ids are equal, or those of a copy and its original. Such clusters share remote segments.
-pub fn are_related(one: &str, other: &str) -> bool {
-    one == other || copy_id(one) == other || copy_id(other) == one
+pub fn are_related(first: &str, second: &str) -> bool {
+    first == second || copy_id(first) == second || copy_id(second) == first
 }
 
 /// The ids of the clusters that have backups of format version 2. This lists all of their objects.

@@ -18,30 +18,30 @@ const PART_BYTES: usize = 8 << 20;
 /// The length of the prefix of a compressed key or value that is read first.
 pub const PREFIX_BYTES: usize = 1 << 20;
 
-/// Reads the records of complete batches, and passes them to `take` in one or more parts, each for an
-/// [`crate::Event::Records`]. The error describes the corruption, or is the error of `take`.
+/// Reads the records of complete batches, and passes them to `on_part` in one or more parts, each for an
+/// [`crate::Event::Records`]. The error describes the corruption, or is the error of `on_part`.
 ///
 /// `is_truncated` receives the prefix of a large record, and returns whether parsing reaches the end of its key or
 /// value. Only then is the whole record read. Records of uncompressed batches share the input's memory.
 pub fn read_batches(
     bytes: Bytes,
     is_truncated: impl Fn(&KeyValue) -> bool,
-    mut take: impl FnMut(Vec<LoadedRecord>) -> Result<(), String>,
+    mut on_part: impl FnMut(Vec<LoadedRecord>) -> Result<(), String>,
 ) -> Result<(), String> {
     let (mut part, mut part_bytes) = (Vec::new(), 0);
     for batch in batches(bytes) {
         let batch = batch.map_err(|error| error.to_string())?;
         for record in records(&batch, &is_truncated) {
             let (offset, record) = record.map_err(|error| error.to_string())?;
-            part_bytes += size_of::<LoadedRecord>() + held_bytes(&record);
-            part.extend(loaded(&batch, offset, record));
+            part_bytes += size_of::<LoadedRecord>() + payload_bytes(&record);
+            part.extend(to_loaded_record(&batch, offset, record));
             if part_bytes >= PART_BYTES {
-                take(std::mem::take(&mut part))?;
+                on_part(std::mem::take(&mut part))?;
                 part_bytes = 0;
             }
         }
     }
-    take(part)
+    on_part(part)
 }
 
 fn records<'a>(
@@ -57,18 +57,18 @@ fn records<'a>(
     }
     let mut scan = batch.scan(Limits::default());
     // A second scan follows the first one, so that a batch is decompressed at most twice.
-    let (mut second, mut lag) = (None, 0);
+    let (mut full_scan, mut skipped) = (None, 0);
     Box::new(std::iter::from_fn(move || {
         let mut read = next_prefix(&mut scan, PREFIX_BYTES)?;
         let is_incomplete = |(outline, prefix): &(RecordOutline, KeyValue)| {
             outline.key_bytes.max(outline.value_bytes) > PREFIX_BYTES as i32 && is_truncated(prefix)
         };
         if read.as_ref().is_ok_and(is_incomplete) {
-            let second = second.get_or_insert_with(|| batch.scan(Limits::default()));
-            second.take(std::mem::take(&mut lag)).for_each(drop);
-            read = next_prefix(second, usize::MAX).unwrap_or(Err(RecordError::Cut));
+            let full_scan = full_scan.get_or_insert_with(|| batch.scan(Limits::default()));
+            full_scan.take(std::mem::take(&mut skipped)).for_each(drop);
+            read = next_prefix(full_scan, usize::MAX).unwrap_or(Err(RecordError::Cut));
         } else {
-            lag += 1;
+            skipped += 1;
         }
         Some(read.map(|(outline, record)| (outline.offset, record)))
     }))
@@ -100,12 +100,12 @@ fn next_prefix(
     }))
 }
 
-fn held_bytes(record: &KeyValue) -> usize {
+fn payload_bytes(record: &KeyValue) -> usize {
     record.key.len() + record.value.as_ref().map_or(0, Bytes::len)
 }
 
 /// `None` for a control record that is not a transaction marker.
-fn loaded(batch: &Batch, offset: Offset, record: KeyValue) -> Option<LoadedRecord> {
+fn to_loaded_record(batch: &Batch, offset: Offset, record: KeyValue) -> Option<LoadedRecord> {
     let payload = if batch.header().is_control() {
         match ControlType::of_key(&record.key)? {
             ControlType::Commit => Payload::EndTransaction { committed: true },

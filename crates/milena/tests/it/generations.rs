@@ -57,7 +57,7 @@ fn with_table(bucket: &Path) -> (NodeDir, Node) {
 #[test]
 fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled_node(bucket.path());
+    let (_node_dir, node) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
     node.kill();
     let (target, before) = (empty_node(bucket.path()), files(bucket.path()));
@@ -94,7 +94,7 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
 }
 
 #[test]
-fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
+fn a_running_copy_is_detected_and_both_histories_stay_restorable() {
     let bucket = tempfile::tempdir().unwrap();
     let node_dir = empty_node(bucket.path());
     let address = node_dir.properties.get("listeners").unwrap().to_owned();
@@ -145,7 +145,7 @@ fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
 #[test]
 fn a_restore_reports_losses_and_reuses_no_schema_id_or_group_offset() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled_node(bucket.path());
+    let (_node_dir, node) = filled_node(bucket.path());
     let mut wire = Wire::connect(&node.address);
     commit(&mut wire, "readers", "plain", 5);
     wait_for_backup(bucket.path());
@@ -237,7 +237,7 @@ fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
 #[test]
 fn a_copy_stays_read_only_if_a_client_replaces_the_cluster_wide_configs() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = with_table(bucket.path());
+    let (_node_dir, node) = with_table(bucket.path());
     node.kill();
     let node_dir = empty_node(bucket.path());
     restore_ok(&node_dir, &["--read-only"]);
@@ -318,7 +318,7 @@ fn a_partial_backup_does_not_hide_the_offsets_of_the_complete_one() {
 #[test]
 fn a_missing_last_object_of_a_log_is_a_loss() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = with_table(bucket.path());
+    let (_node_dir, node) = with_table(bucket.path());
     let table = Wire::connect(&node.address).topic_id("table").to_string();
     node.kill();
     let mut pieces = Vec::from_iter(files(bucket.path()).into_keys());
@@ -336,25 +336,25 @@ fn a_missing_last_object_of_a_log_is_a_loss() {
 #[test]
 fn a_missing_first_or_last_manifest_is_a_loss_unless_the_segment_was_not_needed() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = filled_node(bucket.path());
+    let (_node_dir, node) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
     node.kill();
     let mut manifests = Vec::from_iter(files(bucket.path()));
     manifests.retain(|(path, _)| path.to_string_lossy().ends_with(".rsm-manifest"));
     let (first, last) = (&manifests[0], manifests.last().unwrap());
-    let home = empty_node(bucket.path());
+    let node_dir = empty_node(bucket.path());
     for ((path, bytes), offsets) in [(first, "offsets 0 to "), (last, " to 27, although")] {
         fs::remove_file(path).unwrap();
-        assert_restore_fails(&home, &["--dry-run"], "Loss: tiered-0 has a gap");
-        assert_restore_fails(&home, &[], offsets);
-        restore_ok(&home, &["--dry-run", "--accept-loss"]);
+        assert_restore_fails(&node_dir, &["--dry-run"], "Loss: tiered-0 has a gap");
+        assert_restore_fails(&node_dir, &[], offsets);
+        restore_ok(&node_dir, &["--dry-run", "--accept-loss"]);
         fs::write(path, bytes).unwrap();
     }
 
     // This upload was abandoned.
     let abandoned = format!("{:020}-{}.log", 28, Uuid([9; 16]));
     fs::write(last.0.with_file_name(abandoned), "records").unwrap();
-    assert!(!restore_ok(&home, &["--dry-run"]).contains("tiered-0"));
+    assert!(!restore_ok(&node_dir, &["--dry-run"]).contains("tiered-0"));
 
     // Retention was interrupted after the last backup.
     fs::remove_file(&first.0).unwrap();
@@ -365,18 +365,18 @@ fn a_missing_first_or_last_manifest_is_a_loss_unless_the_segment_was_not_needed(
     for extension in ["log", "indexes"] {
         fs::remove_file(first.0.with_extension(extension)).unwrap();
     }
-    let printed = restore_ok(&home, &["--dry-run"]);
+    let printed = restore_ok(&node_dir, &["--dry-run"]);
     assert!(printed.contains("may have been deleted"), "{printed}");
 }
 
 #[test]
-fn a_read_only_copy_that_is_made_writable_is_noticed_and_deletes_nothing() {
+fn a_read_only_copy_that_is_made_writable_is_detected_and_deletes_nothing() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, original) = filled_node(bucket.path());
+    let (_node_dir, original) = filled_node(bucket.path());
     wait_for_backup(bucket.path());
-    let home = empty_node(bucket.path());
-    restore_ok(&home, &["--read-only"]);
-    let copy = home.start();
+    let node_dir = empty_node(bucket.path());
+    restore_ok(&node_dir, &["--read-only"]);
+    let copy = node_dir.start();
     let mut wire = Wire::connect(&copy.address);
     write(&mut wire, "table", 30..35);
     write(&mut Wire::connect(&original.address), "table", 30..40);
@@ -414,7 +414,7 @@ fn a_read_only_copy_that_is_made_writable_is_noticed_and_deletes_nothing() {
 #[test]
 fn a_restore_that_missed_the_broker_does_not_replace_the_backup() {
     let bucket = tempfile::tempdir().unwrap();
-    let (_home, node) = with_table(bucket.path());
+    let (_node_dir, node) = with_table(bucket.path());
     node.kill();
     let ports = free_ports::<1>();
     let node_dirs = [(1, "controller"), (2, "broker")].map(|(id, roles)| {

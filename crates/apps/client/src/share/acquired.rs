@@ -12,10 +12,10 @@ use crate::Error;
 use crate::consumer::{ConsumerRecord, Fetched, PART_BYTES};
 
 #[derive(Default)]
-pub(super) struct Acquired(VecDeque<Unread>);
+pub(super) struct Acquired(VecDeque<PendingFetch>);
 
 /// The rest of one partition in a ShareFetch response.
-struct Unread {
+struct PendingFetch {
     node: i32,
     part: TopicIdPartition,
     fetched: Fetched,
@@ -36,7 +36,7 @@ impl Acquired {
         let range = |it: &AcquiredRecords| (it.first_offset..=it.last_offset, it.delivery_count);
         let mut ranges: Vec<_> = ranges.iter().map(range).collect();
         ranges.sort_by_key(|(offsets, _)| *offsets.start());
-        self.0.push_back(Unread {
+        self.0.push_back(PendingFetch {
             node,
             part,
             fetched,
@@ -46,8 +46,8 @@ impl Acquired {
     }
 
     /// Drops the records of a session that has ended.
-    pub fn forget(&mut self, node: i32) {
-        self.0.retain(|unread| unread.node != node);
+    pub fn discard_node(&mut self, node: i32) {
+        self.0.retain(|pending| pending.node != node);
     }
 
     /// Adds records of about [`PART_BYTES`] to `ready`, and acknowledges the gaps between them. After an error, the
@@ -59,16 +59,16 @@ impl Acquired {
     ) -> Result<(), Error> {
         let mut bytes = 0;
         while bytes < PART_BYTES
-            && let Some(unread) = self.0.front_mut()
+            && let Some(pending) = self.0.front_mut()
         {
-            match unread.next_delivery(acks) {
+            match pending.next_delivery(acks) {
                 Ok(Some(delivery)) => {
                     bytes += delivery.record.memory_bytes();
                     ready.push_back(delivery);
                 }
-                ended => {
+                end_or_error => {
                     self.0.pop_front();
-                    ended?;
+                    end_or_error?;
                 }
             }
         }
@@ -76,7 +76,7 @@ impl Acquired {
     }
 }
 
-impl Unread {
+impl PendingFetch {
     fn next_delivery(&mut self, acks: &mut BTreeMap<i32, Acks>) -> Result<Option<Delivery>, Error> {
         let (node, part) = (self.node, self.part);
         while let Some((offsets, delivery_count)) = self.ranges.front_mut() {
@@ -170,9 +170,9 @@ mod tests {
         let mut acquired = acquired(&[(0, 5)], PART_BYTES / 2, &[(0, 4, 1)]);
         let mut acks = BTreeMap::new();
         assert_eq!(read(&mut acquired, &mut acks), [(0, 1), (1, 1)]);
-        acquired.forget(2);
+        acquired.discard_node(2);
         assert_eq!(read(&mut acquired, &mut acks), [(2, 1), (3, 1)]);
-        acquired.forget(1);
+        acquired.discard_node(1);
         assert_eq!(read(&mut acquired, &mut acks), []);
         assert!(acks.is_empty());
     }

@@ -242,7 +242,7 @@ impl ShareConsumer {
         let acks = self.acks.remove(&node).unwrap_or_default();
         self.complete_acks(acks, &|_| Err(error.clone()));
         self.ready.retain(|delivery| delivery.node != node);
-        self.acquired.forget(node);
+        self.acquired.discard_node(node);
         self.client.report(error);
         self.fetch_resume = self.retry_time();
         self.refresh_at = self.fetch_resume;
@@ -274,7 +274,7 @@ impl ShareConsumer {
         let response = self.call_acknowledge(node, FINAL_EPOCH, &acks).await;
         self.sessions.remove(&node);
         self.ready.retain(|delivery| delivery.node != node);
-        self.acquired.forget(node);
+        self.acquired.discard_node(node);
         self.on_acknowledge_response(acks, response);
     }
 

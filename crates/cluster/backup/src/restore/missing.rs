@@ -31,7 +31,7 @@ pub(super) struct RecordedSegment {
 }
 
 impl RecordedSegment {
-    pub fn of(segment: &SegmentMetadata) -> RecordedSegment {
+    pub fn new(segment: &SegmentMetadata) -> RecordedSegment {
         let time = match segment.max_timestamp {
             Timestamp::NONE => segment.event_timestamp,
             newest => newest.min(segment.event_timestamp),
@@ -57,9 +57,14 @@ pub(super) struct RetentionBounds {
 }
 
 impl RetentionBounds {
-    pub fn of(image: &Image, topic: &str, config: &NodeConfig, now: Timestamp) -> RetentionBounds {
-        let own = configs(image, &ConfigResource::topic(topic));
-        let (settings, _) = TopicSettings::resolve_lenient(config, &own);
+    pub fn for_topic(
+        image: &Image,
+        topic: &str,
+        config: &NodeConfig,
+        now: Timestamp,
+    ) -> RetentionBounds {
+        let overrides = configs(image, &ConfigResource::topic(topic));
+        let (settings, _) = TopicSettings::resolve_lenient(config, &overrides);
         let Retention { ms, bytes } = Retention::of(&settings);
         let local_bytes = LOCAL_SEGMENTS * settings.segment_size().max(0) as u64;
         RetentionBounds {
@@ -134,8 +139,9 @@ impl Comparison<'_> {
         segments.retain(|it| it.end >= self.log_start && matches(it));
         segments.sort_by_key(|it| it.start);
         // Retention stops at the first segment that has not expired.
-        let kept = segments.into_iter();
-        kept.skip_while(|it| self.retention.has_expired(it))
+        segments
+            .into_iter()
+            .skip_while(|it| self.retention.has_expired(it))
             .collect()
     }
 
@@ -181,7 +187,7 @@ mod tests {
         let recorded = |n: u8| RecordedSegment {
             id: Uuid([n; 16]),
             time: Timestamp(n.into()),
-            ..RecordedSegment::of(&segment(10 * i64::from(n), 10 * i64::from(n) + 9, 1))
+            ..RecordedSegment::new(&segment(10 * i64::from(n), 10 * i64::from(n) + 9, 1))
         };
         let mut comparison = Comparison {
             name: "t-0".into(),
@@ -208,11 +214,11 @@ mod tests {
         (vec![offsets.into()], 0)
     }
 
-    const NOTHING: (Vec<String>, usize) = (Vec::new(), 0);
+    const NO_FINDINGS: (Vec<String>, usize) = (Vec::new(), 0);
     const WARNING: (Vec<String>, usize) = (Vec::new(), 1);
 
     /// The restored log starts at offset 20, and its epochs at `epoch_start`.
-    fn start(epoch_start: i64) -> impl FnOnce(&Comparison, &mut Findings) {
+    fn start_check(epoch_start: i64) -> impl FnOnce(&Comparison, &mut Findings) {
         let mut epochs = LeaderEpochs::default();
         epochs.assign(Epoch(1), Offset(epoch_start));
         move |it, findings| it.check_start(Offset(20), &epochs, findings)
@@ -223,15 +229,18 @@ mod tests {
         let expire = |n| move |it: &mut Comparison| it.retention.expired_until = Some(Timestamp(n));
         let limit = |n| move |it: &mut Comparison| it.retention.full_bytes_min = Some(n);
         let delete = |n| move |it: &mut Comparison| it.log_start = Offset(n);
-        assert_eq!(compare(&[0, 1], |_| {}, start(0)), loss("0 to 19"));
-        assert_eq!(compare(&[1], |_| {}, start(0)), WARNING);
-        assert_eq!(compare(&[1], expire(0), start(0)), loss("10 to 19"));
-        assert_eq!(compare(&[1], expire(1), start(0)), NOTHING);
-        assert_eq!(compare(&[0, 1], limit(100), start(0)), WARNING);
-        assert_eq!(compare(&[0, 1], limit(101), start(0)), loss("0 to 19"));
-        assert_eq!(compare(&[1], delete(15), start(0)), loss("15 to 19"));
-        assert_eq!(compare(&[1], delete(20), start(0)), NOTHING);
-        assert_eq!(compare(&[0, 1], |_| {}, start(20)), NOTHING);
+        assert_eq!(compare(&[0, 1], |_| {}, start_check(0)), loss("0 to 19"));
+        assert_eq!(compare(&[1], |_| {}, start_check(0)), WARNING);
+        assert_eq!(compare(&[1], expire(0), start_check(0)), loss("10 to 19"));
+        assert_eq!(compare(&[1], expire(1), start_check(0)), NO_FINDINGS);
+        assert_eq!(compare(&[0, 1], limit(100), start_check(0)), WARNING);
+        assert_eq!(
+            compare(&[0, 1], limit(101), start_check(0)),
+            loss("0 to 19")
+        );
+        assert_eq!(compare(&[1], delete(15), start_check(0)), loss("15 to 19"));
+        assert_eq!(compare(&[1], delete(20), start_check(0)), NO_FINDINGS);
+        assert_eq!(compare(&[0, 1], |_| {}, start_check(20)), NO_FINDINGS);
     }
 
     #[test]
@@ -249,7 +258,7 @@ mod tests {
             }
         };
         assert_eq!(compare(&[], |_| {}, end(19, 1)), loss("20 to 39"));
-        assert_eq!(compare(&[], |_| {}, end(19, 2)), NOTHING);
-        assert_eq!(compare(&[], |_| {}, end(39, 1)), NOTHING);
+        assert_eq!(compare(&[], |_| {}, end(19, 2)), NO_FINDINGS);
+        assert_eq!(compare(&[], |_| {}, end(39, 1)), NO_FINDINGS);
     }
 }

@@ -147,7 +147,7 @@ impl Uploads {
                 *first = segment.start_offset.min(*first);
                 // A producer's retry can repeat the record after later ones.
                 if self.ids.insert(segment.id.id) {
-                    undeleted.insert(segment.id.id, RecordedSegment::of(segment));
+                    undeleted.insert(segment.id.id, RecordedSegment::new(segment));
                 }
             }
             MetadataRecord::Update(update) => match update.state {

@@ -235,7 +235,7 @@ impl Plan {
         let (mut partitions, mut plans) = (Vec::new(), BTreeMap::new());
         for topic in self.image.topics.iter() {
             if self.image.configs.is_tiered(&topic.name) {
-                let retention = RetentionBounds::of(&self.image, &topic.name, &config, now);
+                let retention = RetentionBounds::for_topic(&self.image, &topic.name, &config, now);
                 partitions.extend(topic.partitions.iter().map(|(index, partition)| {
                     let id = TopicIdPartition::new(topic.id, *index);
                     TieredPartition {

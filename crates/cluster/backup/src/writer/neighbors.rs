@@ -64,7 +64,7 @@ impl Neighbors<'_> {
     pub async fn others(&self, current: &Generation) -> Result<Vec<Generation>, Error> {
         let layout = self.layout(&current.id);
         let dir = layout.generations_dir();
-        let mut others = self.announced(&dir).await?;
+        let mut others = self.list_generations(&dir).await?;
         if !others.contains(current) {
             let (signal, key) = (ControlObjectProof::of(&layout), format!("{dir}{current}"));
             signal.write(self.storage, &key, "\n".into()).await?;
@@ -73,7 +73,7 @@ impl Neighbors<'_> {
         Ok(others)
     }
 
-    async fn announced(&self, dir: &str) -> Result<Vec<Generation>, Error> {
+    async fn list_generations(&self, dir: &str) -> Result<Vec<Generation>, Error> {
         let objects = list(self.storage, dir).await?;
         let names = objects.iter().filter_map(|it| it.key.strip_prefix(dir));
         Ok(names.filter_map(Generation::parse).collect())
@@ -91,15 +91,17 @@ impl Neighbors<'_> {
     /// store only if it was made writable.
     pub async fn related_writer(
         &self,
-        own: &Generation,
+        current: &Generation,
         ids: &[String],
     ) -> Result<Option<String>, Error> {
         for id in ids {
             let layout = |generation| Layout::new(self.storage, id, generation);
-            let others = self.announced(&layout(&own.id).generations_dir()).await?;
+            let others = self
+                .list_generations(&layout(&current.id).generations_dir())
+                .await?;
             for other in &others {
-                if other.is_child_of(&own.id)
-                    || self.is_running(&layout(&other.id), own.started).await?
+                if other.is_child_of(&current.id)
+                    || self.is_running(&layout(&other.id), current.started).await?
                 {
                     return Ok(Some(format!(
                         "a read-only copy was made writable, so cluster {id} uses the same remote segments in \

@@ -25,7 +25,7 @@ pub(super) fn record(disk: &dyn Disk, dir: &Path) -> Fault {
     let path = dir.join(RECOVERY_STOP_FILE);
     let text = format!("This broker does not start, because {REASON}.\n{REMEDY}.\n");
     match milena_disk::replace(disk, &path, text.as_bytes()) {
-        Ok(()) => refusal(&path),
+        Ok(()) => stop_fault(&path),
         Err(error) => Fault::corrupt(format!(
             "{REASON}. {REMEDY}. Do not start this broker before that: it would follow the recovered log, because {} \
              could not be written: {error}",
@@ -38,7 +38,7 @@ pub(super) fn record(disk: &dyn Disk, dir: &Path) -> Fault {
 pub fn check_recovery_stop(disk: &dyn Disk, dir: &Path) -> Result<(), Fault> {
     let path = dir.join(RECOVERY_STOP_FILE);
     match disk.stat(&path).map_err(|error| io_fault(&path, error))? {
-        Some(_) => Err(refusal(&path)),
+        Some(_) => Err(stop_fault(&path)),
         None => Ok(()),
     }
 }
@@ -49,7 +49,7 @@ pub(crate) fn clear_recovery_stop(disk: &dyn Disk, dir: &Path) -> Result<(), Fau
     disk.sync_dir(dir).map_err(|error| io_fault(dir, error))
 }
 
-fn refusal(path: &Path) -> Fault {
+fn stop_fault(path: &Path) -> Fault {
     Fault::corrupt(format!(
         "{REASON}. {REMEDY}. To follow the recovered log instead, delete {} and start the broker. It then sets aside \
          the logs of topics that are missing there",

@@ -117,7 +117,7 @@ fn a_power_cut_at_any_point_keeps_the_old_files_and_allows_another_attempt() {
 }
 
 #[test]
-fn the_stop_of_a_broker_ends_only_when_its_log_is_recovered() {
+fn the_recovery_stop_file_is_removed_only_when_the_log_is_recovered() {
     let (original, dir) = (stopped_controller(), Path::new(PARTITION));
     milena_disk::replace(&original, &dir.join(RECOVERY_STOP_FILE), b"").unwrap();
     for point in 1..200 {

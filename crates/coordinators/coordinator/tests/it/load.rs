@@ -9,11 +9,11 @@ use milena_testkit::peak_memory;
 /// Reads all records. Only those with the key `state` need more than their prefix.
 pub fn read_all(bytes: Bytes) -> Result<Vec<LoadedRecord>, String> {
     let mut records = Vec::new();
-    let take = |part| {
+    let on_part = |part| {
         records.extend(part);
         Ok(())
     };
-    read_batches(bytes, |prefix| prefix.key == "state", take)?;
+    read_batches(bytes, |prefix| prefix.key == "state", on_part)?;
     Ok(records)
 }
 
@@ -39,11 +39,11 @@ fn a_large_compressed_batch_is_loaded_in_bounded_memory() {
     }];
     for records in [many, huge_value, huge_key] {
         let (bytes, mut offsets) = (compressed(&records), Vec::new());
-        let take = |part: Vec<LoadedRecord>| {
+        let on_part = |part: Vec<LoadedRecord>| {
             offsets.extend(part.iter().map(|record| record.offset.0));
             Ok(())
         };
-        let peak = peak_memory(|| read_batches(bytes, |it| it.key == "state", take).unwrap());
+        let peak = peak_memory(|| read_batches(bytes, |it| it.key == "state", on_part).unwrap());
         assert!(peak.bytes < 12 << 20, "{peak:?}");
         assert_eq!(offsets, Vec::from_iter(0..records.len() as i64));
     }

@@ -28,16 +28,16 @@ impl View {
     pub(crate) fn fetch(
         &self,
         request: OffsetFetchRequestGroup,
-        known: &dyn Topics,
+        metadata: &dyn Topics,
     ) -> OffsetFetchResponseGroup {
         let topics = match &request.topics {
             Some(topics) => {
                 let fetched = topics
                     .iter()
-                    .map(|topic| self.topic(&request.group_id, topic, known));
+                    .map(|topic| self.topic(&request.group_id, topic, metadata));
                 fetched.collect()
             }
-            None => self.all_topics(&request.group_id, known),
+            None => self.all_topics(&request.group_id, metadata),
         };
         OffsetFetchResponseGroup {
             group_id: request.group_id,
@@ -50,10 +50,10 @@ impl View {
         &self,
         group: &Str,
         topic: &OffsetFetchRequestTopics,
-        known: &dyn Topics,
+        metadata: &dyn Topics,
     ) -> OffsetFetchResponseTopics {
         let topic_id = match topic.topic_id {
-            Uuid::ZERO => known.id(&topic.name).unwrap_or(Uuid::ZERO),
+            Uuid::ZERO => metadata.id(&topic.name).unwrap_or(Uuid::ZERO),
             requested => requested,
         };
         let mut key = OffsetKey {
@@ -73,11 +73,11 @@ impl View {
         }
     }
 
-    fn all_topics(&self, group: &Str, known: &dyn Topics) -> Vec<OffsetFetchResponseTopics> {
+    fn all_topics(&self, group: &Str, metadata: &dyn Topics) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let table = self.table.iter();
         for (key, offset) in table.flat_map(|table| table.of_group(group)) {
-            if !matches_topic_id(offset, known.id(&key.topic).unwrap_or(Uuid::ZERO)) {
+            if !matches_topic_id(offset, metadata.id(&key.topic).unwrap_or(Uuid::ZERO)) {
                 continue;
             }
             let partition = self.partition(key, Uuid::ZERO);

@@ -24,11 +24,11 @@ fn segment() -> Vec<LoadedRecord> {
 
 fn read_all(bytes: Bytes) -> Vec<LoadedRecord> {
     let mut records = Vec::new();
-    let take = |part| {
+    let on_part = |part| {
         records.extend(part);
         Ok(())
     };
-    read_batches(bytes, |_| true, take).unwrap();
+    read_batches(bytes, |_| true, on_part).unwrap();
     records
 }
 

@@ -195,7 +195,7 @@ impl CoordinatorLog {
             if next == from {
                 return Err("a batch is truncated".into());
             }
-            let take_part = |mut records: Vec<LoadedRecord>| {
+            let on_part = |mut records: Vec<LoadedRecord>| {
                 records.retain(|record| record.offset >= from);
                 count += records.len();
                 deliver(Event::Records {
@@ -206,7 +206,7 @@ impl CoordinatorLog {
                 });
                 Ok(())
             };
-            read_batches(bytes, |prefix| is_truncated(self.topic, prefix), take_part)?;
+            read_batches(bytes, |prefix| is_truncated(self.topic, prefix), on_part)?;
         }
         let end = LogEnd {
             log_end: next,

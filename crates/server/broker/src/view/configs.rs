@@ -148,7 +148,7 @@ impl View {
         let expiration = layers.current().int("producer.id.expiration.ms");
         let mut options = topic_rules::log_options(settings, id, i64::from(expiration));
         options.may_be_tiered = layers.current().has_remote_storage();
-        match LocalRetention::of(settings, Access::of(layers.current())) {
+        match LocalRetention::prove(settings, Access::of(layers.current())) {
             Some(proof) => options.retention_permit = Some(RetentionPermit::new(&proof)),
             None => keep_log_start(&mut options),
         }

@@ -188,7 +188,7 @@ mod tests {
         ] {
             let is_enabled = (stored == Some("true")).to_string();
             let settings = settings(&[], &[(enable, &is_enabled), (delete, deletes)]);
-            let proof = milena_tiered::disabled::TieringDisabled::of(&settings, stored);
+            let proof = milena_tiered::disabled::TieringDisabled::prove(&settings, stored);
             assert_eq!(proof.is_some(), expected, "{stored:?} {deletes}");
         }
     }

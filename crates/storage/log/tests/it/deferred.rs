@@ -150,23 +150,25 @@ fn an_index_below_the_recovery_point_is_rebuilt_completely_or_not_at_all() {
 }
 
 #[test]
-fn the_snapshot_that_retention_skips_makes_no_difference_after_a_restart() {
+fn a_snapshot_skipped_on_a_full_disk_does_not_change_the_recovered_producers() {
     for is_full in [false, true] {
         let disk = SimDisk::new(1);
-        let home = LogFixture::simulated(&disk, small_options());
-        let mut log = home.open_new();
+        let fixture = LogFixture::simulated(&disk, small_options());
+        let mut log = fixture.open_new();
         append(&mut log, producer_batch(1, 0, 0, 3, false));
         if is_full {
             fill_disk(&disk);
         }
         let retained = log.retention(at(30 * 24 * 3_600_000), Offset(3)).unwrap();
         retained.rolled.unwrap().run().unwrap();
-        let has_snapshot = home.file_names().contains(&format!("{:020}.snapshot", 3));
+        let has_snapshot = fixture
+            .file_names()
+            .contains(&format!("{:020}.snapshot", 3));
         assert_eq!(has_snapshot, !is_full);
         assert_eq!(log.active_producers().count(), 1);
         drop(log);
         // As in Kafka, a start removes the snapshot at the log start offset.
-        let log = home.open_after_crash(Offset(3), Offset(3)).0;
+        let log = fixture.open_after_crash(Offset(3), Offset(3)).0;
         assert_eq!(log.log_end(), Offset(3));
         assert_eq!(log.active_producers().count(), 0);
     }

@@ -99,9 +99,9 @@ fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
 fn on_a_full_disk_local_retention_frees_space_and_keeps_the_producers() {
     for highest_remote in [31, 29] {
         let disk = SimDisk::new(1);
-        let home = LogFixture::simulated(&disk, tiered());
-        home.disk.sync_dir("/".as_ref()).unwrap();
-        let mut log = filled_log(&home);
+        let fixture = LogFixture::simulated(&disk, tiered());
+        fixture.disk.sync_dir("/".as_ref()).unwrap();
+        let mut log = filled_log(&fixture);
         try_append(
             &mut log,
             producer_batch(8, 0, 0, 2, false),
@@ -118,7 +118,7 @@ fn on_a_full_disk_local_retention_frees_space_and_keeps_the_producers() {
         expire(&mut log, Some(31));
         assert_eq!(offsets(&log), [0, 32, 32]);
         disk.power_cut_losing_all();
-        let log = home.open_after_crash(Offset(32), Offset(0)).0;
+        let log = fixture.open_after_crash(Offset(32), Offset(0)).0;
         let producers = log.active_producers().map(|entry| entry.producer_id);
         assert_eq!(producers.collect::<Vec<_>>(), [7, 8]);
     }

@@ -112,7 +112,7 @@ impl Publisher {
         let name = &hosted.partition.name;
         let resource = ConfigResource::topic(&name.topic);
         let stored = image.configs.value(&resource, "remote.storage.enable");
-        let disabled = TieringDisabled::of(&settings, stored.map(|value| value.as_str()));
+        let disabled = TieringDisabled::prove(&settings, stored.map(|value| value.as_str()));
         let is_tiered = hosted.partition.with_log(|log| {
             if let Some(proof) = &disabled {
                 log.disable_tiering(proof);
