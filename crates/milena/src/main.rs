@@ -15,7 +15,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use milena_container::{Binary, cub, install};
-use milena_tools::{err, out};
+use milena_tools::{commands, err, out};
 
 const SERVER_START: &str = "kafka-server-start";
 /// Confluent's utility that waits for brokers to be ready.
@@ -65,14 +65,14 @@ fn main() -> ExitCode {
         }
         "completion" => run_command(completion, &args),
         "container" => milena_container::start(BINARY, args),
-        "balance" => run_command(milena_tools::balance::balance, &args),
-        "decommission" => run_command(milena_tools::balance::decommission, &args),
-        "adopt-store" => run_command(milena_tools::adopt_store::main, &args),
-        "certs" => run_command(milena_tools::certs::main, &args),
-        "doctor" => run_command(milena_tools::doctor::main, &args),
-        "restore" => run_command(milena_tools::restore::main, &args),
-        "recover-quorum" => run_command(milena_tools::recover_quorum::main, &args),
-        "secure" => run_command(milena_tools::secure::main, &args),
+        "balance" => run_command(commands::balance::balance, &args),
+        "decommission" => run_command(commands::balance::decommission, &args),
+        "adopt-store" => run_command(commands::adopt_store::main, &args),
+        "certs" => run_command(commands::certs::main, &args),
+        "doctor" => run_command(commands::doctor::main, &args),
+        "restore" => run_command(commands::restore::main, &args),
+        "recover-quorum" => run_command(commands::recover_quorum::main, &args),
+        "secure" => run_command(commands::secure::main, &args),
         "install-tools" => install::start(&args, server::DEFAULTS),
         local::cluster_node::COMMAND => local::cluster_node::start(&args),
         flag if local::is_flag(flag) => server::start([vec![name.into()], args].concat()),

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use crate::NAMES;
-use crate::options::{self, Spec};
-use crate::subcommands::Tool;
+use crate::shared::options::{self, Spec};
+use crate::shared::subcommands::Tool;
 
 /// A word that can be completed, with its description.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +51,7 @@ enum Table {
 }
 
 fn table(name: &str) -> Option<Table> {
-    use crate::*;
+    use crate::commands::*;
     Some(match name {
         "kafka-acls" => Table::Flags(&acls::flags::SPEC),
         "kafka-broker-api-versions" => Table::Flags(&api_versions::SPEC),

@@ -1,66 +1,13 @@
 //! Kafka's command-line tools, with the same names, flags, tables, output streams and exit statuses. Only the help
-//! texts differ. Each tool has its own module.
+//! texts differ. Each tool has a module in [`commands`], and `shared` has the code that several of them use.
 //!
 //! The tools use `client` for requests to a cluster, and the file format crates to read files. This crate does not
 //! define the meaning of any record or request. Start at [`run`].
 #![forbid(unsafe_code)]
 
-mod acls;
-pub mod adopt_store;
-mod api_versions;
-mod back_to_zookeeper;
-pub mod balance;
-pub mod certs;
-mod client_metrics;
-mod cluster;
+pub mod commands;
 pub mod completion;
-mod configs;
-mod connect;
-mod console_consumer;
-mod console_producer;
-mod console_share_consumer;
-mod consumer_groups;
-mod delegation_tokens;
-mod delete_records;
-pub mod doctor;
-mod dump_log;
-mod exceptions;
-mod failed_records;
-mod features;
-mod filter;
-mod from_zookeeper;
-mod get_offsets;
-mod groups;
-mod jmx;
-mod leader_election;
-mod log_dirs;
-mod metadata_quorum;
-mod metadata_shell;
-mod migration;
-mod offsets;
-mod options;
-mod output;
-mod ownership;
-mod perf;
-mod pretty;
-mod progress;
-mod reassign;
-pub mod recover_quorum;
-mod recovery_bucket;
-mod replica_verification;
-mod reset_offsets;
-pub mod restore;
-mod running_nodes;
-mod schemas;
-pub mod secure;
-pub mod settings;
-mod share_groups;
-mod storage;
-mod streams_groups;
-mod streams_reset;
-mod subcommands;
-mod topics;
-mod transactions;
+mod shared;
 #[cfg(test)]
 mod transcripts;
 
@@ -68,7 +15,9 @@ use std::ffi::OsString;
 
 use milena_zk_migration::FindOldCluster;
 
-pub use output::{command, err, out, version};
+use shared::output;
+pub use shared::output::{command, err, out, version};
+pub use shared::settings;
 
 /// Blocks until the process receives SIGINT or SIGTERM.
 pub fn wait_for_stop() -> std::io::Result<()> {
@@ -97,41 +46,41 @@ macro_rules! tools {
 }
 
 tools! {
-    "kafka-acls" => acls::main;
-    "kafka-broker-api-versions" => api_versions::main;
-    "kafka-client-metrics" => client_metrics::main;
-    "kafka-cluster" => cluster::main;
-    "kafka-configs" => configs::main;
-    "kafka-console-consumer" => console_consumer::main;
-    "kafka-console-producer" => console_producer::main;
-    "kafka-console-share-consumer" => console_share_consumer::main;
-    "kafka-consumer-groups" => consumer_groups::main;
-    "kafka-consumer-perf-test" => perf::consumer::main;
-    "kafka-delegation-tokens" => delegation_tokens::main;
-    "kafka-delete-records" => delete_records::main;
-    "kafka-dump-log" => dump_log::main;
-    "kafka-e2e-latency" => perf::e2e::main;
-    "kafka-features" => features::main;
-    "kafka-get-offsets" => get_offsets::main;
-    "kafka-groups" => groups::main;
-    "kafka-jmx" => jmx::main;
-    "kafka-leader-election" => leader_election::main;
-    "kafka-log-dirs" => log_dirs::main;
-    "kafka-metadata-quorum" => metadata_quorum::main;
-    "kafka-metadata-shell" => metadata_shell::main;
-    "kafka-producer-perf-test" => perf::producer::main;
-    "kafka-reassign-partitions" => reassign::main;
-    "kafka-replica-verification" => replica_verification::main;
-    "kafka-share-consumer-perf-test" => perf::share_consumer::main;
-    "kafka-share-groups" => share_groups::main;
-    "kafka-storage" => storage::main, with find;
-    "kafka-streams-application-reset" => streams_reset::main;
-    "kafka-streams-groups" => streams_groups::main;
-    "kafka-topics" => topics::main;
-    "kafka-transactions" => transactions::main;
-    "kafka-verifiable-consumer" => perf::verifiable_consumer::main;
-    "kafka-verifiable-producer" => perf::verifiable_producer::main;
-    "kafka-verifiable-share-consumer" => perf::verifiable_share_consumer::main;
+    "kafka-acls" => commands::acls::main;
+    "kafka-broker-api-versions" => commands::api_versions::main;
+    "kafka-client-metrics" => commands::client_metrics::main;
+    "kafka-cluster" => commands::cluster::main;
+    "kafka-configs" => commands::configs::main;
+    "kafka-console-consumer" => commands::console_consumer::main;
+    "kafka-console-producer" => commands::console_producer::main;
+    "kafka-console-share-consumer" => commands::console_share_consumer::main;
+    "kafka-consumer-groups" => commands::consumer_groups::main;
+    "kafka-consumer-perf-test" => commands::perf::consumer::main;
+    "kafka-delegation-tokens" => commands::delegation_tokens::main;
+    "kafka-delete-records" => commands::delete_records::main;
+    "kafka-dump-log" => commands::dump_log::main;
+    "kafka-e2e-latency" => commands::perf::e2e::main;
+    "kafka-features" => commands::features::main;
+    "kafka-get-offsets" => commands::get_offsets::main;
+    "kafka-groups" => commands::groups::main;
+    "kafka-jmx" => commands::jmx::main;
+    "kafka-leader-election" => commands::leader_election::main;
+    "kafka-log-dirs" => commands::log_dirs::main;
+    "kafka-metadata-quorum" => commands::metadata_quorum::main;
+    "kafka-metadata-shell" => commands::metadata_shell::main;
+    "kafka-producer-perf-test" => commands::perf::producer::main;
+    "kafka-reassign-partitions" => commands::reassign::main;
+    "kafka-replica-verification" => commands::replica_verification::main;
+    "kafka-share-consumer-perf-test" => commands::perf::share_consumer::main;
+    "kafka-share-groups" => commands::share_groups::main;
+    "kafka-storage" => commands::storage::main, with find;
+    "kafka-streams-application-reset" => commands::streams_reset::main;
+    "kafka-streams-groups" => commands::streams_groups::main;
+    "kafka-topics" => commands::topics::main;
+    "kafka-transactions" => commands::transactions::main;
+    "kafka-verifiable-consumer" => commands::perf::verifiable_consumer::main;
+    "kafka-verifiable-producer" => commands::perf::verifiable_producer::main;
+    "kafka-verifiable-share-consumer" => commands::perf::verifiable_share_consumer::main;
 }
 
 /// Runs a tool and returns its exit status. The name is one of [`NAMES`], with or without `.sh`. `kafka-storage` uses

@@ -15,18 +15,18 @@ use milena_protocol::describe_quorum_response::{
 use milena_protocol::{ApiVersionsResponse, DescribeQuorumResponse};
 use milena_testkit::check;
 
-use crate::console_producer::{self, lines::LineReader};
-use crate::consumer_groups::collect::{Group, GroupListing, Member};
-use crate::consumer_groups::{self, tables};
-use crate::options::{Options, Spec};
-use crate::output::Stop;
-use crate::topics::describe::{Partition, Report, Topic};
-use crate::{
-    acls, client_metrics, cluster, configs, connect, console_consumer, console_share_consumer,
+use crate::commands::console_producer::{self, lines::LineReader};
+use crate::commands::consumer_groups::collect::{Group, GroupListing, Member};
+use crate::commands::consumer_groups::{self, tables};
+use crate::commands::topics::describe::{Partition, Report, Topic};
+use crate::commands::{
+    acls, client_metrics, cluster, configs, console_consumer, console_share_consumer,
     delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs,
-    metadata_quorum, output, perf, reassign, reset_offsets, share_groups, storage, streams_groups,
-    subcommands, topics, transactions,
+    metadata_quorum, perf, reassign, share_groups, storage, streams_groups, topics, transactions,
 };
+use crate::shared::options::{Options, Spec};
+use crate::shared::output::Stop;
+use crate::shared::{connect, output, reset_offsets, subcommands};
 
 fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_string).collect()

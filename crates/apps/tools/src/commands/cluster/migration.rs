@@ -1,0 +1,96 @@
+//! `kafka-cluster finalize-migration`: finalizes the migration from ZooKeeper. Afterwards, the cluster cannot be rolled
+//! back.
+
+use std::time::Duration;
+
+use milena_base::ErrorCode;
+use milena_client::{Client, Error, Target};
+use milena_metadata::{
+    ConfigResource, ELR_VERSION, GROUP_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION, feature,
+};
+use milena_protocol::update_features_request::FeatureUpdateKey;
+use milena_protocol::{Str, UpdateFeaturesRequest};
+use milena_zk_migration::unfinished;
+
+use crate::shared::config_resources;
+use crate::shared::output::out;
+
+/// Features that stay at level 0 until finalization, because ZooKeeper-mode brokers do not support them.
+const FEATURES: [&str; 5] = [
+    GROUP_VERSION,
+    TRANSACTION_VERSION,
+    SHARE_VERSION,
+    STREAMS_VERSION,
+    ELR_VERSION,
+];
+const UPGRADE: i8 = 1;
+/// Retries are needed because a broker may not have applied the finalization yet.
+const TRIES_MAX: usize = 50;
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub async fn finalize(mut client: Client) -> Result<(), Error> {
+    let (kind, name) = (ConfigResource::BROKER, "");
+    let configs = config_resources::describe(&mut client, kind, name).await?;
+    if !configs
+        .iter()
+        .any(|config| *config.name == *unfinished::KEY)
+    {
+        out(
+            "There is nothing to finalize: no migration from ZooKeeper is in progress.\n"
+                .to_owned(),
+        );
+        return Ok(());
+    }
+    config_resources::alter(&mut client, kind, name, [], [unfinished::KEY]).await?;
+    out("The migration from ZooKeeper was finalized.\n".to_owned());
+    for name in FEATURES {
+        upgrade_feature(&mut client, name).await?;
+    }
+    Ok(())
+}
+
+/// Upgrades a feature to its level in a new cluster.
+async fn upgrade_feature(client: &mut Client, name: &'static str) -> Result<(), Error> {
+    let version = MetadataVersion::LATEST_PRODUCTION;
+    let level = feature(name).map_or(0, |feature| feature.default_level(version));
+    let request = UpdateFeaturesRequest {
+        timeout_ms: client.config().request_timeout.as_millis() as i32,
+        feature_updates: vec![FeatureUpdateKey {
+            feature: Str::from_static(name),
+            max_version_level: level,
+            upgrade_type: UPGRADE,
+            ..FeatureUpdateKey::default()
+        }],
+        validate_only: false,
+    };
+    let mut tries = 0;
+    loop {
+        let result = client.retry("updateFeatures", async |client: &mut Client| {
+            let connection = client.connection(Target::Controller).await?;
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref())?;
+            let mut results = response.results.iter();
+            results.try_for_each(|r| Error::check(r.error_code, r.error_message.as_deref()))
+        });
+        match result.await {
+            Ok(()) => {
+                out(format!("{name} was upgraded to {level}.\n"));
+                return Ok(());
+            }
+            Err(error)
+                if error.code() == Some(ErrorCode::InvalidUpdateVersion) && tries < TRIES_MAX =>
+            {
+                tries += 1;
+                tokio::time::sleep(PAUSE).await;
+            }
+            Err(error) => {
+                out(format!(
+                    "{name} was not upgraded: {error}. Upgrade it later: kafka-features.sh upgrade --feature \
+                     {name}={level}\n"
+                ));
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! `kafka-cluster`: shows a cluster's id, endpoints and API versions, unregisters nodes, and finalizes the migration
+//! from ZooKeeper.
+
+mod migration;
+
+use std::fmt::Write as _;
+
+use milena_base::ErrorCode;
+use milena_client::{Client, Error, Target};
+use milena_protocol::describe_cluster_response::DescribeClusterBroker;
+use milena_protocol::{Str, UnregisterBrokerRequest, UnregisterControllerRequest};
+
+use crate::commands::api_versions;
+use crate::commands::cluster::migration;
+use crate::shared::output::{self, out};
+use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::{connect, progress};
+
+const SERVER: Arg = arg(
+    "bootstrap-server",
+    'b',
+    "Connect to these brokers, host:port[,host:port…].",
+)
+.required()
+.one_of(1);
+const CONTROLLER: Arg = arg(
+    "bootstrap-controller",
+    'C',
+    "Connect to these controllers instead of brokers, host:port[,host:port…].",
+)
+.required()
+.one_of(1);
+const OLD_CONFIG: Arg = arg("config", 'c', "Deprecated: use --command-config.").long_only();
+const CONFIG: Arg = arg(
+    "command-config",
+    'c',
+    "Read the client's properties from this file.",
+);
+
+pub(crate) const TOOL: Tool = Tool {
+    name: "kafka-cluster",
+    about: "Shows a cluster's id, its endpoints and the API versions of its nodes, and unregisters nodes.",
+    globals: &[],
+    commands: &[
+        Command {
+            name: "cluster-id",
+            help: "Show the cluster's id.",
+            args: &[SERVER, CONTROLLER, OLD_CONFIG, CONFIG],
+        },
+        Command {
+            name: "unregister",
+            help: "Unregister a broker that has been permanently removed.",
+            args: &[
+                SERVER,
+                CONTROLLER,
+                OLD_CONFIG,
+                CONFIG,
+                arg("id", 'i', "Unregister the broker with this id.").required(),
+            ],
+        },
+        Command {
+            name: "unregister-controller",
+            help: "Unregister a controller that has been permanently removed.",
+            args: &[
+                SERVER,
+                CONTROLLER,
+                OLD_CONFIG,
+                CONFIG,
+                arg("id", 'i', "Unregister the controller with this id.").required(),
+            ],
+        },
+        Command {
+            name: "list-endpoints",
+            help: "List the addresses of the brokers, or of the controllers.",
+            args: &[
+                SERVER,
+                CONTROLLER,
+                OLD_CONFIG,
+                CONFIG,
+                arg("include-fenced-brokers", 'f', "List fenced brokers too.")
+                    .long_only()
+                    .switch(),
+            ],
+        },
+        Command {
+            name: "api-versions",
+            help: "Show the versions of the APIs that each broker or controller serves.",
+            args: &[SERVER, CONTROLLER, OLD_CONFIG, CONFIG],
+        },
+        Command {
+            name: "finalize-migration",
+            help: "Finalize a migration from ZooKeeper. This enables features that ZooKeeper-mode brokers do not support, \
+             so the cluster can no longer be rolled back.",
+            args: &[SERVER, CONFIG],
+        },
+    ],
+};
+
+pub fn main(args: Vec<String>) -> i32 {
+    // As in Kafka, the exit status after --help is 1.
+    TOOL.main(&args, 1, run)
+}
+
+fn run(parsed: &Parsed) -> Result<i32, String> {
+    let properties = connect::properties_from_subcommand(parsed)?;
+    if parsed.has("include-fenced-brokers") && parsed.has("bootstrap-controller") {
+        return Err(
+            "The option --include-fenced-brokers is only supported with --bootstrap-server option"
+                .into(),
+        );
+    }
+    let id = TOOL.number(parsed, "id", "Integer")?.unwrap_or_default();
+    let mut client = connect::admin(&properties).map_err(|error| error.to_string())?;
+    let result = match parsed.command {
+        "cluster-id" => progress::run(cluster_id(client)),
+        "unregister" => {
+            let result = progress::run(unregister_broker(&mut client, id));
+            print_unregistered("Broker", id, result)
+        }
+        "unregister-controller" => {
+            let result = progress::run(unregister_controller(&mut client, id));
+            print_unregistered("Controller", id, result)
+        }
+        "api-versions" => progress::run(api_versions::show(client)),
+        "finalize-migration" => progress::run(migration::finalize(client)),
+        _ => progress::run(endpoints(client, parsed.has("include-fenced-brokers"))),
+    };
+    match result {
+        Ok(()) => Ok(0),
+        Err(error) => Err(output::with_exception(&error)),
+    }
+}
+
+async fn cluster_id(mut client: Client) -> Result<(), Error> {
+    let describe = async |client: &mut Client| client.describe_cluster(false).await;
+    let cluster = client.retry("describeCluster", describe).await?;
+    out(format_args!("Cluster ID: {}\n", cluster.cluster_id));
+    Ok(())
+}
+
+async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Error> {
+    let request = UnregisterBrokerRequest { broker_id };
+    let unregister = async |client: &mut Client| {
+        let connection = client.connection(Target::Controller).await?;
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
+    };
+    let already_applied = ErrorCode::BrokerIdNotRegistered;
+    client
+        .change("unregisterBroker", already_applied, unregister)
+        .await
+}
+
+pub(crate) async fn unregister_controller(
+    client: &mut Client,
+    controller_id: i32,
+) -> Result<(), Error> {
+    let request = UnregisterControllerRequest { controller_id };
+    let unregister = async |client: &mut Client| {
+        let connection = client.connection(Target::Controller).await?;
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
+    };
+    let already_applied = ErrorCode::ControllerIdNotRegistered;
+    let call = "unregisterController";
+    client.change(call, already_applied, unregister).await
+}
+
+fn print_unregistered(node: &str, id: i32, result: Result<(), Error>) -> Result<(), Error> {
+    if let Err(Error::Unsupported { .. }) = result {
+        let node = node.to_lowercase();
+        out(format_args!(
+            "The target cluster does not support the {node} unregistration API.\n"
+        ));
+    }
+    result?;
+    out(format_args!("{node} {id} is no longer registered.\n"));
+    Ok(())
+}
+
+async fn endpoints(mut client: Client, fenced: bool) -> Result<(), Error> {
+    let describe = async |client: &mut Client| client.describe_cluster(fenced).await;
+    let cluster = client.retry("listNodes", describe).await?;
+    out(table(&cluster.brokers, client.config().controllers));
+    Ok(())
+}
+
+fn table(nodes: &[DescribeClusterBroker], controllers: bool) -> String {
+    let hosts = nodes
+        .iter()
+        .map(|node| node.host.len())
+        .max()
+        .unwrap_or(100);
+    let racks = nodes
+        .iter()
+        .filter_map(|node| node.rack.as_ref().map(|rack| rack.len()));
+    let racks = racks.max().unwrap_or(10);
+    let mut text = String::new();
+    let mut line = |id: &str, host: &str, port: &str, rack: &str, state: &str, endpoint: &str| {
+        let _ = write!(text, "{id:<10} {host:<hosts$} {port:<10} {rack:<racks$} ");
+        if !controllers {
+            let _ = write!(text, "{state:<10} ");
+        }
+        let _ = writeln!(text, "{endpoint:<15}");
+    };
+    line("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE");
+    let endpoint = if controllers { "controller" } else { "broker" };
+    for node in nodes {
+        let rack = node.rack.as_ref().map_or("null", Str::as_str);
+        let state = if node.is_fenced { "fenced" } else { "unfenced" };
+        let (id, port) = (node.broker_id.to_string(), node.port.to_string());
+        line(&id, &node.host, &port, rack, state, endpoint);
+    }
+    text
+}

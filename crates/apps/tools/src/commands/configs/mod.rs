@@ -1,0 +1,97 @@
+//! `kafka-configs`: shows and changes dynamic configs, quotas and SCRAM credentials.
+
+mod alter;
+pub(crate) mod describe;
+pub(crate) mod flags;
+pub(crate) mod pairs;
+mod quotas;
+
+#[cfg(test)]
+pub(crate) use self::alter::check_client_keys;
+
+use milena_client::{Client, Error};
+
+use self::flags::Entities;
+use crate::shared::connect;
+use crate::shared::options::Options;
+use crate::shared::output::{self, Stop};
+
+pub fn main(args: Vec<String>) -> i32 {
+    output::finish(&flags::SPEC, run(&args))
+}
+
+/// Why the command failed.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// The command line is wrong. The message does not repeat the arguments.
+    Usage(String),
+    /// The cluster is unreachable or returned an error.
+    Failed(Error),
+}
+
+impl From<String> for Failure {
+    fn from(text: String) -> Failure {
+        Failure::Usage(text)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        match error {
+            Error::Config(text) => Failure::Usage(text),
+            error => Failure::Failed(error),
+        }
+    }
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = flags::SPEC.parse(args)?;
+    flags::check(&options)?;
+    let entities = Entities::from_options(&options)?;
+    let mut properties = match options.value("command-config")? {
+        Some(path) => connect::load(path)?,
+        None => connect::Properties::new(),
+    };
+    for flag in ["bootstrap-server", "bootstrap-controller"] {
+        if let Some(addresses) = options.value(flag)? {
+            let key = format!("{}s", flag.replace('-', "."));
+            properties.insert(key, addresses.to_owned());
+        }
+    }
+    let client = connect::admin(&properties).map_err(|error| error.to_string())?;
+    match crate::shared::progress::run(execute(client, &options, &entities)) {
+        Ok(()) => Ok(0),
+        Err(Failure::Usage(text)) => Err(Stop::Message(text)),
+        Err(Failure::Failed(error)) => Err(Stop::Message(format!(
+            "Error while executing config command with args '{}'\njava.util.concurrent.ExecutionException: {}",
+            redact_passwords(args),
+            output::with_exception(&error)
+        ))),
+    }
+}
+
+/// The arguments, without passwords.
+fn redact_passwords(args: &[String]) -> String {
+    let text = args.join(" ");
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text.as_str();
+    while let Some(at) = rest.find("password=") {
+        let (before, after) = rest.split_at(at + "password=".len());
+        out.push_str(before);
+        out.push_str("[hidden]");
+        rest = after.find([',', ']', ' ']).map_or("", |end| &after[end..]);
+    }
+    out + rest
+}
+
+async fn execute(
+    mut client: Client,
+    options: &Options,
+    entities: &Entities,
+) -> Result<(), Failure> {
+    if options.has("alter") {
+        alter::run(&mut client, options, entities).await
+    } else {
+        describe::run(&mut client, options, entities).await
+    }
+}

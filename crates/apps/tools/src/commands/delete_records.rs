@@ -1,0 +1,212 @@
+//! `kafka-delete-records`: deletes the records of partitions below an offset.
+
+use std::collections::BTreeMap;
+
+use milena_client::consumer::TopicPartition;
+use milena_client::{Client, Error, Target};
+use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use milena_protocol::{DeleteRecordsRequest, Str};
+use serde_json::Value;
+
+use crate::shared::connect;
+use crate::shared::offsets::check_exists;
+use crate::shared::options::{HELP, Options, Spec, VERSION, value};
+use crate::shared::output::{self, Stop, out};
+
+pub const SPEC: Spec = Spec {
+    about: "Deletes the records of partitions below an offset.",
+    flags: &[
+        HELP,
+        VERSION,
+        value(
+            "bootstrap-server",
+            "server(s) to use for bootstrapping",
+            "REQUIRED: connect to these brokers, host:port[,host:port…].",
+        ),
+        value(
+            "offset-json-file",
+            "Offset json file path",
+            "REQUIRED: delete the records below the offsets in this JSON file: {\"partitions\":[{\"topic\":\"foo\",\"partition\":1,\"offset\":1}],\"version\":1}. Offset -1 deletes all records.",
+        ),
+        value(
+            "command-config",
+            "command config property file path",
+            "Read the client's properties from this file.",
+        ),
+    ],
+};
+
+/// Kafka's checks, in the same order.
+pub fn check(options: &Options) -> Result<(), Stop> {
+    output::help_or_version(options)?;
+    options
+        .require(&["bootstrap-server", "offset-json-file"])
+        .map_err(Stop::Usage)
+}
+
+/// Parses the file. Duplicate partitions are an error.
+pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    let root: Value = serde_json::from_str(text)
+        .map_err(|error| format!("The input string is not a valid JSON: {error}"))?;
+    let version = root.get("version").map_or(Ok(1), |version| {
+        let invalid = || format!("Not supported version field value {version}");
+        version.as_i64().ok_or_else(invalid)
+    })?;
+    if version != 1 {
+        return Err(format!("Not supported version field value {version}"));
+    }
+    let partitions = root.get("partitions").ok_or("Missing partitions field")?;
+    let partitions = partitions
+        .as_array()
+        .ok_or("The field partitions is not an array")?;
+    let (mut offsets, mut duplicates) = (BTreeMap::new(), Vec::new());
+    for entry in partitions {
+        let invalid = |field: &str| format!("{field} is missing or of the wrong type in {entry}");
+        let field = |name: &str| entry.get(name).ok_or_else(|| invalid(name));
+        let topic = field("topic")?.as_str().ok_or_else(|| invalid("topic"))?;
+        let number = field("partition")?.as_i64();
+        let partition = number.and_then(|number| i32::try_from(number).ok());
+        let partition = partition.ok_or_else(|| invalid("partition"))?;
+        let offset = field("offset")?.as_i64().ok_or_else(|| invalid("offset"))?;
+        let tp = (Str::copy(topic), partition);
+        if offsets.insert(tp, offset).is_some() {
+            duplicates.push(format!("{topic}-{partition}"));
+        }
+    }
+    duplicates.sort();
+    duplicates.dedup();
+    if duplicates.is_empty() {
+        Ok(offsets)
+    } else {
+        Err(format!(
+            "Offset json file contains duplicate topic partitions: {}",
+            duplicates.join(",")
+        ))
+    }
+}
+
+pub fn main(args: Vec<String>) -> i32 {
+    output::finish(&SPEC, run(&args))
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = SPEC.parse(args)?;
+    check(&options)?;
+    let mut client = connect::open(&connect::properties_from_flags(&options)?)?;
+    let path = options.value("offset-json-file")?.unwrap_or_default();
+    let offsets = parse(&connect::read_text(path)?)?;
+    out("Executing records delete operation\n");
+    let results = crate::shared::progress::run(delete(&mut client, &offsets));
+    out("Records delete operation completed:\n");
+    let failed = results.values().any(Result::is_err);
+    for ((topic, partition), result) in results {
+        let result = match result {
+            Ok(start) => format!("low_watermark: {start}"),
+            Err(error) => format!("error: {}", output::with_exception(&error)),
+        };
+        out(format_args!("partition: {topic}-{partition}\t{result}\n"));
+    }
+    Ok(i32::from(failed))
+}
+
+type Results = BTreeMap<TopicPartition, Result<i64, Error>>;
+
+/// Sends the requests to the leaders. If a request fails, all its partitions get the error.
+pub(crate) async fn delete(
+    client: &mut Client,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Results {
+    let mut results = Results::new();
+    let result = match add_missing(client, offsets, &mut results).await {
+        Ok(()) => {
+            let attempt =
+                async |client: &mut Client| try_delete(client, offsets, &mut results).await;
+            client.retry("deleteRecords", attempt).await
+        }
+        Err(error) => Err(error),
+    };
+    if let Err(error) = result {
+        for tp in offsets.keys() {
+            let entry = results.entry(tp.clone());
+            entry.or_insert_with(|| Err(error.clone()));
+        }
+    }
+    results
+}
+
+/// Adds errors for partitions that do not exist, without retries.
+async fn add_missing(
+    client: &mut Client,
+    offsets: &BTreeMap<TopicPartition, i64>,
+    results: &mut Results,
+) -> Result<(), Error> {
+    let mut topics: Vec<Str> = offsets.keys().map(|tp| tp.0.clone()).collect();
+    topics.dedup();
+    client.metadata("deleteRecords", Some(&topics)).await?;
+    for tp in offsets.keys() {
+        if let Err(error) = check_exists(client, tp) {
+            results.insert(tp.clone(), Err(error));
+        }
+    }
+    Ok(())
+}
+
+async fn try_delete(
+    client: &mut Client,
+    offsets: &BTreeMap<TopicPartition, i64>,
+    results: &mut Results,
+) -> Result<(), Error> {
+    let pending = offsets.iter().filter(|(tp, _)| !results.contains_key(*tp));
+    let pending: Vec<(TopicPartition, i64)> =
+        pending.map(|(tp, offset)| (tp.clone(), *offset)).collect();
+    let mut topics: Vec<Str> = pending.iter().map(|(tp, _)| tp.0.clone()).collect();
+    topics.dedup();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    client.metadata_once(Some(&topics), false).await?;
+    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
+    let mut retriable_error = None;
+    for ((topic, partition_index), offset) in pending {
+        let partitions = client.topic(&topic).map(|topic| &topic.partitions);
+        let leader = partitions.and_then(|partitions| partitions.get(&partition_index));
+        match leader.filter(|leader| leader.node >= 0) {
+            None => {
+                let reason = format!("{topic}-{partition_index} does not exist or has no leader");
+                retriable_error = Some(Error::NotKnown(reason));
+            }
+            Some(leader) => {
+                let topics = by_leader.entry(leader.node).or_default();
+                topics
+                    .entry(topic)
+                    .or_default()
+                    .push(DeleteRecordsPartition {
+                        partition_index,
+                        offset,
+                    });
+            }
+        }
+    }
+    for (leader, topics) in by_leader {
+        let topics = topics.into_iter();
+        let request = DeleteRecordsRequest {
+            topics: topics
+                .map(|(name, partitions)| DeleteRecordsTopic { name, partitions })
+                .collect(),
+            timeout_ms: client.config().request_timeout.as_millis() as i32,
+        };
+        let connection = client.connection(Target::Node(leader)).await?;
+        let response = connection.call(&request).await?;
+        for topic in &response.topics {
+            for partition in &topic.partitions {
+                let tp = (topic.name.detached(), partition.partition_index);
+                match Error::check(partition.error_code, None) {
+                    Err(error) if error.is_retriable() => retriable_error = Some(error),
+                    Err(error) => drop(results.insert(tp, Err(error))),
+                    Ok(()) => drop(results.insert(tp, Ok(partition.low_watermark))),
+                }
+            }
+        }
+    }
+    retriable_error.map_or(Ok(()), Err)
+}

@@ -1,0 +1,113 @@
+//! Certificates that have expired or will expire soon.
+
+use milena_client::now_millis;
+use milena_config::NodeConfig;
+use milena_tls::Certificate;
+
+use crate::commands::doctor::cluster::Cluster;
+use milena_admin::health::Report;
+
+const SUBJECT: &str = "certificates";
+const DAY_SECONDS: i64 = 86_400;
+const PROBLEM_DAYS: i64 = 7;
+const ADVICE_DAYS: i64 = 30;
+
+pub fn check(cluster: &Cluster, report: &mut Report) {
+    let now = cluster.snapshot.taken_ms / 1000;
+    for (id, probe) in &cluster.probes {
+        if let Err(reason) = &probe.listeners {
+            report.not_checked(SUBJECT, reason);
+        }
+        for probed in probe.listeners.iter().flatten() {
+            let listener = format!("{} of broker {id}", probed.listener.name);
+            match &probed.certificates {
+                Some(Ok(certificates)) => certificates
+                    .iter()
+                    .for_each(|certificate| check_validity(&listener, certificate, now, report)),
+                Some(Err(reason)) => report.not_checked(SUBJECT, format!("{listener}: {reason}")),
+                None => {}
+            }
+        }
+    }
+}
+
+/// `listener` is a description such as `SSL of broker 1`.
+fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &mut Report) {
+    let Certificate {
+        subject, end_date, ..
+    } = certificate;
+    let days = (certificate.expires_at - now).div_euclid(DAY_SECONDS);
+    let remedy = "Put a new certificate into the keystore. Then set ssl.keystore.location again with kafka-configs, or restart the broker.";
+    if certificate.expires_at < now {
+        report.problem(SUBJECT, format!("The certificate {subject} of listener {listener} expired on {end_date}: clients reject it."), remedy);
+    } else if certificate.not_before > now {
+        let message = format!(
+            "The certificate {subject} of listener {listener} is not valid yet: clients reject it."
+        );
+        report.problem(
+            SUBJECT,
+            message,
+            "Check the clock of this machine and the certificate's start date.",
+        );
+    } else if days < ADVICE_DAYS {
+        let message = format!(
+            "The certificate {subject} of listener {listener} expires in {days} days, on {end_date}."
+        );
+        if days < PROBLEM_DAYS {
+            report.problem(SUBJECT, message, remedy);
+        } else {
+            report.advice(SUBJECT, message, remedy);
+        }
+    }
+}
+
+/// Checks the certificates in the keystores that a properties file names.
+pub fn check_file(config: &NodeConfig, report: &mut Report) {
+    let now = now_millis() / 1000;
+    for (endpoint, certificates) in crate::commands::certs::from_config(config) {
+        let listener = &endpoint.listener;
+        match certificates {
+            Ok(certificates) => certificates
+                .iter()
+                .for_each(|certificate| check_validity(listener, certificate, now, report)),
+            Err(reason) => report.problem(
+                SUBJECT,
+                format!("Listener {listener} has no readable certificate: {reason}."),
+                "Correct its ssl.keystore settings.",
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use milena_admin::health::Level;
+
+    #[test]
+    fn a_certificate_becomes_a_problem_before_it_expires() {
+        let certificate = Certificate {
+            subject: "CN=kafka".into(),
+            issuer: "CN=ca".into(),
+            names: ["DNS:a".to_owned()].into(),
+            not_before: DAY_SECONDS,
+            expires_at: 100 * DAY_SECONDS,
+            end_date: "1970-04-11".into(),
+        };
+        let level = |day: i64| {
+            let mut report = Report::default();
+            check_validity(
+                "SSL of broker 1",
+                &certificate,
+                day * DAY_SECONDS,
+                &mut report,
+            );
+            report.findings.pop().map(|finding| finding.level)
+        };
+        let (problem, advice) = (Some(Level::Problem), Some(Level::Advice));
+        assert_eq!(
+            [0, 2, 80, 95, 101].map(level),
+            [problem, None, advice, problem, problem]
+        );
+    }
+}

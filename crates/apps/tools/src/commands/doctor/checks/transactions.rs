@@ -1,0 +1,98 @@
+//! Hanging transactions: open in a partition, but unknown to every coordinator. They block `read_committed` consumers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_admin::Snapshot;
+use milena_admin::health::{CommandLine, Report, abbreviated, pluralize};
+use milena_base::TopicPartition;
+use milena_client::Error;
+use milena_protocol::{DescribeTransactionsRequest, ListTransactionsRequest};
+use tokio::time::Instant;
+
+use crate::commands::doctor::cluster::{Cluster, Probed, call};
+use crate::commands::doctor::probe::Probe;
+use crate::commands::transactions::hanging::{OpenTransaction, hanging};
+use crate::commands::transactions::partitions_of;
+
+const SUBJECT: &str = "transactions";
+
+/// Returns the old transactions that no coordinator knows. It fails unless every coordinator responds, because
+/// aborting a transaction that is still alive would break its atomicity.
+pub async fn confirm(
+    snapshot: &Snapshot,
+    probes: &BTreeMap<i32, Probe>,
+    deadline: Instant,
+) -> Probed<Vec<OpenTransaction>> {
+    let found = probes.values().flat_map(|probe| &probe.open_transactions);
+    let open: Vec<OpenTransaction> = found.flatten().flatten().cloned().collect();
+    let producers: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect();
+    if producers.is_empty() {
+        return Ok(open);
+    }
+    if snapshot
+        .partitions()
+        .any(|(topic, _, partition)| topic == "__transaction_state" && partition.leader.is_none())
+    {
+        return Err("a transaction coordinator is offline".into());
+    }
+    let request = ListTransactionsRequest {
+        duration_filter: -1,
+        producer_id_filters: producers.into_iter().collect(),
+        ..Default::default()
+    };
+    let mut expected: BTreeMap<i64, BTreeSet<TopicPartition>> = BTreeMap::new();
+    for broker in snapshot.live_brokers() {
+        let connection = probes
+            .get(&broker.id)
+            .and_then(|probe| probe.connection.as_ref());
+        let connection =
+            connection.ok_or_else(|| format!("broker {} is unreachable", broker.id))?;
+        let listed = call(connection, &request, deadline).await?;
+        Error::check(listed.error_code, None).map_err(|error| error.to_string())?;
+        if listed.transaction_states.is_empty() {
+            continue;
+        }
+        let ids = listed
+            .transaction_states
+            .into_iter()
+            .map(|state| state.transactional_id);
+        let request = DescribeTransactionsRequest {
+            transactional_ids: ids.collect(),
+        };
+        for state in call(connection, &request, deadline)
+            .await?
+            .transaction_states
+        {
+            expected
+                .entry(state.producer_id)
+                .or_default()
+                .extend(partitions_of(&state));
+        }
+    }
+    Ok(hanging(open, &expected))
+}
+
+pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+    for probe in cluster.probes.values() {
+        super::successes(SUBJECT, &probe.open_transactions, report);
+    }
+    let hanging = match &cluster.hanging {
+        Ok(hanging) => hanging,
+        Err(reason) => return report.not_checked(SUBJECT, reason),
+    };
+    let Some(first) = hanging.first() else {
+        return;
+    };
+    let TopicPartition { topic, partition } = &first.topic_partition;
+    let start = first.producer.current_txn_start_offset;
+    let abort = format!("abort --topic {topic} --partition {partition} --start-offset {start}");
+    report.problem(
+        SUBJECT,
+        format!(
+            "{} a hanging transaction ({}), which blocks read_committed consumers.",
+            pluralize(hanging.len(), "partition has", "partitions have"),
+            abbreviated(hanging.iter().map(|open| &open.topic_partition))
+        ),
+        format!("Abort it with `{}`.", command("kafka-transactions", &abort)),
+    );
+}

@@ -1,0 +1,247 @@
+//! Connects to a cluster and collects the input of the checks: a snapshot, and a probe of each broker.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use milena_admin::Snapshot;
+use milena_admin::snapshot::Quorum;
+use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
+use milena_protocol::Request;
+use tokio::net::lookup_host;
+use tokio::task::JoinSet;
+use tokio::time::{Duration, Instant, timeout_at};
+
+use super::checks::{quorums, transactions};
+use super::metrics::Metrics;
+use super::probe::{self, Probe};
+use crate::commands::transactions::hanging::OpenTransaction;
+use crate::shared::connect::{self, Properties};
+
+/// A value, or the reason why it could not be fetched.
+pub type Probed<T> = Result<T, String>;
+
+/// The timeout for the first connection, and for each round of the snapshot.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub struct Cluster {
+    /// The bootstrap address that responded.
+    pub bootstrap: Address,
+    /// The addresses that its host name resolves to.
+    pub bootstrap_ips: Vec<IpAddr>,
+    pub snapshot: Snapshot,
+    /// The quorums that other addresses of this cluster report.
+    pub other_quorums: Vec<(Address, Quorum)>,
+    /// By broker id, for the brokers that the snapshot reached.
+    pub probes: BTreeMap<i32, Probe>,
+    /// Transactions that have been open for too long and that no coordinator knows.
+    pub hanging: Probed<Vec<OpenTransaction>>,
+}
+
+impl Cluster {
+    /// The metrics of the brokers that returned them.
+    pub fn metrics(&self) -> impl Iterator<Item = (i32, &Metrics)> {
+        self.probes
+            .iter()
+            .filter_map(|(id, probe)| Some((*id, probe.metrics.as_ref().ok()?)))
+    }
+}
+
+/// The client configuration, and the properties that it was built from.
+#[derive(Debug)]
+pub struct Settings {
+    pub config: ClientConfig,
+    pub properties: Properties,
+}
+
+impl Settings {
+    pub fn new(properties: Properties) -> Result<Settings, Error> {
+        let config = ClientConfig::new(&properties)?;
+        Ok(Settings { config, properties })
+    }
+}
+
+/// Sends a request and waits for its response until the deadline.
+pub async fn call<R: Request>(
+    connection: &Connection,
+    request: &R,
+    deadline: Instant,
+) -> Probed<R::Response> {
+    match timeout_at(deadline, connection.call(request)).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err(format!(
+            "the {} request to {} timed out",
+            R::API_KEY,
+            connection.peer()
+        )),
+    }
+}
+
+/// Takes a snapshot through the first bootstrap address that responds, and returns that address too.
+pub async fn snapshot(settings: &Settings) -> Result<(Address, Snapshot), Error> {
+    let bootstrap = first_responding(&settings.config, Instant::now() + TIMEOUT).await?;
+    let mut config = settings.config.clone();
+    config.bootstrap = vec![bootstrap.clone()];
+    let snapshot = Snapshot::take(&mut Client::new(config, connect::seed()), TIMEOUT).await?;
+    Ok((bootstrap, snapshot))
+}
+
+/// Takes a snapshot and probes all brokers concurrently.
+pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
+    let (bootstrap, snapshot) = snapshot(&settings).await?;
+    let (settings, deadline) = (Arc::new(settings), Instant::now() + PROBE_TIMEOUT);
+    let mut tasks = JoinSet::new();
+    for broker in snapshot
+        .live_brokers()
+        .filter(|broker| broker.connectivity.is_ok())
+    {
+        let leader_partitions = probe::LeaderPartitions::for_broker(&snapshot, broker.id);
+        tasks.spawn(probe::run(
+            settings.clone(),
+            broker.clone(),
+            leader_partitions,
+            deadline,
+        ));
+    }
+    let (probes, bootstrap_ips, other_quorums) = tokio::join!(
+        tasks.join_all(),
+        resolve(&bootstrap, deadline),
+        quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
+    );
+    let probes: BTreeMap<i32, Probe> = probes.into_iter().collect();
+    let hanging = transactions::confirm(&snapshot, &probes, Instant::now() + PROBE_TIMEOUT).await;
+    Ok(Cluster {
+        bootstrap,
+        bootstrap_ips,
+        snapshot,
+        other_quorums,
+        probes,
+        hanging,
+    })
+}
+
+async fn resolve(address: &Address, deadline: Instant) -> Vec<IpAddr> {
+    let found = timeout_at(deadline, lookup_host((address.host.as_str(), address.port))).await;
+    found
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|found| found.ip())
+        .collect()
+}
+
+/// Connects to all bootstrap addresses concurrently, so that an unresponsive one does not use up the timeout.
+async fn first_responding(config: &ClientConfig, deadline: Instant) -> Result<Address, Error> {
+    let mut connecting = JoinSet::new();
+    for address in config.bootstrap.clone() {
+        let config = config.clone();
+        connecting.spawn(async move {
+            let opened = open(&address, ("bootstrap server", false), &config, deadline).await;
+            (address, opened)
+        });
+    }
+    let mut last = None;
+    while let Some(attempt) = connecting.join_next().await {
+        match attempt {
+            Ok((address, Ok(_))) => return Ok(address),
+            Ok((address, Err(error))) => last = Some((address, error)),
+            Err(_) => {}
+        }
+    }
+    let (address, error) = last.expect("there is a bootstrap address");
+    // A port that requires TLS or a login closes the connection without a response.
+    match timeout_at(deadline, port_mismatch(&address, config)).await {
+        Ok(Some(mismatch)) if matches!(error, Error::Disconnected { .. }) => Err(mismatch),
+        _ => Err(error),
+    }
+}
+
+/// [`Connection::open`] with a deadline.
+pub async fn open(
+    address: &Address,
+    (name, advertised): (&str, bool),
+    config: &ClientConfig,
+    deadline: Instant,
+) -> Result<Connection, Error> {
+    let opened = timeout_at(
+        deadline,
+        Connection::open(address, (name, advertised), config),
+    )
+    .await;
+    opened.unwrap_or_else(|_| {
+        Err(Error::Connect {
+            address: address.to_string(),
+            label: name.to_owned(),
+            advertised,
+            reason: "timed out".into(),
+        })
+    })
+}
+
+#[cfg(test)]
+impl Cluster {
+    /// Healthy nodes that are both brokers and controllers.
+    pub fn healthy(nodes: i32) -> Cluster {
+        use milena_admin::snapshot::{Broker, ReplicaState};
+        let taken_ms = 1_700_000_000_000;
+        let voter = |replica_id| ReplicaState {
+            replica_id,
+            last_fetch_timestamp: taken_ms,
+            ..Default::default()
+        };
+        let broker = |id| Broker {
+            id,
+            address: Address::new(format!("10.0.0.{id}"), 9092),
+            rack: None,
+            is_fenced: false,
+            connectivity: Ok(()),
+            configs: Ok(Default::default()),
+            log_dirs: Ok(Vec::new()),
+            remote_failure: None,
+            backup: Default::default(),
+        };
+        let probe = || Probe {
+            connection: None,
+            open_transactions: Ok(Vec::new()),
+            max_timestamps: Ok(Vec::new()),
+            listeners: Ok(Vec::new()),
+            metrics: Ok(Metrics::default()),
+        };
+        Cluster {
+            bootstrap: Address::new("10.0.0.1", 9092),
+            bootstrap_ips: vec!["10.0.0.1".parse().expect("an address")],
+            snapshot: Snapshot {
+                cluster_id: String::new(),
+                taken_ms,
+                brokers: (1..=nodes).map(|id| (id, broker(id))).collect(),
+                lists_fenced_brokers: true,
+                topics: BTreeMap::new(),
+                default_configs: Ok(Default::default()),
+                reassignments: Ok(BTreeMap::new()),
+                quorum: Ok(Quorum {
+                    leader: 1,
+                    voters: (1..=nodes).map(voter).collect(),
+                    ..Quorum::default()
+                }),
+                features: BTreeMap::new(),
+            },
+            other_quorums: Vec::new(),
+            probes: (1..=nodes).map(|id| (id, probe())).collect(),
+            hanging: Ok(Vec::new()),
+        }
+    }
+
+    pub fn broker_mut(&mut self, id: i32) -> &mut milena_admin::snapshot::Broker {
+        self.snapshot
+            .brokers
+            .get_mut(&id)
+            .expect("the broker exists")
+    }
+
+    pub fn metrics_mut(&mut self, id: i32) -> &mut Metrics {
+        let probe = self.probes.get_mut(&id).expect("the broker exists");
+        probe.metrics.as_mut().expect("it has metrics")
+    }
+}

@@ -1,0 +1,287 @@
+//! `milena doctor` finds common problems of a node or a cluster, and prints how to fix them.
+//!
+//! [`cluster::inspect`] queries all nodes concurrently. [`milena_admin::health`] and the files in `checks` then
+//! evaluate the results. A properties file adds checks of that file and of the local machine.
+
+mod checks;
+mod cluster;
+mod machine;
+mod metrics;
+mod probe;
+mod report;
+
+use std::path::Path;
+
+use milena_admin::health::{self, Level, Report, pluralize};
+use milena_client::Error;
+use milena_config::{NodeConfig, SecurityProtocol};
+
+use crate::shared::connect::{self, Properties};
+use crate::shared::options::{
+    BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
+};
+use crate::shared::output::{self, Stop, err, out};
+use crate::shared::settings;
+use checks::ports::local_host;
+use cluster::Settings;
+use machine::Server;
+
+/// The address of a server that was started without a properties file.
+const DEFAULT_SERVER: &str = "localhost:9092";
+/// The exit status for an invalid command line or an unreadable file.
+const INVALID_INPUT: i32 = 2;
+
+pub const SPEC: Spec = Spec {
+    about: "Finds common problems and prints how to fix them. `milena doctor server.properties` checks a node's file, its \
+            machine and its cluster; `milena doctor --bootstrap-server host:port` checks a cluster; `milena doctor` \
+            checks localhost:9092. It changes nothing. The exit status is 0 if no problem was found, 1 if there is a \
+            problem, and 2 if the command line or the file is invalid.",
+    flags: &[
+        HELP,
+        Flag {
+            help: "Check the cluster of these brokers, host:port[,host:port…].",
+            ..BOOTSTRAP_SERVER
+        },
+        COMMAND_CONFIG,
+        switch("json", "Print JSON for scripts."),
+        value(
+            "safe-to-stop",
+            "Integer: node id",
+            "Check only whether this node can be stopped without making a partition or the quorum unavailable. The \
+             exit status is 0 if it can, and 1 if it cannot or if that is unknown.",
+        ),
+    ],
+};
+
+/// Runs the command and returns its exit status.
+pub fn main(args: &[String]) -> i32 {
+    match run(args) {
+        Ok(status) | Err(Stop::Status(status)) => status,
+        Err(Stop::Usage(description)) => {
+            out(format_args!("{description}\n{}", SPEC.usage()));
+            0
+        }
+        Err(Stop::Message(reason)) => {
+            err(format_args!("{reason}\n"));
+            INVALID_INPUT
+        }
+    }
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = SPEC.parse(args)?;
+    if options.has("help") {
+        return Err(Stop::Usage(SPEC.about.into()));
+    }
+    let node: Option<i32> = options.number("safe-to-stop")?;
+    let mut report = Report::default();
+    let server = options.value("bootstrap-server")?.map(str::to_owned);
+    let server = match (file(&options)?, server) {
+        (Some(path), server) => {
+            let found = check_file(path, &options, &mut report)?;
+            server.or(found)
+        }
+        (None, server) => Some(server.unwrap_or_else(|| DEFAULT_SERVER.to_owned())),
+    };
+    let settings = server
+        .map(|server| client_settings(server, &options))
+        .transpose()?;
+    let (conclusion, has_passed) = if let Some(node) = node {
+        if let Some(settings) = settings {
+            report = check_stop(&settings, node);
+        } else {
+            report.not_checked("cluster", "its address is unknown");
+        }
+        let verdict = if report.is_healthy() {
+            "safe"
+        } else {
+            "NOT safe"
+        };
+        (
+            format!("It is {verdict} to stop node {node}."),
+            report.is_healthy(),
+        )
+    } else {
+        let config_file = options.value("command-config")?;
+        let scope = match settings {
+            Some(settings) => check_cluster(settings, file(&options)?, config_file, &mut report),
+            None => "checked the file and this machine".to_owned(),
+        };
+        (
+            format!("{} ({scope}).", report.summary()),
+            report.count(Level::Problem) == 0,
+        )
+    };
+    if options.has("json") {
+        out(format_args!("{}\n", report::json(&report)));
+    } else {
+        out(report::text(&report, &conclusion));
+    }
+    Ok(i32::from(!has_passed))
+}
+
+fn client_settings(server: String, options: &Options) -> Result<Settings, String> {
+    let mut properties = command_config(options)?;
+    properties.insert("bootstrap.servers".into(), server);
+    properties
+        .entry("client.id".into())
+        .or_insert_with(|| "milena-doctor".into());
+    Settings::new(properties).map_err(|error| error.to_string())
+}
+
+/// Returns the positional argument.
+fn file(options: &Options) -> Result<Option<&str>, String> {
+    match options.operands() {
+        [first, second, ..] => Err(format!(
+            "Only one file can be checked, but both {first} and {second} were given."
+        )),
+        operands => Ok(operands.first().map(String::as_str)),
+    }
+}
+
+fn command_config(options: &Options) -> Result<Properties, String> {
+    match options.value("command-config")? {
+        Some(path) => connect::load(path),
+        None => Ok(Properties::new()),
+    }
+}
+
+/// Checks a file and the local machine. If the node is running, returns its address.
+fn check_file(
+    path: &str,
+    options: &Options,
+    report: &mut Report,
+) -> Result<Option<String>, String> {
+    let properties = settings::load(Path::new(path))?;
+    let has = |key: &str| {
+        properties
+            .get(key)
+            .is_some_and(|value| !value.trim().is_empty())
+    };
+    if has("zookeeper.connect") && !has("process.roles") {
+        report.not_checked(
+            "properties",
+            "the node uses ZooKeeper, which determines some of its settings",
+        );
+        return Ok(options
+            .value("bootstrap-server")?
+            .is_none()
+            .then(|| DEFAULT_SERVER.to_owned()));
+    }
+    let (config, warnings) = match NodeConfig::from_properties(&properties) {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            for problem in error.problems {
+                report.problem(
+                    "properties",
+                    format!("The server does not start with this file. {problem}."),
+                    format!("Change it in {path}."),
+                );
+            }
+            return Ok(None);
+        }
+    };
+    checks::properties::check(&config, &warnings, report);
+    checks::services::check_file(&config, report);
+    checks::remote_storage::check(&config, &milena_object_store::environment(), report);
+    let server = match Server::detect(&config) {
+        Ok(server) => server,
+        Err(reason) => {
+            report.not_checked(
+                "server",
+                format!("{reason}; run the doctor as the server's user"),
+            );
+            checks::certificates::check_file(&config, report);
+            return Ok(None);
+        }
+    };
+    checks::ports::check(&config, server, report);
+    machine::check(path, &config, server, report);
+    checks::certificates::check_file(&config, report);
+    if server == Server::Stopped {
+        report.not_checked("cluster", format!("the server of {path} is not running"));
+        return Ok(None);
+    }
+    let client_listener = client_listener(&config, &command_config(options)?);
+    if client_listener.is_none() {
+        report.not_checked(
+            "cluster",
+            "pass a client listener with --bootstrap-server, and its security settings with --command-config",
+        );
+    }
+    Ok(client_listener)
+}
+
+/// The listener that a client with these properties can use.
+fn client_listener(config: &NodeConfig, client: &Properties) -> Option<String> {
+    let protocol = client
+        .get("security.protocol")
+        .map_or("PLAINTEXT", |name| name.trim());
+    let protocol = SecurityProtocol::from_name(protocol)?;
+    let mut listeners = config.listeners().iter();
+    let listener = listeners
+        .find(|listener| !listener.controller && listener.endpoint.protocol == protocol)?;
+    let (host, port) = (local_host(&listener.endpoint.host), listener.endpoint.port);
+    Some(milena_client::Address::new(host, port).to_string())
+}
+
+/// Returns a phrase that describes what was checked.
+fn check_cluster(
+    settings: Settings,
+    node_file: Option<&str>,
+    config_file: Option<&str>,
+    report: &mut Report,
+) -> String {
+    let servers = health::abbreviated(&settings.config.bootstrap);
+    let started = std::time::Instant::now();
+    let cluster = match crate::shared::progress::run(cluster::inspect(settings)) {
+        Ok(cluster) => cluster,
+        Err(error) => {
+            report_unreachable(&error, report);
+            return format!("tried {servers}");
+        }
+    };
+    let command = |tool: &str, arguments: &str| {
+        let login = config_file
+            .map(|path| format!(" --command-config {path}"))
+            .unwrap_or_default();
+        let options = format!("--bootstrap-server {}{login}", cluster.bootstrap);
+        health::command_line(&output::command(tool), &options, arguments)
+    };
+    checks::check_cluster(&cluster, &command, report);
+    if let Some(path) = node_file {
+        checks::overridden::check_file(path, &cluster, &command, report);
+    }
+    format!(
+        "checked {} and {} in {:.1} s",
+        pluralize(cluster.snapshot.brokers.len(), "broker", "brokers"),
+        pluralize(cluster.snapshot.topics.len(), "topic", "topics"),
+        started.elapsed().as_secs_f32()
+    )
+}
+
+fn check_stop(settings: &Settings, node: i32) -> Report {
+    let mut report = Report::default();
+    match crate::shared::progress::run(cluster::snapshot(settings)) {
+        Ok((_, snapshot)) => health::safe_to_stop(&snapshot, node, &mut report),
+        Err(error) => report_unreachable(&error, &mut report),
+    }
+    report
+}
+
+fn report_unreachable(error: &Error, report: &mut Report) {
+    let remedy = match error {
+        Error::Connect { .. } => {
+            "Start the server, or correct the address. In a container, `localhost` is the container itself."
+        }
+        Error::Login { .. } | Error::Tls { .. } | Error::Config(_) => {
+            "Pass the client's security settings with --command-config."
+        }
+        _ => "Check the server's log.",
+    };
+    let message = format!(
+        "Cannot connect to the cluster: {}.",
+        error.to_string().trim_end_matches('.')
+    );
+    report.problem("cluster", message, remedy);
+}

@@ -1,0 +1,218 @@
+//! `kafka-features`: shows the feature levels that a cluster supports and has finalized, and changes them (KIP-584).
+
+pub(crate) mod update;
+
+use std::fmt::Write as _;
+
+use milena_client::{Client, Error, Target};
+use milena_metadata::{METADATA_VERSION, MetadataVersion};
+use milena_protocol::ApiVersionsResponse;
+
+use self::update::{Update, parse_level};
+use crate::commands::storage;
+use crate::shared::connect;
+use crate::shared::output::{self, out};
+use crate::shared::subcommands::{
+    Arg, COMMAND_CONFIG, Command, ParseError, Parsed, Tool, arg, status,
+};
+
+const METADATA: Arg = arg(
+    "metadata",
+    'm',
+    "Deprecated: set metadata.version to this version (3.9-IV0). Use --release-version.",
+)
+.long_only();
+const RELEASE: Arg = arg(
+    "release-version",
+    'r',
+    "Set every feature to its level in this release (3.9, 3.9-IV0).",
+)
+.long_only();
+const FEATURE: Arg = arg(
+    "feature",
+    'f',
+    "A feature and its level, as metadata.version=5; may be repeated.",
+)
+.long_only();
+const UNSAFE: Arg = arg("unsafe", 'u', "Allow the change even if metadata is lost.")
+    .long_only()
+    .switch();
+const DRY_RUN: Arg = arg("dry-run", 'n', "Validate the change without applying it.")
+    .long_only()
+    .switch();
+
+pub(crate) const TOOL: Tool = Tool {
+    name: "kafka-features",
+    about: "Describes and changes the finalized levels of features.",
+    globals: &[
+        COMMAND_CONFIG,
+        arg(
+            "bootstrap-server",
+            'b',
+            "Connect to these brokers, host:port[,host:port…].",
+        )
+        .long_only()
+        .required()
+        .one_of(1),
+        arg(
+            "bootstrap-controller",
+            'C',
+            "Connect to these controllers instead of brokers, host:port[,host:port…].",
+        )
+        .long_only()
+        .required()
+        .one_of(1),
+    ],
+    commands: &[
+        Command {
+            name: "describe",
+            help: "Show the supported and the finalized levels of features.",
+            args: &[arg("node-id", 'n', "Send the request to this node.").long_only()],
+        },
+        Command {
+            name: "upgrade",
+            help: "Upgrade feature levels.",
+            args: &[METADATA, RELEASE, FEATURE, DRY_RUN],
+        },
+        Command {
+            name: "downgrade",
+            help: "Downgrade feature levels.",
+            args: &[METADATA, RELEASE, FEATURE, UNSAFE, DRY_RUN],
+        },
+        Command {
+            name: "disable",
+            help: "Disable features (set them to level 0).",
+            args: &[
+                arg(
+                    "feature",
+                    'f',
+                    "Set this feature to level 0; may be repeated.",
+                )
+                .long_only(),
+                UNSAFE,
+                DRY_RUN,
+            ],
+        },
+        Command {
+            name: "version-mapping",
+            help: "Show the feature levels of a release.",
+            args: &[arg(
+                "release-version",
+                'r',
+                "Show this release instead of the latest one.",
+            )
+            .long_only()],
+        },
+        Command {
+            name: "feature-dependencies",
+            help: "Show the dependencies of a feature level.",
+            args: &[FEATURE.required()],
+        },
+    ],
+};
+
+pub fn main(args: Vec<String>) -> i32 {
+    let parsed = match TOOL.parse(&args) {
+        Ok(parsed) => parsed,
+        Err(ParseError::Help(text)) => {
+            out(text);
+            return 0;
+        }
+        Err(ParseError::Invalid(text)) => {
+            // As in Kafka, without the usage and without a line break.
+            let message = TOOL.error_message(&text);
+            output::err(format_args!(
+                "Command line error: {message}. Type --help for help."
+            ));
+            return 1;
+        }
+    };
+    status(run(&parsed).map(|()| 0))
+}
+
+fn run(parsed: &Parsed) -> Result<(), String> {
+    let properties = connect::properties_from_subcommand(parsed)?;
+    let client = connect::admin(&properties)
+        .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
+    match parsed.command {
+        "describe" => {
+            let node = parsed.value("node-id").map(node_id).transpose()?;
+            let result = crate::shared::progress::run(describe(client, node));
+            result.map_err(|error| output::with_exception(&error))
+        }
+        "version-mapping" => {
+            out(storage::version_mapping(parsed.value("release-version"))?);
+            Ok(())
+        }
+        "feature-dependencies" => {
+            for feature in parsed.values("feature") {
+                parse_level(feature)?;
+                out(storage::dependencies(feature)?);
+            }
+            Ok(())
+        }
+        command => {
+            let update = Update::from_args(command, parsed)?;
+            crate::shared::progress::run(update::run(client, &update))
+        }
+    }
+}
+
+fn node_id(text: &str) -> Result<i32, String> {
+    match text.parse() {
+        Ok(id) if id >= 0 => Ok(id),
+        Ok(id) => Err(format!("Invalid node id {id}: must be non-negative.")),
+        Err(_) => Err(format!(
+            "argument --node-id: could not convert '{text}' to Integer"
+        )),
+    }
+}
+
+async fn describe(mut client: Client, node: Option<i32>) -> Result<(), Error> {
+    let text = client.retry("describeFeatures", async |client: &mut Client| {
+        let target = match node {
+            Some(id) => {
+                client.describe_cluster(false).await?;
+                Target::Node(id)
+            }
+            None => Target::Any,
+        };
+        let connection = client.connection(target).await?;
+        Ok(table(connection.api_versions()))
+    });
+    out(text.await?);
+    Ok(())
+}
+
+/// A feature level as Kafka shows it: `metadata.version` by its name, the others as numbers.
+fn level(feature: &str, level: i16) -> String {
+    match MetadataVersion::from_level(level) {
+        _ if feature != METADATA_VERSION => level.to_string(),
+        Some(version) => version.name().to_owned(),
+        None => format!("UNKNOWN {level}"),
+    }
+}
+
+/// A line for each feature that the node supports.
+pub fn table(response: &ApiVersionsResponse) -> String {
+    let mut features: Vec<_> = response.supported_features.iter().collect();
+    features.sort_by_key(|feature| feature.name.as_str());
+    let epoch = match response.finalized_features_epoch {
+        epoch if epoch >= 0 => epoch.to_string(),
+        _ => "-".to_owned(),
+    };
+    let mut text = String::new();
+    for feature in features {
+        let name = feature.name.as_str();
+        let mut finalized = response.finalized_features.iter();
+        let finalized = finalized.find(|other| other.name == feature.name);
+        let finalized = finalized.map_or(0, |finalized| finalized.max_version_level);
+        let [min, max, finalized] =
+            [feature.min_version, feature.max_version, finalized].map(|n| level(name, n));
+        let _ = writeln!(
+            text,
+            "Feature: {name:<40}  SupportedMinVersion: {min:<15}  SupportedMaxVersion: {max:<15}  FinalizedVersionLevel: {finalized:<15}  Epoch: {epoch}"
+        );
+    }
+    text
+}

@@ -1,0 +1,186 @@
+//! `kafka-log-dirs`: describes the log directories of brokers as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::ErrorCode;
+use milena_client::{Client, Error, Target};
+use milena_protocol::DescribeLogDirsRequest;
+use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
+use serde_json::Value;
+
+use crate::shared::connect;
+use crate::shared::exceptions::exception;
+use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
+use crate::shared::output::{self, Stop, out};
+
+pub const SPEC: Spec = Spec {
+    about: "Shows the log directories of brokers and the size of each partition in them.",
+    flags: &[
+        HELP,
+        VERSION,
+        value(
+            "bootstrap-server",
+            "The server(s) to use for bootstrapping",
+            "REQUIRED: connect to these brokers, host:port[,host:port…].",
+        ),
+        value(
+            "command-config",
+            "Admin client property file",
+            "Read the client's properties from this file.",
+        ),
+        switch("describe", "REQUIRED: show the log directories."),
+        value("topic-list", "Topic list", "Show only these topics: a,b,c.").with_default(""),
+        value(
+            "broker-list",
+            "Broker list",
+            "Show only these brokers: 0,1,2.",
+        )
+        .with_default(""),
+    ],
+};
+
+/// Kafka's checks, in the same order.
+pub fn check(options: &Options) -> Result<(), Stop> {
+    output::help_or_version(options)?;
+    options
+        .require(&["bootstrap-server", "describe"])
+        .map_err(Stop::Usage)
+}
+
+pub fn main(args: Vec<String>) -> i32 {
+    output::finish(&SPEC, run(&args))
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = SPEC.parse(args)?;
+    check(&options)?;
+    let list = |name: &str| -> Result<BTreeSet<String>, String> {
+        let parts = options.value(name)?.unwrap_or_default().split(',');
+        Ok(parts
+            .filter(|part| !part.is_empty())
+            .map(str::to_owned)
+            .collect())
+    };
+    let topics = list("topic-list")?;
+    let id = |text: &String| {
+        let invalid = |_| format!("For input string: \"{text}\" (--broker-list takes numbers)");
+        text.parse::<i32>().map_err(invalid)
+    };
+    let brokers = list("broker-list")?
+        .iter()
+        .map(id)
+        .collect::<Result<_, _>>()?;
+    let mut properties = connect::properties_from_flags(&options)?;
+    let id = properties.entry("client.id".into());
+    id.or_insert_with(|| "log-dirs-tool".into());
+    let client = connect::open(&properties)?;
+    crate::shared::progress::run(describe(client, brokers, &topics))?;
+    Ok(0)
+}
+
+fn joined(ids: &BTreeSet<i32>) -> String {
+    let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+    ids.join(",")
+}
+
+async fn describe(
+    mut client: Client,
+    requested: BTreeSet<i32>,
+    topics: &BTreeSet<String>,
+) -> Result<(), String> {
+    let error_text = |error: Error| output::with_exception(&error);
+    let cluster = client
+        .retry("listNodes", async |client: &mut Client| {
+            client.describe_cluster(false).await
+        })
+        .await
+        .map_err(error_text)?;
+    let known: BTreeSet<i32> = cluster
+        .brokers
+        .iter()
+        .map(|broker| broker.broker_id)
+        .collect();
+    let missing: BTreeSet<i32> = requested.difference(&known).copied().collect();
+    if !missing.is_empty() {
+        return Err(format!(
+            "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
+            joined(&missing),
+            joined(&known)
+        ));
+    }
+    let requested = if requested.is_empty() {
+        known
+    } else {
+        requested
+    };
+    out("Querying brokers for log directories information\n");
+    let mut found = BTreeMap::new();
+    let request = DescribeLogDirsRequest { topics: None };
+    for broker in &requested {
+        let call = client.retry("describeLogDirs", async |client: &mut Client| {
+            let connection = client.connection(Target::Node(*broker)).await?;
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, None)?;
+            Ok(response.results)
+        });
+        found.insert(*broker, call.await.map_err(error_text)?);
+    }
+    out(format_args!(
+        "Received log directory information from brokers {}\n{}\n",
+        joined(&requested),
+        json(&found, topics)
+    ));
+    Ok(())
+}
+
+/// The JSON as Kafka prints it, with these topics only (empty: all).
+pub fn json(
+    found: &BTreeMap<i32, Vec<DescribeLogDirsResult>>,
+    topics: &BTreeSet<String>,
+) -> String {
+    let brokers: Vec<String> = found
+        .iter()
+        .map(|(broker, dirs)| {
+            let dirs: Vec<String> = dirs.iter().map(|dir| directory(dir, topics)).collect();
+            format!("{{\"broker\":{broker},\"logDirs\":[{}]}}", dirs.join(","))
+        })
+        .collect();
+    format!("{{\"brokers\":[{}],\"version\":1}}", brokers.join(","))
+}
+
+fn directory(dir: &DescribeLogDirsResult, topics: &BTreeSet<String>) -> String {
+    let mut partitions = BTreeMap::new();
+    for topic in &dir.topics {
+        if !topics.is_empty() && !topics.contains(topic.name.as_str()) {
+            continue;
+        }
+        for partition in &topic.partitions {
+            let name = format!("{}-{}", topic.name, partition.partition_index);
+            let text = format!(
+                "{{\"partition\":{},\"size\":{},\"offsetLag\":{},\"isFuture\":{}}}",
+                Value::from(name),
+                partition.partition_size,
+                partition.offset_lag,
+                partition.is_future_key
+            );
+            partitions.insert(
+                (
+                    &topic.name,
+                    partition.partition_index,
+                    partition.is_future_key,
+                ),
+                text,
+            );
+        }
+    }
+    let partitions: Vec<String> = partitions.into_values().collect();
+    let error = match ErrorCode::from_code(dir.error_code) {
+        Some(ErrorCode::None) => Value::Null,
+        code => Value::from(exception(code.unwrap_or(ErrorCode::UnknownServerError))),
+    };
+    format!(
+        "{{\"partitions\":[{}],\"error\":{error},\"logDir\":{}}}",
+        partitions.join(","),
+        Value::from(dir.log_dir.as_str())
+    )
+}

@@ -1,0 +1,241 @@
+//! `kafka-metadata-quorum`: shows the leader, replicas and voters of the metadata quorum, and changes the voters (KIP-836, KIP-853).
+
+mod controller;
+pub(crate) mod report;
+
+use milena_admin::quorum;
+use milena_base::{ErrorCode, Uuid};
+use milena_client::{Client, Error, Target};
+use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
+
+use self::controller::NewController;
+use crate::commands::cluster;
+use crate::shared::connect;
+use crate::shared::output::{self, out};
+use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+
+const DRY_RUN: Arg = arg("dry-run", 'n', "Show what would be done, without doing it.")
+    .long_only()
+    .switch();
+
+pub(crate) const TOOL: Tool = Tool {
+    name: "kafka-metadata-quorum",
+    about: "Describes the metadata quorum, and adds and removes its voters.",
+    globals: &[
+        arg("command-config", 'c', "Read the client's properties from this file; with add-controller, it is the properties file of that controller.").long_only(),
+        arg("bootstrap-server", 'b', "Connect to these brokers, host:port[,host:port…].")
+            .long_only()
+            .required()
+            .one_of(1),
+        arg("bootstrap-controller", 'C', "Connect to these controllers instead of brokers, host:port[,host:port…].")
+            .long_only()
+            .required()
+            .one_of(1),
+    ],
+    commands: &[
+        Command {
+            name: "describe",
+            help: "Describe the metadata quorum.",
+            args: &[
+                arg("status", 's', "Show the leader, the high watermark and the voters of the quorum.")
+                    .long_only()
+                    .switch(),
+                arg("replication", 'r', "Show the log end offset and the lag of each replica.")
+                    .long_only()
+                    .switch(),
+                arg("human-readable", 'h', "With --replication, show timestamps relative to now.")
+                    .long_only()
+                    .switch(),
+            ],
+        },
+        Command {
+            name: "add-controller",
+            help: "Add a controller to the voters of the quorum.",
+            args: &[DRY_RUN],
+        },
+        Command {
+            name: "remove-controller",
+            help: "Remove a controller from the voters of the quorum.",
+            args: &[
+                arg("controller-id", 'i', "Remove the controller with this id.").required(),
+                arg("controller-directory-id", 'd', "The directory id of the controller's metadata log directory.").required(),
+                DRY_RUN,
+                arg("unregister", 'u', "Unregister the controller too, once it is removed.")
+                    .long_only()
+                    .switch(),
+            ],
+        },
+    ],
+};
+
+pub fn main(args: Vec<String>) -> i32 {
+    TOOL.main(&args, 0, |parsed| run(parsed).map(|()| 0))
+}
+
+fn run(parsed: &Parsed) -> Result<(), String> {
+    if let Some(path) = parsed
+        .value("command-config")
+        .filter(|path| !std::path::Path::new(path).exists())
+    {
+        return Err(format!("Properties file {path} does not exist."));
+    }
+    let properties = connect::properties_from_subcommand(parsed)?;
+    let client = connect::admin(&properties)
+        .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
+    let result = match parsed.command {
+        "describe" => {
+            check_describe(parsed)?;
+            crate::shared::progress::run(describe(client, parsed))
+        }
+        "add-controller" => {
+            if !parsed.has("command-config") {
+                return Err("You must supply the configuration file of the controller you are adding when using add-controller.".into());
+            }
+            let controller = NewController::from_properties(&properties)?;
+            crate::shared::progress::run(add(client, &controller, parsed.has("dry-run")))
+        }
+        _ => {
+            let removal = ControllerRemoval::from_args(parsed)?;
+            return crate::shared::progress::run(removal.remove(client));
+        }
+    };
+    result.map_err(|error| output::with_exception(&error))
+}
+
+fn check_describe(parsed: &Parsed) -> Result<(), String> {
+    let text = match (parsed.has("status"), parsed.has("replication")) {
+        (true, true) => {
+            "Only one of --status or --replication should be specified with describe sub-command"
+        }
+        (false, false) => {
+            "One of --status or --replication must be specified with describe sub-command"
+        }
+        (true, false) if parsed.has("human-readable") => {
+            "The option --human-readable is only supported along with --replication"
+        }
+        _ => return Ok(()),
+    };
+    Err(text.into())
+}
+
+async fn describe(mut client: Client, parsed: &Parsed) -> Result<(), Error> {
+    let client = &mut client;
+    if parsed.has("replication") {
+        let quorum = describe_quorum(client).await?;
+        let now = milena_client::now_millis();
+        let human = parsed.has("human-readable");
+        out(report::replication(&quorum, human.then_some(now)).map_err(Error::Config)?);
+        return Ok(());
+    }
+    let cluster = client
+        .retry("describeCluster", async |client: &mut Client| {
+            client.describe_cluster(false).await
+        })
+        .await?;
+    let quorum = describe_quorum(client).await?;
+    out(report::status(&cluster.cluster_id, &quorum).map_err(Error::Config)?);
+    Ok(())
+}
+
+async fn describe_quorum(client: &mut Client) -> Result<DescribeQuorumResponse, Error> {
+    let timeout = client.config().api_timeout;
+    quorum::describe(client, "describeMetadataQuorum", timeout).await
+}
+
+async fn add(mut client: Client, controller: &NewController, dry_run: bool) -> Result<(), Error> {
+    if !dry_run {
+        let request = AddRaftVoterRequest {
+            cluster_id: None,
+            timeout_ms: client.config().api_timeout.as_millis() as i32,
+            voter_id: controller.id,
+            voter_directory_id: controller.directory_id,
+            listeners: controller.listeners.clone(),
+            ..Default::default()
+        };
+        let call = async |client: &mut Client| {
+            let connection = client.connection(Target::Controller).await?;
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref())
+        };
+        let already_applied = ErrorCode::DuplicateVoter;
+        client.change("addRaftVoter", already_applied, call).await?;
+    }
+    let verb = if dry_run {
+        "DRY RUN of adding"
+    } else {
+        "Added"
+    };
+    out(format_args!("{verb} {controller}\n"));
+    Ok(())
+}
+
+/// The flags of `remove-controller`.
+struct ControllerRemoval {
+    id: i32,
+    directory: Uuid,
+    unregister: bool,
+    dry_run: bool,
+}
+
+impl ControllerRemoval {
+    fn from_args(parsed: &Parsed) -> Result<ControllerRemoval, String> {
+        let id = TOOL.number(parsed, "controller-id", "Integer")?;
+        let id: i32 = id.unwrap_or_default();
+        if id < 0 {
+            return Err(format!("Invalid negative --controller-id: {id}"));
+        }
+        let text = parsed.value("controller-directory-id").unwrap_or_default();
+        let directory = text
+            .parse()
+            .map_err(|error| format!("Failed to parse --controller-directory-id: {error}"))?;
+        Ok(ControllerRemoval {
+            id,
+            directory,
+            unregister: parsed.has("unregister"),
+            dry_run: parsed.has("dry-run"),
+        })
+    }
+
+    async fn remove(self, mut client: Client) -> Result<(), String> {
+        let (id, directory) = (self.id, self.directory);
+        if !self.dry_run {
+            let removed = quorum::remove_voter(&mut client, None, self.id, self.directory).await;
+            removed.map_err(|error| {
+                if self.unregister {
+                    self.still_registered("remove KRaft voter", &error)
+                } else {
+                    output::with_exception(&error)
+                }
+            })?;
+        }
+        let verb = self.verb("removing", "Removed");
+        out(format_args!(
+            "{verb} KRaft controller {id} with directory id {directory}\n"
+        ));
+        if !self.unregister {
+            return Ok(());
+        }
+        if !self.dry_run {
+            let unregistered = cluster::unregister_controller(&mut client, id).await;
+            unregistered.map_err(|error| self.still_registered("unregister controller", &error))?;
+        }
+        let verb = self.verb("unregistering", "Unregistered");
+        out(format_args!("{verb} KRaft controller {id}\n"));
+        Ok(())
+    }
+
+    fn verb(&self, gerund: &str, past_tense: &str) -> String {
+        if self.dry_run {
+            format!("DRY RUN of {gerund}")
+        } else {
+            past_tense.to_owned()
+        }
+    }
+
+    fn still_registered(&self, action: &str, error: &Error) -> String {
+        let (id, command) = (self.id, output::command("kafka-cluster"));
+        format!(
+            "Failed to {action} {id}: {error}. To unregister the controller from the cluster, run `{command} unregister-controller --id {id}`."
+        )
+    }
+}

@@ -1,0 +1,266 @@
+//! `milena recover-quorum`: makes a stopped node the only voter of a quorum that has lost its majority.
+
+mod bucket;
+
+use std::io::IsTerminal;
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_base::Timestamp;
+use milena_config::NodeConfig;
+use milena_disk::OsDisk;
+use milena_node_dirs::recovery::{
+    Generation, LogList, REMOTE_DELETION, Recovered, Recovery, StoppedBroker,
+};
+
+use self::bucket::Bucket;
+use crate::shared::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use crate::shared::output::{self, Stop, out};
+use crate::shared::ownership::OwnershipGuard;
+use crate::shared::{running_nodes, settings};
+
+pub const SPEC: Spec = Spec {
+    about: "Makes a stopped node the only voter of the metadata quorum, after a majority of the controllers was lost or \
+            a backup was restored. Metadata changes that this node's log lacks are lost. Run it with --dry-run on every \
+            remaining node first, and recover the one with the highest epoch and, within that epoch, the highest offset.",
+    flags: &[
+        HELP,
+        value("config", "file", "The node's server.properties."),
+        CONFIG_SHORT,
+        switch("dry-run", "Only show how far the metadata log reaches."),
+        switch(
+            "list-logs",
+            "Only print this broker's partition logs, for --logs.",
+        ),
+        value(
+            "logs",
+            "files",
+            "The brokers' lists from --list-logs, separated by commas. Topics, partitions and replicas that the metadata lacks are added to it.",
+        ),
+        value(
+            "restore-strays",
+            "topic",
+            "Only give this broker's stray logs of a topic their regular names again, so that --list-logs includes them.",
+        ),
+        switch(
+            "read-only",
+            "Recover a copy that writes and deletes nothing in remote storage. The original may be running.",
+        ),
+        switch(
+            "skip-probe",
+            "Recover although an address of a known node accepts connections, for example through a proxy.",
+        ),
+        switch(
+            "again",
+            "Recover although the bucket shows that another node was already recovered or restored.",
+        ),
+        value(
+            "confirm",
+            "cluster id",
+            "Recover without asking, if the node belongs to this cluster.",
+        ),
+    ],
+};
+
+const WARNING: &str = "
+Metadata changes after that point will be lost. Before you continue:
+  - Stop every controller and broker of this cluster.
+  - Keep the former controllers stopped until step 1 below is done. A majority of them can elect a second leader as
+    long as they have no contact with the recovered cluster.
+";
+
+const COPY_WARNING: &str = "
+The copy keeps the cluster id. No node of it may reach the original: the original's controllers would stop leading.
+";
+
+const NEXT_STEPS: &str = "
+Next:
+  1. On every other node, move __cluster_metadata-0 out of the log directories, and create it again with only a copy of
+     the new snapshot in it. The node then follows only the recovered quorum. Do not run this command there. Format
+     the nodes that replace lost ones with the same cluster id and --no-initial-controllers.
+  2. On every node, make controller.quorum.bootstrap.servers (or controller.quorum.voters, if this node still has it)
+     name only the controllers of the recovered cluster.
+  3. If retention was extended after the last record above, start the brokers with
+     log.initial.task.delay.ms=3600000 and log.cleaner.enable=false, and extend it again.
+  4. Start this node and all brokers together. The replica with the most complete log becomes each partition's leader.
+     A replica that starts more than 30 seconds after the others may lose records that only it has.
+  5. Add controllers with kafka-metadata-quorum add-controller, and repeat lost changes to ACLs, users and configs.
+  6. If a lost topic is created again, check its groups with kafka-consumer-groups --describe before consumers start.
+     Offsets that were stored without a topic id still apply. Remove them with --delete-offsets.
+Logs that the recovered metadata does not assign to a broker are renamed to *-stray. They are not deleted. To serve them
+again, stop the cluster, run --restore-strays and --list-logs on the brokers, and recover again with --logs.
+";
+
+/// Runs the command and returns its exit status.
+pub fn main(args: &[String]) -> i32 {
+    output::finish(&SPEC, run(args))
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = SPEC.parse(args)?;
+    let path = output::config_path(&options)?;
+    let properties = settings::load(Path::new(path))?;
+    let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
+    let _owners = OwnershipGuard::new(&config);
+    let modes = ["list-logs", "restore-strays"];
+    if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
+        let mut others = modes.iter().chain(&[
+            "dry-run",
+            "logs",
+            "confirm",
+            "read-only",
+            "skip-probe",
+            "again",
+        ]);
+        if let Some(other) = others.find(|other| *other != mode && options.has(other)) {
+            return Err(format!("--{mode} cannot be combined with --{other}.").into());
+        }
+        return run_on_broker(&config, options.value("restore-strays")?);
+    }
+    let paths = options
+        .value("logs")?
+        .into_iter()
+        .flat_map(|paths| paths.split(','));
+    let lists: Vec<LogList> = paths.map(read_list).collect::<Result<_, _>>()?;
+    let mut recovery = Recovery::inspect(Arc::new(OsDisk), &config).map_err(|e| e.to_string())?;
+    describe(&recovery);
+    for note in recovery.adopt(&lists).map_err(|e| e.to_string())? {
+        out(format_args!("{note}\n"));
+    }
+    let bucket = Bucket::read(&config, &recovery);
+    bucket.iter().for_each(|bucket| bucket.compare(&recovery));
+    if options.has("dry-run") {
+        out("Nothing was changed.\n");
+        return Ok(0);
+    }
+    recover(recovery, &config, &options, bucket)?;
+    Ok(0)
+}
+
+fn recover(
+    mut recovery: Recovery,
+    config: &NodeConfig,
+    options: &Options,
+    bucket: Option<Bucket>,
+) -> Result<(), String> {
+    recovery.new_voters(config).map_err(|e| e.to_string())?;
+    recovery.is_read_only |= options.has("read-only");
+    let is_read_only = recovery.is_read_only;
+    if !is_read_only && !options.has("skip-probe") {
+        require_stopped(&recovery, config)?;
+    }
+    if let Some(bucket) = bucket.as_ref().filter(|_| !is_read_only) {
+        bucket.require_stopped()?;
+    }
+    out(if is_read_only { COPY_WARNING } else { WARNING });
+    confirm(options, &recovery.cluster_id)?;
+    let generation = Generation::from_image(&recovery.contents.image);
+    let now = Timestamp(milena_client::now_millis());
+    let apply = || recovery.apply(config, now).map_err(|e| e.to_string());
+    let recovered = match bucket.filter(|_| !is_read_only) {
+        Some(bucket) => bucket.recover_once(generation, (config, options.has("again")), apply)?,
+        None => apply()?,
+    };
+    report(config, &recovered, is_read_only);
+    Ok(())
+}
+
+/// A running broker would follow older metadata, and a running quorum would become a second cluster.
+fn require_stopped(recovery: &Recovery, config: &NodeConfig) -> Result<(), String> {
+    let probes = running_nodes::find(&recovery.contents, config, &recovery.cluster_id);
+    let running = Vec::from_iter(milena_client::run(probes));
+    if running.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "Nothing was changed, because the cluster is still running: {}. Stop all of its controllers and brokers, or \
+         recover a copy with --read-only. If something else listens there, pass --skip-probe.",
+        running.join(", ")
+    ))
+}
+
+/// Restores the stray logs of a topic or, without a topic, prints the list of logs.
+fn run_on_broker(config: &NodeConfig, topic: Option<&str>) -> Result<i32, Stop> {
+    let broker = StoppedBroker::open(&OsDisk, config).map_err(|e| e.to_string())?;
+    let Some(topic) = topic else {
+        out(broker.list().map_err(|e| e.to_string())?);
+        return Ok(0);
+    };
+    let restored = broker.restore_strays(topic).map_err(|e| e.to_string())?;
+    if restored.is_empty() {
+        out(format_args!(
+            "This broker has no stray log of topic {topic}.\n"
+        ));
+    }
+    for path in restored {
+        out(format_args!("Restored {}\n", path.display()));
+    }
+    Ok(0)
+}
+
+fn read_list(path: &str) -> Result<LogList, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let list = text.and_then(|text| text.parse());
+    list.map_err(|reason| format!("Cannot read the list of logs {path}: {reason}."))
+}
+
+fn report(config: &NodeConfig, recovered: &Recovered, is_read_only: bool) {
+    out(format_args!(
+        "\nNode {} is now the only voter, at epoch {}. The previous files are in {}.\nThe new snapshot is {}\n{NEXT_STEPS}",
+        config.node_id(),
+        recovered.snapshot.epoch,
+        recovered.copy.display(),
+        recovered.file.display()
+    ));
+    if is_read_only {
+        out("\nremote.storage.read.only is now true. Never set it to false on a copy.\n");
+    } else {
+        out(format_args!(
+            "\n{REMOTE_DELETION} is now false, so nothing is deleted from remote storage. If the cluster uses it, check \
+             the topics and their retention, and enable it again:\n  milena kafka-configs --bootstrap-server HOST:PORT \
+             --alter --entity-type brokers --entity-default --add-config {REMOTE_DELETION}=true\n"
+        ));
+    }
+}
+
+fn describe(recovery: &Recovery) {
+    let contents = &recovery.contents;
+    let voters = contents.voters.as_ref().map(|voters| {
+        let ids: Vec<String> = voters.ids().map(|id| id.to_string()).collect();
+        ids.join(", ")
+    });
+    let last_append = contents.last_append.map(|time| output::timestamp(time.0));
+    out(format_args!(
+        "Cluster id:   {}\nEpoch:        {}\nEnd offset:   {}\nLast record:  {}\nVoters:       {}\n\
+         Brokers:      {}\nTopics:       {}\n",
+        recovery.cluster_id,
+        contents.end.epoch,
+        contents.end.offset,
+        last_append.as_deref().unwrap_or("unknown"),
+        voters.as_deref().unwrap_or("static"),
+        contents.image.cluster.brokers.len(),
+        contents.image.topics.len(),
+    ));
+    if let Some(damage) = &contents.damage {
+        out(format_args!(
+            "Warning: {damage}. The rest of the log is ignored.\n"
+        ));
+    }
+}
+
+fn confirm(options: &Options, cluster_id: &str) -> Result<(), String> {
+    let mut input = String::new();
+    if let Some(value) = options.value("confirm")? {
+        input.push_str(value);
+    } else if std::io::stdin().is_terminal() {
+        out("\nType the cluster id to continue: ");
+        let read = std::io::stdin().read_line(&mut input);
+        read.map_err(|error| error.to_string())?;
+    }
+    if input.trim() == cluster_id {
+        return Ok(());
+    }
+    Err(format!(
+        "Nothing was changed. To recover, run the command with --confirm {cluster_id}"
+    ))
+}

@@ -1,0 +1,375 @@
+//! `milena restore`: prepares a new cluster from the backup and the remote segments in a bucket.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_admin::health::{abbreviated, pluralize};
+use milena_backup::restore::{
+    Backup, PartitionPlan, Plan, Source, Target, choose, remove, restore,
+};
+use milena_base::{Timestamp, TopicIdPartition};
+use milena_config::NodeConfig;
+use milena_disk::OsDisk;
+use milena_metadata::Topic;
+use milena_object_store::Opened;
+
+use crate::shared::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use crate::shared::output::{self, Stop, out};
+use crate::shared::ownership::OwnershipGuard;
+use crate::shared::settings;
+
+const URL: &str = "remote.storage.url";
+const READ_ONLY: &str = "remote.storage.read.only";
+/// The restore rebuilds the first of these, and aborts the transactions of the second.
+const NOT_LISTED: [&str; 2] = ["__remote_log_metadata", "__transaction_state"];
+
+pub const SPEC: Spec = Spec {
+    about: "Restores a cluster from its bucket after all disks were lost. Run it on one new node with empty directories. \
+            That node becomes the only voter and the leader of all partitions, and the other nodes join it.",
+    flags: &[
+        HELP,
+        value("config", "file", "The new node's server.properties."),
+        CONFIG_SHORT,
+        value(
+            "from",
+            "url",
+            "The bucket and prefix. By default, the remote storage of the properties file.",
+        ),
+        switch(
+            "list",
+            "Only show the generations of backups, with their times and contents.",
+        ),
+        value(
+            "generation",
+            "id",
+            "The generation to restore, if the cluster has several histories.",
+        ),
+        switch(
+            "dry-run",
+            "Only verify the backup, and show what would be restored and how recent it is.",
+        ),
+        switch(
+            "accept-loss",
+            "Restore the rest if objects are missing or damaged.",
+        ),
+        switch(
+            "again",
+            "Restore a generation that was restored before. That cluster must never start again.",
+        ),
+        switch(
+            "read-only",
+            "Restore a copy that writes and deletes nothing in the bucket. The original may be running.",
+        ),
+        value(
+            "brokers",
+            "ids",
+            "The node ids of the new cluster's brokers, separated by commas. The first one receives the logs. By default, this node and the brokers in the backup.",
+        ),
+        value(
+            "cluster-id",
+            "id",
+            "The cluster to restore, if the bucket has backups of several.",
+        ),
+        value(
+            "remove-generation",
+            "id",
+            "Only delete the backups of this generation from the bucket. Remote segments stay.",
+        ),
+    ],
+};
+
+/// Runs the command and returns its exit status.
+pub fn main(args: &[String]) -> i32 {
+    output::finish(&SPEC, run(args))
+}
+
+fn run(args: &[String]) -> Result<i32, Stop> {
+    let options = SPEC.parse(args)?;
+    let path = output::config_path(&options)?;
+    let mode = ["list", "remove-generation"]
+        .into_iter()
+        .find(|it| options.has(it));
+    if let Some(mode) = mode {
+        let general = ["config", "c", "from", "cluster-id", mode];
+        let mut others = SPEC.flags.iter().map(|flag| flag.name);
+        if let Some(other) = others.find(|it| !general.contains(it) && options.has(it)) {
+            return Err(format!("--{mode} cannot be combined with --{other}.").into());
+        }
+    }
+    let config = load(path, &options, mode.is_none() && !options.has("dry-run"))?;
+    let remote = Opened::offline(&config).map_err(|error| format!("{error}."))?;
+    let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
+    let cluster_id = options.value("cluster-id")?;
+    let mut backups = remote
+        .block_on(Backup::list(&remote.storage, None))
+        .map_err(failed)?;
+    if options.has("list") {
+        backups.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
+        list(&backups);
+    } else if let Some(id) = options.value("remove-generation")? {
+        if config.boolean(READ_ONLY) {
+            return Err(format!("{path} sets {READ_ONLY}, so the store is not changed.").into());
+        }
+        remove_generation(&remote, &backups, cluster_id, id)?;
+    } else {
+        let backup = choose(&backups, cluster_id, options.value("generation")?);
+        let backup = backup
+            .inspect_err(|_| list_if_several(&backups))
+            .map_err(failed)?;
+        let plan = remote.block_on(Plan::read(&remote.storage, &backups, backup, &config));
+        return restore_plan(&remote, &plan.map_err(failed)?, &config, &options);
+    }
+    Ok(0)
+}
+
+fn restore_plan(
+    remote: &Opened,
+    plan: &Plan,
+    config: &NodeConfig,
+    options: &Options,
+) -> Result<i32, Stop> {
+    let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
+    let brokers = options.value("brokers")?.map(parse_ids).transpose()?;
+    describe(plan);
+    describe_findings(plan, &remote.warnings);
+    let accepts_loss = options.has("accept-loss");
+    if options.has("dry-run") {
+        out("Nothing was changed.\n");
+        if plan.findings.losses.is_empty() || accepts_loss {
+            return Ok(0);
+        }
+        let reason =
+            "Records are lost: put the objects back, or restore the rest with --accept-loss.";
+        return Err(reason.to_owned().into());
+    }
+    let target = Target {
+        accepts_loss,
+        is_repeated: options.has("again"),
+        ..Target::new(plan, config, brokers, options.has("read-only")).map_err(failed)?
+    };
+    if !target.is_read_only && !config.boolean(READ_ONLY) {
+        remote.storage.gate().open_for_command();
+    }
+    let _owners = OwnershipGuard::new(config);
+    let restored = restore(&remote.storage, plan, &target, Arc::new(OsDisk), config);
+    remote.block_on(restored).map_err(failed)?;
+    report(plan, &target, config);
+    Ok(0)
+}
+
+fn remove_generation(
+    remote: &Opened,
+    backups: &[Backup],
+    cluster_id: Option<&str>,
+    id: &str,
+) -> Result<(), String> {
+    let failed = |error| format!("Cannot remove it from {}: {error}.", remote.location);
+    let backup = choose(backups, cluster_id, Some(id)).map_err(failed)?;
+    remote.storage.gate().open_for_command();
+    let count = remote
+        .block_on(remove(&remote.storage, backup))
+        .map_err(failed)?;
+    out(format_args!(
+        "Removed generation {id} of cluster {}: {count} objects.\n",
+        backup.cluster_id
+    ));
+    Ok(())
+}
+
+fn list_if_several(backups: &[Backup]) {
+    if backups.len() > 1 {
+        list(backups);
+    }
+}
+
+fn list(backups: &[Backup]) {
+    if backups.is_empty() {
+        out("This location has no backup.\n");
+    }
+    for backup in backups {
+        let (generation, topics) = (&backup.generation, backup.topics());
+        let parent = generation
+            .parent
+            .as_ref()
+            .map(|id| format!(", from generation {id}"));
+        let (origin, parent) = (generation.origin.name(), parent.unwrap_or_default());
+        let contents = match &backup.image {
+            None => "no readable metadata".to_owned(),
+            Some(_) if topics.is_empty() => "no topics".to_owned(),
+            Some(_) => format!(
+                "{} ({})",
+                pluralize(topics.len(), "topic", "topics"),
+                abbreviated(&topics)
+            ),
+        };
+        out(format_args!(
+            "Generation {}\n  Cluster id:      {}\n  Began:           {} ({origin}{parent})\n  Last backup:     {}\n  \
+             Complete as of:  {}\n  Last heartbeat:  {}\n  Contents:        {contents}, {} bytes without remote segments\n\n",
+            generation.id,
+            backup.cluster_id,
+            time(Some(generation.started).filter(|time| time.0 > 0)),
+            time(backup.last_backup),
+            time(backup.complete_at),
+            time(backup.last_heartbeat()),
+            backup.bytes
+        ));
+    }
+}
+
+fn describe_findings(plan: &Plan, store_warnings: &[String]) {
+    for dropped in &plan.dropped_offsets {
+        out(format_args!(
+            "The offsets of group {} are dropped for the partitions of topic {} that are not restored.\n",
+            dropped.group, dropped.topic
+        ));
+    }
+    let findings = &plan.findings;
+    if findings.foreign_segments > 0 {
+        let segments = pluralize(
+            findings.foreign_segments,
+            "remote segment",
+            "remote segments",
+        );
+        out(format_args!(
+            "Other generations have uploaded {segments}, which the restore leaves alone.\n"
+        ));
+    }
+    for warning in store_warnings.iter().chain(&findings.warnings) {
+        out(format_args!("Warning: {warning}\n"));
+    }
+    for loss in &findings.losses {
+        out(format_args!("Loss: {loss}\n"));
+    }
+}
+
+fn load(path: &str, options: &Options, writes_node: bool) -> Result<NodeConfig, Stop> {
+    let mut properties = settings::load(Path::new(path))?;
+    let configured_url = properties
+        .get(URL)
+        .map(|url| url.trim().trim_end_matches('/').to_owned());
+    let from = options.value("from")?.map(|url| url.trim_end_matches('/'));
+    if let Some(from) = from {
+        properties.set(URL, from);
+    }
+    let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
+    if !config.has_remote_storage() {
+        return Err(format!("Name the bucket with --from, or set {URL} in {path}.").into());
+    }
+    // The broker reads the remote segments from the location in its own file.
+    if from.is_some() && from != configured_url.as_deref() && config.is_broker() && writes_node {
+        return Err(format!(
+            "Set {URL} in {path} to the URL of --from: the broker reads its records there."
+        )
+        .into());
+    }
+    Ok(config.with_system_properties(settings::system_properties()))
+}
+
+fn parse_ids(text: &str) -> Result<Vec<i32>, String> {
+    let ids: Result<_, _> = text.split(',').map(|id| id.trim().parse()).collect();
+    ids.map_err(|_| format!("--brokers must be node ids separated by commas, not {text}."))
+}
+
+fn time(time: Option<Timestamp>) -> String {
+    time.map_or("-".into(), |time| output::timestamp(time.0))
+}
+
+fn describe(plan: &Plan) {
+    let image = &plan.image;
+    let brokers: Vec<String> = image.cluster.brokers.keys().map(i32::to_string).collect();
+    out(format_args!(
+        "Cluster id:      {}\nGeneration:      {}\nLast heartbeat:  {}\n\
+         Metadata as of:  {} (topics, configs, ACLs, users and quotas)\nBrokers:         {}\n\n",
+        plan.backup.cluster_id,
+        plan.backup.generation.id,
+        time(plan.backup.last_heartbeat()),
+        time(Some(image.provenance.timestamp)),
+        brokers.join(",")
+    ));
+    let topics = || {
+        image
+            .topics
+            .by_name()
+            .filter(|topic| !NOT_LISTED.contains(&&*topic.name))
+    };
+    let width = topics().map(|topic| topic.name.len()).fold(5, usize::max);
+    let row = |[topic, partitions, source, offsets, lost, time]: [String; 6]| {
+        out(format_args!(
+            "{topic:width$}  {partitions:>10}  {source:15}  {offsets:>12}  {lost:>12}  {time}\n"
+        ));
+    };
+    row([
+        "TOPIC",
+        "PARTITIONS",
+        "FROM",
+        "OFFSETS",
+        "KNOWN LOST",
+        "AS OF",
+    ]
+    .map(String::from));
+    topics().for_each(|topic| row(summary(plan, topic)));
+    out(
+        "\nGroup offsets are in __consumer_offsets. A topic that is neither tiered nor compacted comes back empty.\n",
+    );
+}
+
+fn summary(plan: &Plan, topic: &Topic) -> [String; 6] {
+    let id = |index: &i32| TopicIdPartition {
+        topic_id: topic.id,
+        partition: *index,
+    };
+    let partitions: Vec<&PartitionPlan> = topic
+        .partitions
+        .keys()
+        .map(|index| &plan.partitions[&id(index)])
+        .collect();
+    let sources: BTreeSet<Source> = partitions
+        .iter()
+        .map(|partition| partition.source)
+        .collect();
+    let source = match sources.first() {
+        Some(Source::RemoteSegments) => "remote segments",
+        Some(Source::Backup) => "backup",
+        Some(Source::Nothing) | None => "empty",
+    };
+    let sum =
+        |field: fn(&&PartitionPlan) -> i64| partitions.iter().map(field).sum::<i64>().to_string();
+    [
+        topic.name.to_string(),
+        partitions.len().to_string(),
+        source.into(),
+        sum(|partition| partition.end.0 - partition.start.0),
+        sum(|partition| partition.lost),
+        time(
+            partitions
+                .iter()
+                .filter_map(|partition| partition.time)
+                .min(),
+        ),
+    ]
+}
+
+fn report(plan: &Plan, target: &Target, config: &NodeConfig) {
+    let (node, id) = (config.node_id(), target.cluster_id(plan));
+    out(format_args!(
+        "\nNode {node} is restored, in cluster {id}.\n"
+    ));
+    if !config.is_broker() || !config.is_controller() {
+        out(
+            "Run the same command on one controller and on the first of --brokers before you start either.\n",
+        );
+    }
+    out(format_args!(
+        "Next:\n  1. Format every other node: milena kafka-storage format -c server.properties -t {id} \
+         --no-initial-controllers\n  2. Start all nodes, and add controllers with kafka-metadata-quorum add-controller.\n  \
+         3. Restart producers and consumers.\n"
+    ));
+    if !target.is_read_only {
+        out(
+            "  4. When you have checked the topics, allow deletions in the bucket again:\n     milena kafka-configs \
+             --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config \
+             remote.storage.deletion.enable=true\n",
+        );
+    }
+}

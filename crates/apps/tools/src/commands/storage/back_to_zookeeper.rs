@@ -1,0 +1,176 @@
+//! `kafka-storage back-to-zookeeper`: rolls the log directories of a stopped node back to ZooKeeper mode.
+
+use std::path::Path;
+
+use milena_base::Offset;
+use milena_config::NodeConfig;
+use milena_disk::{Disk, OsDisk};
+use milena_log::names::DirectoryKind;
+use milena_metadata::{ConfigResource, Image, Loader};
+use milena_node_dirs::format::Ensemble;
+use milena_node_dirs::metadata_log::{bootstrap_records, metadata_partition_dir};
+use milena_protocol::{ConfigRecord, MetadataRecord, Str};
+use milena_zk_migration::{
+    FindOldCluster, NodeSettings, ZooKeeperStart, roll_back_dirs, unfinished,
+};
+
+use crate::commands::metadata_shell::replay;
+use crate::commands::storage;
+use crate::shared::output::out;
+use crate::shared::settings;
+use crate::shared::subcommands::Parsed;
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
+    let path = parsed.value("config").unwrap_or_default();
+    let properties = settings::load(Path::new(path))?;
+    let configured =
+        ZooKeeperStart::from_zookeeper_keys(&properties).map_err(|error| error.to_string())?;
+    let Some((start, _)) = configured else {
+        return Err(format!("{path} does not set zookeeper.connect"));
+    };
+    let config = NodeConfig::from_properties(&start.node_properties(&NodeSettings::default()));
+    let (config, _) = config.map_err(|error| error.to_string())?;
+    let _owners = crate::shared::ownership::OwnershipGuard::new(&config);
+    let mut request = storage::request(parsed, &config)?;
+    let dirs = request.directories();
+    let locks = dirs.iter().map(|dir| {
+        let locked = OsDisk.lock(&dir.join(".lock"));
+        locked.map_err(|_| format!("{} is in use: stop the node first", dir.display()))
+    });
+    let _locks = locks.collect::<Result<Vec<_>, _>>()?;
+    let node =
+        storage::known_node(&request)?.ok_or("the log directories do not belong to any node")?;
+    request.node = node;
+    let ensemble = Ensemble::load(&OsDisk, &dirs).map_err(|fault| fault.to_string())?;
+    let image = metadata_to_write(&ensemble, &request.metadata_dir, &config)?;
+    reject_strays(&ensemble)?;
+    let mut cluster = find(start)?;
+    cluster.write_final_metadata(&request, image.as_ref(), &|reason| {
+        out(format_args!("Waiting: {reason}\n"))
+    })?;
+    roll_back_dirs(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
+    let remaining = cluster.record_rollback(node.0, parsed.has("last"))?;
+    out(format_args!(
+        "The log directories were restored for ZooKeeper-mode broker {node}.\n"
+    ));
+    out(if remaining.is_empty() {
+        "The rollback is complete: start all ZooKeeper-mode brokers.\n".to_owned()
+    } else {
+        let remaining: Vec<String> = remaining.iter().map(i32::to_string).collect();
+        format!(
+            "Run the same command on nodes {} before you start any ZooKeeper-mode broker. Use --last to skip \
+                 nodes that are permanently lost.\n",
+            remaining.join(", ")
+        )
+    });
+    if let Some(image) = image.filter(|_| remaining.is_empty()) {
+        warn_about_defaults(&image);
+    }
+    Ok(0)
+}
+
+/// The metadata to write to ZooKeeper. Returns `None` if the node never had metadata, or an earlier run already wrote
+/// it.
+fn metadata_to_write(
+    ensemble: &Ensemble,
+    dir: &Path,
+    config: &NodeConfig,
+) -> Result<Option<Image>, String> {
+    if ensemble.formatted.iter().all(|(_, meta)| meta.version == 0) {
+        return Ok(None);
+    }
+    let mut image = last_metadata(&metadata_partition_dir(dir))?;
+    let has_served = !image.cluster.brokers.is_empty();
+    if !has_served {
+        image = first_metadata(dir)?;
+    }
+    match (unfinished::is_unfinished(&image), has_served) {
+        (true, _) => remove_copied_min_isr(&mut image, config).map(|()| Some(image)),
+        (false, false) => Ok(None),
+        (false, true) => Err("cannot roll back: the cluster was not migrated from ZooKeeper, or the migration has been finalized".into()),
+    }
+}
+
+/// The metadata that the directories were formatted with.
+fn first_metadata(dir: &Path) -> Result<Image, String> {
+    let mut image = Image::default();
+    for bytes in bootstrap_records(&OsDisk, dir).map_err(|fault| fault.to_string())? {
+        let record = MetadataRecord::decode(&bytes).map_err(|error| error.to_string())?;
+        image.replay(&record).map_err(|error| error.to_string())?;
+    }
+    Ok(image)
+}
+
+/// Fails if there are stray directories, because only the operator may decide to discard their records.
+fn reject_strays(ensemble: &Ensemble) -> Result<(), String> {
+    let strays = ensemble.partitions(&OsDisk, DirectoryKind::Stray);
+    match strays.map_err(|fault| fault.to_string())?.first() {
+        None => Ok(()),
+        Some(first) => Err(format!(
+            "old brokers do not start beside folders whose names end in -stray, such as {}: move them out of the log directories \
+             first, and keep them if they may hold the only copy of a topic",
+            first.path.display()
+        )),
+    }
+}
+
+/// Removes the cluster-wide `min.insync.replicas` that the controller copies from its properties file when eligible
+/// leader replicas are enabled. ZooKeeper-mode brokers read the value from the file.
+fn remove_copied_min_isr(image: &mut Image, config: &NodeConfig) -> Result<(), String> {
+    let resource = ConfigResource::default_broker();
+    let written = image.configs.value(&resource, MIN_ISR);
+    let is_copied = written.is_some_and(|value| **value == config.int(MIN_ISR).to_string());
+    if is_copied {
+        let record = ConfigRecord {
+            resource_type: ConfigResource::BROKER,
+            resource_name: Str::EMPTY,
+            name: Str::from_static(MIN_ISR),
+            value: None,
+        };
+        let replayed = image.replay(&record.into());
+        replayed.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Warns about cluster-wide defaults: Apache Kafka 1.0 mistakes their znode for a broker's and exits.
+fn warn_about_defaults(image: &Image) {
+    let values = image.configs.get(&ConfigResource::default_broker());
+    let keys = values.keys().map(|key| &**key);
+    let keys: Vec<&str> = keys.filter(|key| *key != unfinished::KEY).collect();
+    if !keys.is_empty() {
+        out(format_args!(
+            "Apache Kafka 1.0 brokers do not start if cluster-wide dynamic defaults are set ({}). For that version, \
+             delete /config/brokers/<default> in ZooKeeper first.\n",
+            keys.join(", ")
+        ));
+    }
+}
+
+/// The node's metadata at shutdown: the latest snapshot plus the log after it. The records of the bootstrap snapshot
+/// are also in the log.
+fn last_metadata(dir: &Path) -> Result<Image, String> {
+    let entries = std::fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+    let names = entries.flatten().map(|entry| entry.file_name());
+    let mut names: Vec<String> = names.flat_map(|name| name.into_string()).collect();
+    names.sort();
+    // A snapshot's name starts with the offset at which the log continues.
+    let snapshots = names.iter().filter_map(|name| {
+        let offset = name.strip_suffix(".checkpoint")?.split('-').next()?;
+        Some((offset.parse().ok().filter(|offset| *offset > 0)?, name))
+    });
+    let mut loader = Loader::default();
+    let mut end = Offset::ZERO;
+    if let Some((offset, name)) = snapshots.max() {
+        replay(&mut loader, &dir.join(name), Offset::ZERO)?;
+        end = Offset(offset);
+    }
+    for name in names.iter().filter(|name| name.ends_with(".log")) {
+        replay(&mut loader, &dir.join(name), end)?;
+    }
+    let mut image = loader.image().clone();
+    image.provenance.offset = image.provenance.offset.max(end + -1);
+    Ok(image)
+}

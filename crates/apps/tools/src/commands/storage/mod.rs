@@ -1,0 +1,381 @@
+//! `kafka-storage`: formats log directories, describes them, and lists feature levels.
+
+mod back_to_zookeeper;
+mod from_zookeeper;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use milena_base::{BrokerId, Timestamp, Uuid};
+use milena_config::NodeConfig;
+use milena_disk::{Disk, OsDisk};
+use milena_log::meta_properties::{self, MetaProperties};
+use milena_metadata::{FEATURES, METADATA_VERSION, MetadataVersion, feature};
+use milena_node_dirs::format::{FormatRequest, InitialControllers, format, parse_feature};
+use milena_zk_migration::FindOldCluster;
+
+use crate::shared::connect;
+use crate::shared::output::{self, out};
+use crate::shared::settings;
+use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+
+const CONFIG: Arg = arg(
+    "config",
+    'c',
+    "Read the log directories from this server properties file.",
+)
+.required();
+
+pub(crate) const TOOL: Tool = Tool {
+    name: "kafka-storage",
+    about: "Formats a node's log directories and shows what is in them.",
+    globals: &[],
+    commands: &[
+        Command {
+            name: "info",
+            help: "Show the log directories of a node, and to which node and cluster they belong.",
+            args: &[CONFIG],
+        },
+        Command {
+            name: "format",
+            help: "Format the log directories of a node before its first start.",
+            args: &[
+                CONFIG,
+                arg("cluster-id", 't', "Format the directories for the cluster with this id; `random-uuid` generates one.").required_unless("from-zookeeper"),
+                arg("add-scram", 'S', "Create this SCRAM credential in the new cluster, for example 'SCRAM-SHA-256=[name=alice,password=secret]'; may be repeated."),
+                arg("ignore-formatted", 'g', "Skip directories that are already formatted.").switch(),
+                arg("release-version", 'r', "Set the features of the new cluster to the levels of this release (3.9) or metadata.version (3.9-IV0)."),
+                arg("feature", 'f', "Set a feature of the new cluster to this level, name=level; may be repeated."),
+                arg("standalone", 's', "Bootstrap the quorum with this controller as its only voter.").switch().one_of(1),
+                arg("no-initial-controllers", 'N', "Format without initial voters: this controller joins an existing quorum.").switch().one_of(1),
+                arg("initial-controllers", 'I', "Bootstrap the quorum with these voters, id@host:port:directory-id, separated by commas. Use the \
+                 same list on all of them.").one_of(1),
+                arg("from-zookeeper", ' ', "Migrate a ZooKeeper-mode cluster of Apache Kafka 1.0 to 3.9. Reads the metadata from \
+                 zookeeper.connect and keeps the logs in the log directories.").long_only().switch(),
+                arg("dry-run", ' ', "With --from-zookeeper, show what would be migrated without changing anything.").long_only().switch(),
+            ],
+        },
+        Command {
+            name: "back-to-zookeeper",
+            help: "Roll back a stopped node's log directories to ZooKeeper mode. This is possible until the migration is \
+             finalized.",
+            args: &[
+                CONFIG,
+                arg("last", ' ', "Complete the rollback even though other nodes have not been rolled back. Those nodes must never be \
+                 started again.").long_only().switch(),
+            ],
+        },
+        Command {
+            name: "version-mapping",
+            help: "Show the feature levels of a release.",
+            args: &[arg("release-version", 'r', "Show this release or metadata.version instead of the latest one.")],
+        },
+        Command {
+            name: "feature-dependencies",
+            help: "Show the dependencies of a feature level.",
+            args: &[arg("feature", 'f', "name=level; may be repeated.").required()],
+        },
+        Command {
+            name: "random-uuid",
+            help: "Generate an id for a new cluster.",
+            args: &[],
+        },
+    ],
+};
+
+pub fn main(args: Vec<String>, find: FindOldCluster) -> i32 {
+    TOOL.main(&args, 0, |parsed| run(parsed, find))
+}
+
+fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
+    match parsed.command {
+        "random-uuid" => {
+            out(format_args!("{}\n", Uuid::random(&mut connect::seed())));
+            Ok(0)
+        }
+        "version-mapping" => version_mapping(parsed.value("release-version")).map(print_text),
+        "feature-dependencies" => {
+            let features = parsed.values("feature");
+            let texts: Result<Vec<String>, String> =
+                features.into_iter().map(dependencies).collect();
+            texts.map(|texts| print_text(texts.concat()))
+        }
+        "info" => info(parsed),
+        "back-to-zookeeper" => back_to_zookeeper::run(parsed, find),
+        _ if parsed.has("from-zookeeper") => from_zookeeper::run(parsed, find),
+        _ => format_command(parsed),
+    }
+}
+
+fn print_text(text: String) -> i32 {
+    out(text);
+    0
+}
+
+pub(crate) fn metadata_version(text: &str) -> Result<MetadataVersion, String> {
+    MetadataVersion::parse(text).ok_or_else(|| {
+        let known: Vec<&str> = MetadataVersion::production().map(|v| v.name()).collect();
+        format!(
+            "Unknown metadata.version '{text}'. Supported metadata.version are: {}",
+            known.join(", ")
+        )
+    })
+}
+
+pub(crate) fn version_mapping(release: Option<&str>) -> Result<String, String> {
+    let release = release.unwrap_or(MetadataVersion::LATEST_PRODUCTION.name());
+    let version = metadata_version(release)?;
+    let mut text = format!("{METADATA_VERSION}={} ({release})\n", version.level());
+    for feature in &FEATURES {
+        let _ = writeln!(text, "{}={}", feature.name, feature.default_level(version));
+    }
+    Ok(text)
+}
+
+pub(crate) fn dependencies(argument: &str) -> Result<String, String> {
+    let Some((name, level)) = argument.split_once('=') else {
+        return Err(format!(
+            "Invalid feature {argument}: name=level is expected"
+        ));
+    };
+    let invalid = || format!("Invalid version format: {level} for feature {name}");
+    let level: i16 = level.parse().map_err(|_| invalid())?;
+    if name == METADATA_VERSION {
+        let known = MetadataVersion::from_level(level);
+        let version = known.ok_or_else(|| format!("Unknown metadata.version {level}"))?;
+        let version = version.name();
+        return Ok(format!("{name}={level} ({version}) has no dependencies.\n"));
+    }
+    let known = feature(name).ok_or_else(|| format!("Unknown feature: {name}"))?;
+    let unsupported = || format!("Feature level {level} is not supported for feature {name}");
+    let required = known.level(level).ok_or_else(unsupported)?.dependencies;
+    if required.is_empty() {
+        return Ok(format!("{name}={level} has no dependencies.\n"));
+    }
+    let mut text = format!("{name}={level} requires:\n");
+    for (other, level) in required {
+        let version = MetadataVersion::from_level(*level).filter(|_| *other == METADATA_VERSION);
+        let _ = match version {
+            Some(version) => writeln!(text, "    {other}={level} ({})", version.name()),
+            None => writeln!(text, "    {other}={level}"),
+        };
+    }
+    Ok(text)
+}
+
+/// The node's configuration; warnings go to stderr.
+fn config(parsed: &Parsed) -> Result<NodeConfig, String> {
+    let path = parsed.value("config").unwrap_or_default();
+    let properties = settings::load(Path::new(path))?;
+    let loaded = NodeConfig::from_properties(&properties);
+    let (config, warnings) = loaded.map_err(|error| error.to_string())?;
+    for warning in warnings {
+        output::log("WARN", warning.0, "kafka-storage");
+    }
+    Ok(config)
+}
+
+fn format_command(parsed: &Parsed) -> Result<i32, String> {
+    if parsed.has("dry-run") {
+        return Err("--dry-run requires --from-zookeeper".into());
+    }
+    let config = config(parsed)?;
+    let request = request(parsed, &config)?;
+    let _owners = crate::shared::ownership::OwnershipGuard::new(&config);
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
+    let now = Timestamp(milena_client::now_millis());
+    let formatted = format(&disk, &request, &mut connect::seed(), now);
+    let formatted = formatted.map_err(|error| error.to_string())?;
+    for line in formatted.lines() {
+        out(format_args!("{line}\n"));
+    }
+    let parts = request
+        .scram
+        .iter()
+        .flat_map(|argument| argument.split(['[', ',', ']']));
+    let names = parts.filter_map(|part| part.strip_prefix("name="));
+    for warning in names.filter_map(|name| milena_auth::scram_name_warning(name.trim_matches('"')))
+    {
+        output::log("WARN", warning, "kafka-storage");
+    }
+    Ok(0)
+}
+
+/// Builds the format request from the flags and the properties file.
+pub(crate) fn request(parsed: &Parsed, config: &NodeConfig) -> Result<FormatRequest, String> {
+    let cluster_id = parsed.value("cluster-id").unwrap_or_default();
+    let mut request = FormatRequest::new(config, cluster_id);
+    request.ignore_formatted = parsed.has("ignore-formatted");
+    request.release_version = parsed.value("release-version").map(str::to_string);
+    request.scram = parsed
+        .values("add-scram")
+        .into_iter()
+        .map(str::to_string)
+        .collect();
+    let features = parsed.values("feature").into_iter().map(parse_feature);
+    request.features = features
+        .collect::<Result<_, _>>()
+        .map_err(|error| error.to_string())?;
+    request.initial_controllers = if parsed.has("standalone") {
+        InitialControllers::Standalone
+    } else if parsed.has("no-initial-controllers") {
+        InitialControllers::None
+    } else if let Some(list) = parsed.value("initial-controllers") {
+        InitialControllers::Listed(list.to_string())
+    } else {
+        InitialControllers::Unspecified
+    };
+    Ok(request)
+}
+
+/// The id of the node that the directories belong to.
+pub(crate) fn known_node(request: &FormatRequest) -> Result<Option<BrokerId>, String> {
+    for dir in request.log_dirs.iter().chain([&request.metadata_dir]) {
+        if let Some(meta) = read(&dir.join(meta_properties::FILE))? {
+            return Ok(meta.node_id);
+        }
+    }
+    Ok(None)
+}
+
+fn info(parsed: &Parsed) -> Result<i32, String> {
+    let config = config(parsed)?;
+    let mut directories: Vec<PathBuf> = config.log_dirs().to_vec();
+    directories.push(config.metadata_log_dir().to_path_buf());
+    directories.sort();
+    directories.dedup();
+    let (text, problems) = describe_directories(&directories);
+    out(text);
+    Ok(i32::from(problems))
+}
+
+/// Describes the directories, and returns whether they have a problem.
+fn describe_directories(directories: &[PathBuf]) -> (String, bool) {
+    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    let mut first: Option<MetaProperties> = None;
+    for directory in directories {
+        let path = directory.display();
+        if !directory.is_dir() {
+            problems.push(if directory.exists() {
+                format!("{path} is not a directory")
+            } else {
+                format!("{path} does not exist")
+            });
+            continue;
+        }
+        found.push(path.to_string());
+        match read(&directory.join(meta_properties::FILE)) {
+            Ok(None) => problems.push(format!("{path} is not formatted.")),
+            Ok(Some(meta)) => match &first {
+                None => first = Some(meta),
+                Some(other) => problems.extend(mismatch(other, &meta)),
+            },
+            Err(problem) => problems.push(problem),
+        }
+    }
+    if first.as_ref().is_some_and(|meta| meta.version == 0) {
+        problems.push(
+            "The kafka configuration file appears to be for a cluster in KRaft mode, but the directories are formatted for legacy mode.".into(),
+        );
+    }
+    let mut text = String::new();
+    let mut list = |singular: &str, plural: &str, items: &[String]| {
+        if !items.is_empty() {
+            let _ = writeln!(
+                text,
+                "{}:",
+                if items.len() == 1 { singular } else { plural }
+            );
+            items.iter().for_each(|item| {
+                let _ = writeln!(text, "  {item}");
+            });
+            text.push('\n');
+        }
+    };
+    list("Found log directory", "Found log directories", &found);
+    if let Some(meta) = &first {
+        let fields: Vec<String> = fields(meta)
+            .iter()
+            .map(|(k, v)| format!("{k}={v}"))
+            .collect();
+        let _ = writeln!(text, "Found metadata: {{{}}}\n", fields.join(", "));
+    }
+    let mut list = |items: &[String]| {
+        if !items.is_empty() {
+            let s = if items.len() == 1 { "" } else { "s" };
+            let _ = writeln!(text, "Found problem{s}:\n  {}\n", items.join("\n  "));
+        }
+    };
+    list(&problems);
+    (text, !problems.is_empty())
+}
+
+pub(crate) fn read(path: &Path) -> Result<Option<MetaProperties>, String> {
+    let load_error = |reason: String| format!("Error loading {}: {reason}", path.display());
+    match std::fs::read_to_string(path) {
+        Ok(text) => {
+            let meta = MetaProperties::parse(&text);
+            meta.map(Some)
+                .map_err(|error| load_error(error.to_string()))
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(load_error(error.to_string())),
+    }
+}
+
+fn mismatch(first: &MetaProperties, other: &MetaProperties) -> Option<String> {
+    let field = if first.cluster_id != other.cluster_id {
+        "cluster IDs"
+    } else if first.node_id != other.node_id {
+        "node IDs"
+    } else {
+        return None;
+    };
+    Some(format!("Mismatched {field} between storage directories."))
+}
+
+/// The file's keys, sorted.
+fn fields(meta: &MetaProperties) -> BTreeMap<&'static str, String> {
+    let mut fields = BTreeMap::from([("version", meta.version.to_string())]);
+    let cluster = meta.cluster_id.clone();
+    fields.extend(cluster.map(|id| ("cluster.id", id)));
+    let node = if meta.version == 0 {
+        "broker.id"
+    } else {
+        "node.id"
+    };
+    fields.extend(meta.node_id.map(|id| (node, id.0.to_string())));
+    fields.extend(meta.directory_id.map(|id| ("directory.id", id.to_string())));
+    fields
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn feature_levels_are_printed_as_in_kafka() {
+        let old = version_mapping(Some("4.0")).unwrap();
+        assert!(
+            old.starts_with("metadata.version=25 (4.0)\nkraft.version=1\ntransaction.version=2\n")
+        );
+        let latest = version_mapping(None).unwrap();
+        assert!(latest.starts_with("metadata.version=33 (4.4-IV2)\n"));
+        assert!(
+            version_mapping(Some("9.9"))
+                .unwrap_err()
+                .starts_with("Unknown metadata.version '9.9'.")
+        );
+        assert_eq!(
+            dependencies("eligible.leader.replicas.version=1").unwrap(),
+            "eligible.leader.replicas.version=1 requires:\n    metadata.version=23 (4.0-IV1)\n"
+        );
+        assert_eq!(
+            dependencies("metadata.version=23").unwrap(),
+            "metadata.version=23 (4.0-IV1) has no dependencies.\n"
+        );
+        assert_eq!(dependencies("nope=1").unwrap_err(), "Unknown feature: nope");
+    }
+}

@@ -1,0 +1,125 @@
+//! Requests that describe streams groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_client::consumer::TopicPartition;
+use milena_client::{Client, Error, Node, Target};
+use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
+use milena_protocol::{Str, StreamsGroupDescribeRequest};
+
+use crate::commands::consumer_groups::collect::{self, GroupListing, at_coordinator, missing};
+use crate::shared::offsets::{self, EARLIEST, LATEST};
+
+/// A streams group as its coordinator describes it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Group {
+    /// Host, port and id of the broker.
+    pub coordinator: (String, u16, i32),
+    pub described: DescribedGroup,
+}
+
+/// A group's position in a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The committed offset and its leader epoch (−1: none).
+    pub committed: Option<(i64, i32)>,
+    pub start: i64,
+    pub end: i64,
+}
+
+impl Group {
+    pub fn subtopologies(&self) -> impl Iterator<Item = &Subtopology> {
+        let topology = self.described.topology.iter();
+        topology.flat_map(|topology| topology.subtopologies.iter().flatten())
+    }
+
+    /// Whether a topic is an input topic: read by the application, but not internal.
+    pub fn is_input(&self, topic: &Str) -> bool {
+        self.subtopologies()
+            .any(|sub| sub.source_topics.contains(topic))
+    }
+
+    /// The group's internal topics.
+    pub fn internal_topics(&self) -> BTreeSet<Str> {
+        let internal = self.subtopologies().flat_map(|sub| {
+            let repartition = sub.repartition_source_topics.iter();
+            repartition.chain(&sub.state_changelog_topics)
+        });
+        let names = internal.map(|topic| topic.name.clone());
+        names.filter(|name| !self.is_input(name)).collect()
+    }
+
+    /// The partitions that the members' active tasks read.
+    fn active_partitions(&self) -> BTreeSet<TopicPartition> {
+        let mut partitions = BTreeSet::new();
+        let members = self.described.members.iter();
+        for task in members.flat_map(|member| &member.assignment.active_tasks) {
+            let mut subs = self.subtopologies();
+            let Some(sub) = subs.find(|sub| sub.subtopology_id == task.subtopology_id) else {
+                continue;
+            };
+            let internal = sub.repartition_source_topics.iter();
+            for topic in sub
+                .source_topics
+                .iter()
+                .chain(internal.map(|internal| &internal.name))
+            {
+                partitions.extend(task.partitions.iter().map(|p| (topic.detached(), *p)));
+            }
+        }
+        partitions
+    }
+}
+
+/// Streams groups on all brokers, sorted by id.
+pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<GroupListing>, Error> {
+    let groups = collect::list_all(client).await?.into_iter();
+    let is_selected = |group: &GroupListing| {
+        let matches_state = states.is_empty() || states.contains(&group.state);
+        group.group_type == "Streams" && matches_state
+    };
+    Ok(groups.filter(is_selected).collect())
+}
+
+/// Describes a group. Fails if it does not exist.
+pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result<Group, Error> {
+    let request = StreamsGroupDescribeRequest {
+        group_ids: vec![Str::copy(id)],
+        include_topology_description: with_nodes,
+        ..Default::default()
+    };
+    let call = async |client: &mut Client, node: &Node| {
+        let connection = client.connection(Target::Node(node.id)).await?;
+        let response = connection.call(&request).await?;
+        let described = response.groups.into_iter().next();
+        let described = described.ok_or_else(|| missing(id))?;
+        Error::check(described.error_code, described.error_message.as_deref())?;
+        let coordinator = collect::coordinator(node);
+        Ok(Group {
+            coordinator,
+            described,
+        })
+    };
+    at_coordinator(client, id, "describeStreamsGroups", call).await
+}
+
+/// The group's position in the partitions that its members currently read.
+pub async fn progress(
+    client: &mut Client,
+    group: &Group,
+) -> Result<BTreeMap<TopicPartition, Progress>, Error> {
+    let partitions = group.active_partitions();
+    let at_time = |time: i64| partitions.iter().map(|tp| (tp.clone(), time)).collect();
+    let starts = offsets::look_up(client, &at_time(EARLIEST)).await?;
+    let end_offsets = offsets::look_up(client, &at_time(LATEST)).await?;
+    let committed = collect::committed_offsets(client, &group.described.group_id).await?;
+    let progress_of = |tp: TopicPartition| {
+        let progress = Progress {
+            committed: committed.get(&tp).copied(),
+            start: starts[&tp].clone()?,
+            end: end_offsets[&tp].clone()?,
+        };
+        Ok::<_, Error>((tp, progress))
+    };
+    partitions.iter().cloned().map(progress_of).collect()
+}

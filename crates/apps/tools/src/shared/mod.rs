@@ -1,0 +1,24 @@
+//! The code that several commands use: flag parsers, output, connections, requests and file readers. Nothing here uses a
+//! command, and `cargo xtask arrows` checks that these modules have no cycles.
+
+pub(crate) mod config_resources;
+pub(crate) mod connect;
+pub(crate) mod exceptions;
+pub(crate) mod failed_records;
+pub(crate) mod filter;
+pub(crate) mod flat;
+pub(crate) mod formatter;
+pub(crate) mod listeners;
+pub(crate) mod offsets;
+pub(crate) mod options;
+pub(crate) mod output;
+pub(crate) mod ownership;
+pub(crate) mod pretty;
+pub(crate) mod progress;
+pub(crate) mod reset_offsets;
+pub(crate) mod running_nodes;
+pub(crate) mod schemas;
+pub mod settings;
+pub(crate) mod subcommands;
+pub(crate) mod topics;
+pub(crate) mod transactions;

@@ -1,0 +1,355 @@
+//! New offsets for a group: the strategies of `--reset-offsets`, and the table of the result.
+
+pub mod csv;
+pub mod times;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use milena_base::ErrorCode;
+use milena_client::consumer::TopicPartition;
+use milena_client::{Client, Error};
+use milena_protocol::Str;
+
+use crate::shared::connect;
+use crate::shared::offsets::{self, EARLIEST, LATEST};
+use crate::shared::options::Options;
+use crate::shared::output::{self, out};
+
+/// New offsets by partition.
+pub type Plan = BTreeMap<TopicPartition, i64>;
+
+/// The flags that choose the new offsets, in the order of Kafka's help. Exactly one is needed.
+pub const STRATEGIES: [&str; 8] = [
+    "to-offset",
+    "shift-by",
+    "to-datetime",
+    "by-duration",
+    "to-earliest",
+    "to-latest",
+    "to-current",
+    "from-file",
+];
+
+/// How the new offsets are chosen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Strategy {
+    Offset(i64),
+    Shift(i64),
+    /// The first record at or after this time, in milliseconds since 1970, or else the end.
+    Time(i64),
+    Earliest,
+    Latest,
+    /// The committed offset, or else the end.
+    Current,
+    /// The offsets in a file, by group.
+    File(BTreeMap<String, Plan>),
+}
+
+/// The reason why no plan could be built.
+#[derive(Clone, Debug)]
+pub enum Failure {
+    /// The command line is wrong. The message is printed with the help.
+    Usage(String),
+    /// The message, and the exception of Kafka's tool.
+    Exception { message: String, exception: String },
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::Exception {
+            message: format!("{error}{}", output::timeout_cause(&error)),
+            exception: output::with_exception(&error),
+        }
+    }
+}
+
+fn exception_failure(class: &str, message: String) -> Failure {
+    let exception = format!("{class}: {message}");
+    Failure::Exception { message, exception }
+}
+
+impl Strategy {
+    /// Reads the flags; `None` if none of them is given. `single` is the group, if there is only one.
+    pub fn from_options(
+        options: &Options,
+        single: Option<&str>,
+    ) -> Result<Option<Strategy>, Failure> {
+        let flags = STRATEGIES.iter();
+        let flags = flags.copied().find(|flag| options.order().contains(flag));
+        let Some(flag) = flags else { return Ok(None) };
+        let invalid =
+            |text| exception_failure("joptsimple.OptionArgumentConversionException", text);
+        let number =
+            || Ok::<_, Failure>(options.number(flag).map_err(invalid)?.unwrap_or_default());
+        let text = || Ok::<_, Failure>(options.value(flag).map_err(invalid)?.unwrap_or_default());
+        Ok(Some(match flag {
+            "to-offset" => Strategy::Offset(number()?),
+            "shift-by" => Strategy::Shift(number()?),
+            "to-datetime" => {
+                let time = times::datetime(text()?).map_err(|reason| {
+                    let message = format!("java.text.ParseException: {reason}");
+                    exception_failure("java.lang.RuntimeException", message)
+                });
+                Strategy::Time(time?)
+            }
+            "by-duration" => {
+                let class = "java.time.format.DateTimeParseException";
+                let ago =
+                    times::duration(text()?).map_err(|reason| exception_failure(class, reason))?;
+                Strategy::Time(milena_client::now_millis().saturating_sub(ago))
+            }
+            "to-earliest" => Strategy::Earliest,
+            "to-latest" => Strategy::Latest,
+            "to-current" => Strategy::Current,
+            _ => {
+                let path = text()?;
+                let text = connect::read_text(path);
+                let plans = text.and_then(|text| csv::parse(&text, single));
+                let plans = plans
+                    .map_err(|reason| exception_failure("java.lang.RuntimeException", reason))?;
+                if plans
+                    .values()
+                    .flat_map(Plan::values)
+                    .any(|offset| *offset < 0)
+                {
+                    // In other tools −1 means the end, so it must not become the beginning here.
+                    return Err(Failure::Usage("Invalid negative offset".into()));
+                }
+                Strategy::File(plans)
+            }
+        }))
+    }
+
+    /// The new offsets of these partitions. `committed` has the group's committed offsets.
+    pub async fn plan(
+        &self,
+        client: &mut Client,
+        group: &str,
+        partitions: &BTreeSet<TopicPartition>,
+        committed: &Plan,
+    ) -> Result<Plan, Failure> {
+        check_partitions(client, partitions).await?;
+        let all = |offset: i64| partitions.iter().map(|tp| (tp.clone(), offset)).collect();
+        match self {
+            Strategy::Offset(offset) => clamp(client, all(*offset)).await,
+            Strategy::Earliest => look_up(client, partitions, EARLIEST).await,
+            Strategy::Latest => look_up(client, partitions, LATEST).await,
+            Strategy::Shift(delta) => clamp(client, shifted(partitions, committed, *delta)?).await,
+            Strategy::Time(time) => offsets_at_time(client, partitions, *time).await,
+            Strategy::Current => {
+                let with_offset = |tp: &&TopicPartition| committed.contains_key(*tp);
+                let (with_offset, without_offset): (Vec<_>, Vec<_>) =
+                    partitions.iter().partition(with_offset);
+                let mut plan = look_up(
+                    client,
+                    &without_offset.into_iter().cloned().collect(),
+                    LATEST,
+                )
+                .await?;
+                plan.extend(
+                    with_offset
+                        .into_iter()
+                        .map(|tp| (tp.clone(), committed[tp])),
+                );
+                Ok(plan)
+            }
+            Strategy::File(plans) => match plans.get(group) {
+                Some(plan) => {
+                    check_partitions(client, &plan.keys().cloned().collect()).await?;
+                    clamp(client, plan.clone()).await
+                }
+                None => {
+                    out(format_args!(
+                        "\nError: No reset plan for group {group} found.\n"
+                    ));
+                    Ok(Plan::new())
+                }
+            },
+        }
+    }
+}
+
+fn shifted(
+    partitions: &BTreeSet<TopicPartition>,
+    committed: &Plan,
+    delta: i64,
+) -> Result<Plan, Failure> {
+    let shift = |tp: &TopicPartition| match committed.get(tp) {
+        Some(offset) => Ok((tp.clone(), offset.saturating_add(delta))),
+        None => Err(Failure::Usage(format!(
+            "Cannot shift offset for partition {}-{} since there is no current committed offset",
+            tp.0, tp.1
+        ))),
+    };
+    partitions.iter().map(shift).collect()
+}
+
+/// Looks up offsets by timestamp. It is an error if one partition has none.
+async fn look_up(
+    client: &mut Client,
+    partitions: &BTreeSet<TopicPartition>,
+    time: i64,
+) -> Result<Plan, Failure> {
+    let requested = partitions.iter().map(|tp| (tp.clone(), time)).collect();
+    let found = offsets::look_up(client, &requested).await?;
+    let found: Result<Plan, Error> = found
+        .into_iter()
+        .map(|(tp, offset)| Ok((tp, offset?)))
+        .collect();
+    Ok(found?)
+}
+
+/// The offset of the first record at or after a time, or else the end.
+async fn offsets_at_time(
+    client: &mut Client,
+    partitions: &BTreeSet<TopicPartition>,
+    time: i64,
+) -> Result<Plan, Failure> {
+    let mut plan = look_up(client, partitions, time).await?;
+    let without_offset: BTreeSet<TopicPartition> = plan
+        .iter()
+        .filter(|(_, offset)| **offset < 0)
+        .map(|(tp, _)| tp.clone())
+        .collect();
+    for (topic, partition) in &without_offset {
+        out(format_args!(
+            "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset.\n"
+        ));
+    }
+    plan.extend(look_up(client, &without_offset, LATEST).await?);
+    Ok(plan)
+}
+
+/// Clamps the offsets to the range of each log.
+async fn clamp(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
+    let partitions: BTreeSet<TopicPartition> = plan.keys().cloned().collect();
+    let starts = look_up(client, &partitions, EARLIEST).await?;
+    let end_offsets = look_up(client, &partitions, LATEST).await?;
+    let clamped = plan.into_iter().map(|(tp, offset)| {
+        let (start, end) = (starts[&tp], end_offsets[&tp]);
+        let (bound, violation) = match offset {
+            _ if offset > end => (end, "higher than latest"),
+            _ if offset < start => (start, "lower than earliest"),
+            _ => return (tp, offset),
+        };
+        let text = format!(
+            "New offset ({offset}) is {violation} offset for topic partition {}-{}. Value will be set to {bound}.",
+            tp.0, tp.1
+        );
+        output::log("WARN", text, "org.apache.kafka.tools.GroupOffsetsResetter");
+        (tp, bound)
+    });
+    Ok(clamped.collect())
+}
+
+/// All partitions of these topics. It is an error if one topic has an error.
+pub async fn partitions_of_topics(
+    client: &mut Client,
+    topics: &[Str],
+) -> Result<BTreeSet<TopicPartition>, Error> {
+    let mut partitions = BTreeSet::new();
+    if topics.is_empty() {
+        return Ok(partitions);
+    }
+    client.metadata("describeTopics", Some(topics)).await?;
+    for name in topics {
+        let topic = client.topic(name).cloned().unwrap_or_default();
+        Error::check_topic(name, topic.error)?;
+        partitions.extend(topic.partitions.keys().map(|index| (name.clone(), *index)));
+    }
+    Ok(partitions)
+}
+
+/// Fails if a partition does not exist or has no leader.
+async fn check_partitions(
+    client: &mut Client,
+    topic_partitions: &BTreeSet<TopicPartition>,
+) -> Result<(), Error> {
+    let mut topics: Vec<Str> = topic_partitions.iter().map(|tp| tp.0.clone()).collect();
+    topics.dedup();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    client.metadata("describeTopics", Some(&topics)).await?;
+    let leader = |tp: &&TopicPartition| {
+        let topic = client.topic(&tp.0);
+        topic
+            .and_then(|topic| topic.partitions.get(&tp.1))
+            .map(|leader| leader.node)
+    };
+    let join_names = |topic_partitions: Vec<&TopicPartition>| {
+        let names = topic_partitions
+            .iter()
+            .map(|tp| format!("{}-{}", tp.0, tp.1));
+        names.collect::<Vec<_>>().join(",")
+    };
+    let missing: Vec<&TopicPartition> = topic_partitions
+        .iter()
+        .filter(|tp| leader(tp).is_none())
+        .collect();
+    if !missing.is_empty() {
+        let message = format!("The partitions \"{}\" do not exist", join_names(missing));
+        return Err(Error::refused(
+            ErrorCode::UnknownTopicOrPartition,
+            Some(&message),
+        ));
+    }
+    let leaderless: Vec<&TopicPartition> = topic_partitions
+        .iter()
+        .filter(|tp| leader(tp) < Some(0))
+        .collect();
+    if !leaderless.is_empty() {
+        let message = format!(
+            "The partitions \"{}\" have no leader",
+            join_names(leaderless)
+        );
+        return Err(Error::refused(
+            ErrorCode::LeaderNotAvailable,
+            Some(&message),
+        ));
+    }
+    Ok(())
+}
+
+/// Parses `topic:0,1,2`. The message of an error is Kafka's.
+pub fn parse_partitions(argument: &str) -> Result<Vec<TopicPartition>, String> {
+    let invalid = || format!("Invalid topic arg '{argument}', expected topic name and partitions");
+    let (topic, list) = argument.split_once(':').ok_or_else(invalid)?;
+    if list.is_empty() || list.contains(':') {
+        return Err(invalid());
+    }
+    let partition = |text: &str| match text.parse() {
+        Ok(partition) => Ok((Str::copy(topic), partition)),
+        Err(_) => Err(format!(
+            "Invalid partition '{text}' specified in topic arg '{argument}''"
+        )),
+    };
+    list.split(',').map(partition).collect()
+}
+
+/// The table of plans by group.
+pub fn table(plans: &BTreeMap<String, Plan>) -> String {
+    if plans.is_empty() {
+        return "\n".into();
+    }
+    let groups = plans.keys().map(String::len).fold(15, usize::max);
+    let partitions = plans.values().flat_map(BTreeMap::keys);
+    let topics = partitions.map(|tp| tp.0.len()).fold(15, usize::max);
+    let mut text = String::new();
+    let mut row = |cells: [&str; 4]| {
+        let [group, topic, partition, offset] = cells;
+        let _ = write!(
+            text,
+            "\n{group:<groups$} {topic:<topics$} {partition:<10} {offset}"
+        );
+    };
+    row(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]);
+    for (group, plan) in plans {
+        for ((topic, partition), offset) in plan {
+            row([group, topic, &partition.to_string(), &offset.to_string()]);
+        }
+    }
+    text.push('\n');
+    text
+}
