@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Uuid};
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;
+use milena_client::groups::{Group, GroupListing, Member};
 use milena_protocol::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -16,7 +17,6 @@ use milena_protocol::{ApiVersionsResponse, DescribeQuorumResponse};
 use milena_testkit::check;
 
 use crate::commands::console_producer::{self, lines::LineReader};
-use crate::commands::consumer_groups::collect::{Group, GroupListing, Member};
 use crate::commands::consumer_groups::{self, tables};
 use crate::commands::topics::describe::{Partition, Report, Topic};
 use crate::commands::{
@@ -24,6 +24,7 @@ use crate::commands::{
     delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs,
     metadata_quorum, perf, reassign, share_groups, storage, streams_groups, topics, transactions,
 };
+use crate::shared::groups::deletion_table;
 use crate::shared::options::{Options, Spec};
 use crate::shared::output::Stop;
 use crate::shared::{connect, output, reset_offsets, subcommands};
@@ -166,7 +167,7 @@ fn offset_resets() {
                         result(ErrorCode::UnknownTopicOrPartition),
                     ),
                 ];
-                framed(&consumer_groups::change::deletion_table(&results.into()))
+                framed(&deletion_table(&results.into()))
             }
             other => panic!("no {other}"),
         }

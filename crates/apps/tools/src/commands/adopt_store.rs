@@ -16,11 +16,10 @@ use milena_tiered::catalog::{MetadataRecord, Shard, TOPIC};
 use milena_tiered::storage::MARKER_ID;
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::commands::delete_records;
 use crate::shared::offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, look_up};
 use crate::shared::options::{CONFIG_SHORT, HELP, Spec, switch, value};
 use crate::shared::output::{self, Stop, out};
-use crate::shared::{connect, settings};
+use crate::shared::{connect, delete_records, settings};
 
 const ACCEPT: &str = "accept-lost-segments";
 const READ_TIMEOUT: Duration = Duration::from_secs(60);

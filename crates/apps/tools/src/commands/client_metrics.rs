@@ -3,12 +3,11 @@
 use milena_client::{Client, Error};
 use milena_metadata::ConfigResource;
 
-use crate::shared::config_resources;
-use crate::shared::connect;
 use crate::shared::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
 use crate::shared::output::{self, Stop, out};
+use crate::shared::{config_resources, connect};
 
 const LOGGER: &str = "org.apache.kafka.tools.ClientMetricsCommand";
 const KIND: i8 = ConfigResource::CLIENT_METRICS;

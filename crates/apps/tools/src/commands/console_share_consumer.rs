@@ -7,12 +7,11 @@ use milena_client::{Client, ClientConfig, Error, ShareConsumer};
 use milena_protocol::Str;
 use tokio::time::Instant;
 
-use crate::commands::console_consumer::flags::{
-    DEFAULT_FORMATTER, FORMATTER_HELP, formatter_properties,
-};
-use crate::commands::console_consumer::{Events, StopReason, flush};
 use crate::shared::connect::{self, Properties};
-use crate::shared::formatter::Formatter;
+use crate::shared::consuming::{Events, StopReason, flush};
+use crate::shared::formatter::{
+    DEFAULT_FORMATTER, FORMATTER_HELP, Formatter, formatter_properties,
+};
 use crate::shared::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop, out};
 

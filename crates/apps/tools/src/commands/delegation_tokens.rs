@@ -15,9 +15,10 @@ use milena_protocol::{
     RenewDelegationTokenRequest, Str,
 };
 
-use crate::commands::acls::bindings::principals;
 use crate::shared::connect;
-use crate::shared::options::{BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, switch, value};
+use crate::shared::options::{
+    BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, principals, switch, value,
+};
 use crate::shared::output::{self, Stop, out};
 
 /// A flag whose value is optional for Kafka's parser.

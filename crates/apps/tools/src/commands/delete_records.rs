@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use milena_client::consumer::TopicPartition;
-use milena_client::{Client, Error, Target};
-use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use milena_protocol::{DeleteRecordsRequest, Str};
+use milena_protocol::Str;
 use serde_json::Value;
 
 use crate::shared::connect;
-use crate::shared::offsets::check_exists;
+use crate::shared::delete_records::delete;
 use crate::shared::options::{HELP, Options, Spec, VERSION, value};
 use crate::shared::output::{self, Stop, out};
 
@@ -107,106 +105,4 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         out(format_args!("partition: {topic}-{partition}\t{result}\n"));
     }
     Ok(i32::from(failed))
-}
-
-type Results = BTreeMap<TopicPartition, Result<i64, Error>>;
-
-/// Sends the requests to the leaders. If a request fails, all its partitions get the error.
-pub(crate) async fn delete(
-    client: &mut Client,
-    offsets: &BTreeMap<TopicPartition, i64>,
-) -> Results {
-    let mut results = Results::new();
-    let result = match add_missing(client, offsets, &mut results).await {
-        Ok(()) => {
-            let attempt =
-                async |client: &mut Client| try_delete(client, offsets, &mut results).await;
-            client.retry("deleteRecords", attempt).await
-        }
-        Err(error) => Err(error),
-    };
-    if let Err(error) = result {
-        for tp in offsets.keys() {
-            let entry = results.entry(tp.clone());
-            entry.or_insert_with(|| Err(error.clone()));
-        }
-    }
-    results
-}
-
-/// Adds errors for partitions that do not exist, without retries.
-async fn add_missing(
-    client: &mut Client,
-    offsets: &BTreeMap<TopicPartition, i64>,
-    results: &mut Results,
-) -> Result<(), Error> {
-    let mut topics: Vec<Str> = offsets.keys().map(|tp| tp.0.clone()).collect();
-    topics.dedup();
-    client.metadata("deleteRecords", Some(&topics)).await?;
-    for tp in offsets.keys() {
-        if let Err(error) = check_exists(client, tp) {
-            results.insert(tp.clone(), Err(error));
-        }
-    }
-    Ok(())
-}
-
-async fn try_delete(
-    client: &mut Client,
-    offsets: &BTreeMap<TopicPartition, i64>,
-    results: &mut Results,
-) -> Result<(), Error> {
-    let pending = offsets.iter().filter(|(tp, _)| !results.contains_key(*tp));
-    let pending: Vec<(TopicPartition, i64)> =
-        pending.map(|(tp, offset)| (tp.clone(), *offset)).collect();
-    let mut topics: Vec<Str> = pending.iter().map(|(tp, _)| tp.0.clone()).collect();
-    topics.dedup();
-    if topics.is_empty() {
-        return Ok(());
-    }
-    client.metadata_once(Some(&topics), false).await?;
-    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
-    let mut retriable_error = None;
-    for ((topic, partition_index), offset) in pending {
-        let partitions = client.topic(&topic).map(|topic| &topic.partitions);
-        let leader = partitions.and_then(|partitions| partitions.get(&partition_index));
-        match leader.filter(|leader| leader.node >= 0) {
-            None => {
-                let reason = format!("{topic}-{partition_index} does not exist or has no leader");
-                retriable_error = Some(Error::NotKnown(reason));
-            }
-            Some(leader) => {
-                let topics = by_leader.entry(leader.node).or_default();
-                topics
-                    .entry(topic)
-                    .or_default()
-                    .push(DeleteRecordsPartition {
-                        partition_index,
-                        offset,
-                    });
-            }
-        }
-    }
-    for (leader, topics) in by_leader {
-        let topics = topics.into_iter();
-        let request = DeleteRecordsRequest {
-            topics: topics
-                .map(|(name, partitions)| DeleteRecordsTopic { name, partitions })
-                .collect(),
-            timeout_ms: client.config().request_timeout.as_millis() as i32,
-        };
-        let connection = client.connection(Target::Node(leader)).await?;
-        let response = connection.call(&request).await?;
-        for topic in &response.topics {
-            for partition in &topic.partitions {
-                let tp = (topic.name.detached(), partition.partition_index);
-                match Error::check(partition.error_code, None) {
-                    Err(error) if error.is_retriable() => retriable_error = Some(error),
-                    Err(error) => drop(results.insert(tp, Err(error))),
-                    Ok(()) => drop(results.insert(tp, Ok(partition.low_watermark))),
-                }
-            }
-        }
-    }
-    retriable_error.map_or(Ok(()), Err)
 }

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 
-use crate::shared::connect;
 use crate::shared::filter::{NameFilter, is_internal};
-use crate::shared::offsets;
 use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop, out};
+use crate::shared::{connect, offsets};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the offsets of partitions: the earliest, the latest, or those at a time.",

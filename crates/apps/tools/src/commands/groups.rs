@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use milena_client::Error;
+use milena_client::groups::{self as collect, GroupListing};
 
-use crate::commands::consumer_groups::collect::{self, GroupListing};
 use crate::shared::connect;
 use crate::shared::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
 use milena_client::consumer::TopicPartition;
+use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use crate::commands::consumer_groups::collect;
-use crate::shared::connect;
 use crate::shared::offsets::{self, EARLIEST, LATEST};
 use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::{Failure, Plan, Strategy};
-use crate::shared::topics;
+use crate::shared::streams_topics::is_internal;
+use crate::shared::{connect, topics};
 
 pub const SPEC: Spec = Spec {
     about: "Resets a Kafka Streams application: sets the offsets of its input topics and deletes its internal topics. Stop the application first, and clean its local state afterwards (KafkaStreams#cleanUp or its state.dir). --dry-run shows what would be done.",
@@ -403,31 +403,6 @@ async fn offsets_at_time(
     }
     plan.extend(look_up(client, &without_offset, LATEST).await?);
     Ok(plan)
-}
-
-/// Whether the name matches those of an application's internal topics.
-pub fn is_internal(name: &str, application: &str) -> bool {
-    let suffixes = [
-        "-changelog",
-        "-repartition",
-        "-subscription-registration-topic",
-        "-subscription-response-topic",
-    ];
-    let joins = [
-        "-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-",
-        "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-",
-    ];
-    let numbered = |join: &str| {
-        let number = name
-            .rsplit_once(join)
-            .and_then(|(_, rest)| rest.strip_suffix("-topic"));
-        number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
-    };
-    let has_prefix = name
-        .strip_prefix(application)
-        .is_some_and(|rest| rest.starts_with('-'));
-    has_prefix
-        && (suffixes.iter().any(|suffix| name.ends_with(suffix)) || joins.into_iter().any(numbered))
 }
 
 /// The topics that may belong to another application with a longer name. For example, `shop-v2-x-changelog` belongs to `shop-v2`

@@ -1,4 +1,4 @@
-//! Requests for configs of resources. `kafka-client-metrics` uses them, too.
+//! Requests for configs of resources.
 
 use milena_client::{Client, Error, Target};
 use milena_metadata::ConfigResource;

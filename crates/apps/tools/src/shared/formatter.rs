@@ -8,10 +8,17 @@ use milena_protocol::{
 };
 use milena_records::TimestampType;
 
-use crate::commands::console_consumer::flags::DEFAULT_FORMATTER;
-use crate::shared::connect::Properties;
+use crate::shared::connect::{self, Properties};
+use crate::shared::options::Options;
 use crate::shared::output;
 use crate::shared::transactions::with_state_name;
+
+pub const DEFAULT_FORMATTER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
+
+pub const FORMATTER_HELP: &str = "Set a property of the formatter, key=value; may be repeated:\n\
+print.timestamp, print.partition, print.offset, print.epoch, print.headers, print.key, print.value: true or false\n\
+key.separator, line.separator, headers.separator, null.literal: text\n\
+key.deserializer, value.deserializer, headers.deserializer: one of Kafka's classes for strings and numbers";
 
 /// Kafka's formatters.
 #[derive(Debug)]
@@ -334,4 +341,21 @@ fn value_json<V>(
         },
         Some(Err(_)) => Json::Text("unknown".into()),
     }
+}
+
+/// The formatter's properties.
+pub fn formatter_properties(options: &Options) -> Result<Properties, String> {
+    let mut properties = match options.value("formatter-config")? {
+        Some(path) => connect::load(path)?,
+        None => Properties::new(),
+    };
+    for side in ["key", "value"] {
+        let flag = format!("{side}-deserializer");
+        if let Some(class) = options.value(&flag)?.filter(|class| !class.is_empty()) {
+            properties.insert(format!("{side}.deserializer"), class.into());
+        }
+    }
+    properties.extend(connect::parse_pairs(&options.values("property")));
+    properties.extend(connect::parse_pairs(&options.values("formatter-property")));
+    Ok(properties)
 }

@@ -1,9 +1,11 @@
-//! The listeners of brokers, from their configs.
+//! The listeners of brokers, from their configs, and their certificates.
 
 use std::collections::BTreeMap;
 
 use milena_client::{Address, Client, Error};
+use milena_config::{Endpoint, NodeConfig, SecurityProtocol};
 use milena_metadata::ConfigResource;
+use milena_tls::{Certificate, ServerTls};
 
 use crate::shared::config_resources;
 
@@ -73,6 +75,29 @@ pub fn listeners(host: &str, bound: &str, advertised: &str, protocols: &str) -> 
         }
     }
     found.into_values().collect()
+}
+
+/// The certificates of each listener with TLS, or why they can't be read.
+pub(crate) fn certificates_from_config(
+    config: &NodeConfig,
+) -> Vec<(&Endpoint, Result<Vec<Certificate>, String>)> {
+    let endpoints = config.listeners().iter().map(|listener| &listener.endpoint);
+    let secured = endpoints.filter(|endpoint| {
+        matches!(
+            endpoint.protocol,
+            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
+        )
+    });
+    let found = secured.map(|endpoint| {
+        let keys = |key: &str| config.at_listener(&endpoint.listener, key);
+        let tls = ServerTls::new(&keys, &|path| std::fs::read(path));
+        (
+            endpoint,
+            tls.map_err(String::from)
+                .map(|tls| tls.certificates().to_vec()),
+        )
+    });
+    found.collect()
 }
 
 #[cfg(test)]

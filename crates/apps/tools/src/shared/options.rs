@@ -327,3 +327,20 @@ impl Options {
         }
     }
 }
+
+/// The principals of a flag, in the order in which they are given.
+pub fn principals(options: &Options, flag: &str) -> Result<Vec<String>, String> {
+    let mut found: Vec<String> = Vec::new();
+    for name in options.values(flag) {
+        let name = name.trim().to_owned();
+        if !name.contains(':') {
+            return Err(format!(
+                "expected a string in format principalType:principalName but got {name}"
+            ));
+        }
+        if !found.contains(&name) {
+            found.push(name);
+        }
+    }
+    Ok(found)
+}

@@ -220,6 +220,43 @@ pub fn timeout_cause(error: &Error) -> String {
     }
 }
 
+/// Formats a time in UTC. It supports those letters of Java's `SimpleDateFormat` that stand for numbers.
+pub fn date(format: &str, millis: i64) -> Result<String, String> {
+    let stamp = timestamp(millis);
+    let mut text = String::new();
+    let mut rest = format;
+    while let Some(letter) = rest.chars().next() {
+        let run = rest.chars().take_while(|c| *c == letter).count();
+        rest = &rest[run * letter.len_utf8()..];
+        let part = match letter {
+            'y' if run == 2 => &stamp[2..4],
+            'y' => &stamp[..4],
+            'M' => &stamp[5..7],
+            'd' => &stamp[8..10],
+            'H' => &stamp[11..13],
+            'm' => &stamp[14..16],
+            's' => &stamp[17..19],
+            'S' => &stamp[20..23],
+            c if c.is_ascii_alphabetic() || c == '\'' => {
+                return Err(format!(
+                    "The date format {format} contains the unsupported letter {c}; use y, M, d, H, m, s and S."
+                ));
+            }
+            c => {
+                text.extend(std::iter::repeat_n(c, run));
+                continue;
+            }
+        };
+        let short = part.trim_start_matches('0');
+        let width = run.max(1);
+        text.push_str(&format!(
+            "{:0>width$}",
+            if short.is_empty() { "0" } else { short }
+        ));
+    }
+    Ok(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

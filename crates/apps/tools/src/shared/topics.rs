@@ -1,12 +1,13 @@
-//! Deletes topics.
+//! Creates and deletes topics.
 
 use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, Uuid};
 use milena_client::{Client, Error, Target};
+use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::delete_topics_request::DeleteTopicState;
 use milena_protocol::delete_topics_response::DeletableTopicResult;
-use milena_protocol::{ApiKey, DeleteTopicsRequest, Str};
+use milena_protocol::{ApiKey, CreateTopicsRequest, DeleteTopicsRequest, Str};
 
 use crate::shared::output;
 
@@ -74,4 +75,31 @@ fn mark_deleted(remaining: &mut BTreeMap<Str, Uuid>, topic: &DeletableTopicResul
         }
         !same
     });
+}
+
+pub async fn create_topic(client: &mut Client, new_topic: CreatableTopic) -> Result<(), Error> {
+    let name = new_topic.name.clone();
+    let request = CreateTopicsRequest {
+        topics: vec![new_topic],
+        timeout_ms: client.config().request_timeout.as_millis() as i32,
+        validate_only: false,
+    };
+    let create = async |client: &mut Client| {
+        let connection = client.connection(Target::Controller).await?;
+        let response = connection.call(&request).await?;
+        let topic = response
+            .topics
+            .first()
+            .ok_or_else(|| missing_topic_error(&name))?;
+        Error::check(topic.error_code, topic.error_message.as_deref())
+    };
+    let already_applied = ErrorCode::TopicAlreadyExists;
+    client.change("createTopics", already_applied, create).await
+}
+
+fn missing_topic_error(name: &str) -> Error {
+    Error::Malformed {
+        peer: "the broker".into(),
+        description: format!("the response does not contain the topic {name}"),
+    }
 }

@@ -1,6 +1,12 @@
-//! The names of transaction states, which Kafka's tools print for records of `__transaction_state`.
+//! Transactions as several tools show them: the names of their states in records of `__transaction_state`, and which
+//! of them are hanging.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::TopicPartition;
 use milena_protocol::Json;
+use milena_protocol::describe_producers_response::ProducerState;
+use milena_protocol::describe_transactions_response::TransactionState;
 
 /// The state names, indexed by their id in records.
 const NAMES: [&str; 8] = [
@@ -27,4 +33,34 @@ pub(crate) fn with_state_name(mut data: Json) -> Json {
         }
     }
     data
+}
+
+/// An open transaction in a partition.
+#[derive(Clone, Debug)]
+pub(crate) struct OpenTransaction {
+    pub topic_partition: TopicPartition,
+    pub producer: ProducerState,
+}
+
+/// The transactions for which no coordinator will write a marker. `expected` has the partitions of each producer's
+/// transaction.
+pub(crate) fn hanging(
+    open: Vec<OpenTransaction>,
+    expected: &BTreeMap<i64, BTreeSet<TopicPartition>>,
+) -> Vec<OpenTransaction> {
+    let is_expected = |open: &OpenTransaction| {
+        let partitions = expected.get(&open.producer.producer_id);
+        partitions.is_some_and(|partitions| partitions.contains(&open.topic_partition))
+    };
+    open.into_iter().filter(|open| !is_expected(open)).collect()
+}
+
+/// The partitions of a described transaction.
+pub(crate) fn partitions_of(state: &TransactionState) -> BTreeSet<TopicPartition> {
+    let topics = state.topics.iter();
+    let partitions = topics.flat_map(|topic| {
+        let indexes = topic.partitions.iter();
+        indexes.map(|index| TopicPartition::new(topic.topic.as_str(), *index))
+    });
+    partitions.collect()
 }

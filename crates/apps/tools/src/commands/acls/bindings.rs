@@ -8,7 +8,7 @@ use milena_base::acl::{
     AclOperation, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD,
 };
 
-use crate::shared::options::Options;
+use crate::shared::options::{Options, principals};
 use crate::shared::output::Stop;
 
 /// A resource pattern: one resource, or all with a prefix.
@@ -101,23 +101,6 @@ fn cluster_pattern() -> Pattern {
         name: CLUSTER_NAME.to_owned(),
         pattern_type: PatternType::Literal,
     }
-}
-
-/// The principals of a flag, in the order in which they are given.
-pub fn principals(options: &Options, flag: &str) -> Result<Vec<String>, String> {
-    let mut found: Vec<String> = Vec::new();
-    for name in options.values(flag) {
-        let name = name.trim().to_owned();
-        if !name.contains(':') {
-            return Err(format!(
-                "expected a string in format principalType:principalName but got {name}"
-            ));
-        }
-        if !found.contains(&name) {
-            found.push(name);
-        }
-    }
-    Ok(found)
 }
 
 /// The ACLs that the flags describe. A resource without entries selects all of its ACLs.

@@ -14,7 +14,7 @@ use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResour
 use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, Str};
 
 use crate::shared::connect;
-use crate::shared::options::Options;
+use crate::shared::options::{Options, principals};
 use crate::shared::output::{self, Stop, out};
 use bindings::{Acls, Entry, Pattern};
 use flags::SPEC;
@@ -190,7 +190,7 @@ async fn remove(mut client: Client, acls: Acls) -> Result<(), Error> {
 
 fn list(options: &Options) -> Result<i32, Stop> {
     let patterns = bindings::patterns(options)?;
-    let principals = bindings::principals(options, "principal")?;
+    let principals = principals(options, "principal")?;
     let client = client(options)?;
     let found = crate::shared::progress::run(find(client, patterns)).map_err(request_failure)?;
     if principals.is_empty() {

@@ -10,12 +10,11 @@ use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{self, Cancelled, Event, Failure, Goal, Proposal, State, Status};
 use milena_client::Client;
 
-use crate::shared::connect;
 use crate::shared::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
 };
 use crate::shared::output::{Stop, err, out};
-use crate::shared::progress;
+use crate::shared::{connect, progress};
 
 const FAILED: i32 = 1;
 const USAGE_ERROR: i32 = 2;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use milena_client::{Client, certificates, now_millis};
-use milena_config::{Endpoint, NodeConfig, SecurityProtocol};
-use milena_tls::{Certificate, ClientTls, ServerTls, Stores};
+use milena_config::{NodeConfig, SecurityProtocol};
+use milena_tls::{Certificate, ClientTls, Stores};
 
 use crate::shared::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
 use crate::shared::output::{self, Stop, err, out};
@@ -56,7 +56,7 @@ fn from_file(path: &str) -> Result<Vec<ListenerCertificates>, String> {
     let properties = settings::load(Path::new(path))?;
     let config = NodeConfig::from_properties(&properties);
     let (config, _) = config.map_err(|error| format!("{path}: {error}"))?;
-    let found = from_config(&config).into_iter();
+    let found = listeners::certificates_from_config(&config).into_iter();
     let found = found.map(|(listener, certificates)| ListenerCertificates {
         listener: format!(
             "{} {}:{}",
@@ -108,29 +108,6 @@ fn client_and_ca_certificates(config: &NodeConfig) -> Vec<ListenerCertificates> 
         add("trusts", Ok(trusted.cloned().collect()));
     }
     found
-}
-
-/// The certificates of each listener with TLS, or why they can't be read.
-pub(crate) fn from_config(
-    config: &NodeConfig,
-) -> Vec<(&Endpoint, Result<Vec<Certificate>, String>)> {
-    let endpoints = config.listeners().iter().map(|listener| &listener.endpoint);
-    let secured = endpoints.filter(|endpoint| {
-        matches!(
-            endpoint.protocol,
-            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
-        )
-    });
-    let found = secured.map(|endpoint| {
-        let keys = |key: &str| config.at_listener(&endpoint.listener, key);
-        let tls = ServerTls::new(&keys, &|path| std::fs::read(path));
-        (
-            endpoint,
-            tls.map_err(String::from)
-                .map(|tls| tls.certificates().to_vec()),
-        )
-    });
-    found.collect()
 }
 
 /// The listeners of every broker.

@@ -8,13 +8,12 @@ use std::fmt::Write as _;
 use milena_base::ErrorCode;
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
-use milena_protocol::{Str, UnregisterBrokerRequest, UnregisterControllerRequest};
+use milena_protocol::{Str, UnregisterBrokerRequest};
 
-use crate::commands::api_versions;
-use crate::commands::cluster::migration;
+use crate::shared::controllers::unregister_controller;
 use crate::shared::output::{self, out};
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
-use crate::shared::{connect, progress};
+use crate::shared::{api_versions, connect, progress};
 
 const SERVER: Arg = arg(
     "bootstrap-server",
@@ -149,21 +148,6 @@ async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Er
     client
         .change("unregisterBroker", already_applied, unregister)
         .await
-}
-
-pub(crate) async fn unregister_controller(
-    client: &mut Client,
-    controller_id: i32,
-) -> Result<(), Error> {
-    let request = UnregisterControllerRequest { controller_id };
-    let unregister = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
-        Error::check(response.error_code, response.error_message.as_deref())
-    };
-    let already_applied = ErrorCode::ControllerIdNotRegistered;
-    let call = "unregisterController";
-    client.change(call, already_applied, unregister).await
 }
 
 fn print_unregistered(node: &str, id: i32, result: Result<(), Error>) -> Result<(), Error> {

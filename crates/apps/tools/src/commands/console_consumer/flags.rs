@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use milena_client::consumer::Start;
 
 use crate::shared::connect::{self, Properties};
+use crate::shared::formatter::{DEFAULT_FORMATTER, FORMATTER_HELP};
 use crate::shared::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::shared::output::{self, Stop, out};
-
-pub const DEFAULT_FORMATTER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 
 pub const SPEC: Spec = Spec {
     about: "Reads records from topics and writes them to standard output.",
@@ -43,11 +42,6 @@ pub const SPEC: Spec = Spec {
          offsets."),
     ],
 };
-
-pub const FORMATTER_HELP: &str = "Set a property of the formatter, key=value; may be repeated:\n\
-print.timestamp, print.partition, print.offset, print.epoch, print.headers, print.key, print.value: true or false\n\
-key.separator, line.separator, headers.separator, null.literal: text\n\
-key.deserializer, value.deserializer, headers.deserializer: one of Kafka's classes for strings and numbers";
 
 /// Kafka's checks and warnings, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
@@ -176,21 +170,4 @@ pub fn start(options: &Options) -> Result<Start, Stop> {
             ))),
         },
     }
-}
-
-/// The formatter's properties.
-pub fn formatter_properties(options: &Options) -> Result<Properties, String> {
-    let mut properties = match options.value("formatter-config")? {
-        Some(path) => connect::load(path)?,
-        None => Properties::new(),
-    };
-    for side in ["key", "value"] {
-        let flag = format!("{side}-deserializer");
-        if let Some(class) = options.value(&flag)?.filter(|class| !class.is_empty()) {
-            properties.insert(format!("{side}.deserializer"), class.into());
-        }
-    }
-    properties.extend(connect::parse_pairs(&options.values("property")));
-    properties.extend(connect::parse_pairs(&options.values("formatter-property")));
-    Ok(properties)
 }

@@ -3,24 +3,20 @@
 pub(crate) mod flags;
 
 use std::collections::BTreeMap;
-use std::io::Write;
-use std::pin::pin;
-use std::task::Poll;
 use std::time::Duration;
 
 use milena_client::consumer::{ConsumerConfig, ConsumerRecord, Subscription};
 use milena_client::{Client, ClientConfig, Consumer, Error};
 use milena_protocol::Str;
 use milena_registry::resolver::Resolver;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
-use crate::shared::connect;
+use crate::shared::consuming::{Events, StopReason, flush};
 use crate::shared::filter::NameFilter;
-use crate::shared::formatter::Formatter;
+use crate::shared::formatter::{Formatter, formatter_properties};
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop};
-use crate::shared::schemas;
+use crate::shared::{connect, schemas};
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 /// Output is flushed at this size, or when no more records are available.
@@ -44,7 +40,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let mut seed = connect::seed();
     let properties = flags::consumer_properties(&options, seed.next_u64())?;
     let class = options.value("formatter")?.unwrap_or_default();
-    let formatter = flags::formatter_properties(&options)
+    let formatter = formatter_properties(&options)
         .and_then(|properties| Formatter::new(class, &properties))
         .map_err(Stop::Usage)?;
     let resolver = schemas::resolver(&options, &properties)?;
@@ -100,17 +96,6 @@ fn subscription(options: &Options) -> Result<Subscription, Stop> {
         }
         None => Ok(Subscription::Topics(vec![topic])),
     }
-}
-
-/// Why reading ended.
-pub(crate) enum StopReason {
-    LimitReached,
-    Signal(i32),
-    Failed(String),
-    /// The formatter can't print a record.
-    Unreadable(String),
-    /// Standard output was closed by its reader.
-    OutputClosed,
 }
 
 async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) -> i32 {
@@ -224,49 +209,5 @@ async fn consume_record(
                 "org.apache.kafka.common.errors.TimeoutException: no message was received for {waited} ms"
             )));
         }
-    }
-}
-
-pub(crate) fn flush(out: &mut Vec<u8>) -> std::io::Result<()> {
-    if out.is_empty() {
-        return Ok(());
-    }
-    let mut stdout = std::io::stdout().lock();
-    let written = stdout.write_all(out).and_then(|()| stdout.flush());
-    out.clear();
-    written
-}
-
-/// The events that shut the tool down cleanly, even while no records arrive: Ctrl-C, SIGTERM, and a closed standard
-/// output (as with `head`).
-pub(crate) struct Events {
-    signals: Vec<(i32, Signal)>,
-    stdout: output::StdoutWatcher,
-}
-
-impl Events {
-    pub fn new() -> Events {
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
-        let listen = |kind: SignalKind| Some((kind.as_raw_value(), signal(kind).ok()?));
-        Events {
-            signals: kinds.into_iter().filter_map(listen).collect(),
-            stdout: output::StdoutWatcher::new(),
-        }
-    }
-
-    /// Returns a pending event without waiting.
-    pub async fn pending(&mut self) -> Option<StopReason> {
-        let mut closed = pin!(self.stdout.closed());
-        std::future::poll_fn(|context| {
-            let signals = self.signals.iter_mut();
-            let received = |(number, signal): &mut (i32, Signal)| {
-                let received = signal.poll_recv(context).is_ready();
-                received.then_some(StopReason::Signal(*number))
-            };
-            let received = signals.filter_map(received).last();
-            let mut is_closed = || closed.as_mut().poll(context).is_ready();
-            Poll::Ready(received.or_else(|| is_closed().then_some(StopReason::OutputClosed)))
-        })
-        .await
     }
 }

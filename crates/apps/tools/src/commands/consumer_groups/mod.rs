@@ -7,13 +7,13 @@ pub(crate) mod tables;
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
-pub(crate) use milena_client::groups as collect;
+use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use regex_lite::Regex;
 
 use self::tables::Table;
 use crate::shared::connect;
+use crate::shared::groups::{delete_offsets, is_not_found};
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::Failure;
@@ -164,7 +164,7 @@ async fn execute(
     }
     if options.has("delete-offsets") {
         let group = groups.first().map(String::as_str).unwrap_or_default();
-        return Ok(change::delete_offsets(&mut client, group, &options.values("topic")).await?);
+        return Ok(delete_offsets(&mut client, group, &options.values("topic")).await?);
     }
     if options.has("delete") {
         return Ok(delete(&mut client, &groups).await);
@@ -206,16 +206,6 @@ fn print(table: Table) {
     if !table.text.is_empty() {
         out(table.text);
     }
-}
-
-/// Whether the error means that the target of a deletion does not exist. Kafka's tool prints this as an error, but it
-/// does not affect the exit status.
-pub fn is_not_found(error: &Error) -> bool {
-    use ErrorCode::{GroupIdNotFound, UnknownTopicOrPartition};
-    matches!(
-        error.code(),
-        Some(GroupIdNotFound | UnknownTopicOrPartition)
-    )
 }
 
 /// Deletes groups. Returns false if any still exist.

@@ -1,12 +1,12 @@
 //! The tables of `kafka-consumer-groups`, exactly as Kafka prints them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use milena_client::consumer::TopicPartition;
-use milena_protocol::Str;
 
 use super::collect::{Group, GroupListing, Member};
+use crate::shared::groups::assignment;
 
 /// The output for one group: a notice (on stderr, or as an error on stdout), and a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -185,22 +185,6 @@ pub fn offsets(group: &Group, verbose: bool) -> Table {
     }
     table.text.push('\n');
     table
-}
-
-/// `topic:0,1,2;other:0`.
-pub fn assignment(partitions: &BTreeSet<TopicPartition>) -> String {
-    let mut topics: BTreeMap<&Str, Vec<String>> = BTreeMap::new();
-    for (topic, partition) in partitions {
-        topics.entry(topic).or_default().push(partition.to_string());
-    }
-    let topics = topics
-        .iter()
-        .map(|(topic, list)| format!("{topic}:{}", list.join(",")));
-    if partitions.is_empty() {
-        "-".to_string()
-    } else {
-        topics.collect::<Vec<_>>().join(";")
-    }
 }
 
 fn member_cells(group: &Group, member: &Member) -> [String; 10] {

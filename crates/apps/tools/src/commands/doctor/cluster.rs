@@ -15,8 +15,8 @@ use tokio::time::{Duration, Instant, timeout_at};
 use super::checks::{quorums, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
-use crate::commands::transactions::hanging::OpenTransaction;
 use crate::shared::connect::{self, Properties};
+use crate::shared::transactions::OpenTransaction;
 
 /// A value, or the reason why it could not be fetched.
 pub type Probed<T> = Result<T, String>;

@@ -19,9 +19,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::cluster::{self, Probed, Settings, call};
 use super::metrics::Metrics;
-use crate::commands::transactions::hanging::OpenTransaction;
 use crate::shared::listeners::{Listener, listeners};
 use crate::shared::offsets::MAX_TIMESTAMP;
+use crate::shared::transactions::OpenTransaction;
 
 /// The first version of ListOffsets that finds the largest timestamp.
 const MAX_TIMESTAMP_SINCE: i16 = 7;

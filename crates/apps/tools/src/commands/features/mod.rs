@@ -9,12 +9,11 @@ use milena_metadata::{METADATA_VERSION, MetadataVersion};
 use milena_protocol::ApiVersionsResponse;
 
 use self::update::{Update, parse_level};
-use crate::commands::storage;
-use crate::shared::connect;
 use crate::shared::output::{self, out};
 use crate::shared::subcommands::{
     Arg, COMMAND_CONFIG, Command, ParseError, Parsed, Tool, arg, status,
 };
+use crate::shared::{connect, feature_levels};
 
 const METADATA: Arg = arg(
     "metadata",
@@ -141,13 +140,15 @@ fn run(parsed: &Parsed) -> Result<(), String> {
             result.map_err(|error| output::with_exception(&error))
         }
         "version-mapping" => {
-            out(storage::version_mapping(parsed.value("release-version"))?);
+            out(feature_levels::version_mapping(
+                parsed.value("release-version"),
+            )?);
             Ok(())
         }
         "feature-dependencies" => {
             for feature in parsed.values("feature") {
                 parse_level(feature)?;
-                out(storage::dependencies(feature)?);
+                out(feature_levels::dependencies(feature)?);
             }
             Ok(())
         }

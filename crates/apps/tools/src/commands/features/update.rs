@@ -7,7 +7,7 @@ use milena_metadata::{FEATURES, METADATA_VERSION};
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{Str, UpdateFeaturesRequest};
 
-use crate::commands::storage::metadata_version;
+use crate::shared::feature_levels::metadata_version;
 use crate::shared::output::out;
 use crate::shared::subcommands::Parsed;
 

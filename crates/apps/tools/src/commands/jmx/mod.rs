@@ -10,9 +10,8 @@ use milena_client::now_millis;
 use milena_metrics::BeanQuery;
 use tokio::time::sleep;
 
-use crate::commands::perf::consumer::date;
 use crate::shared::options::{COMMAND_CONFIG, Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, err, out};
+use crate::shared::output::{self, Stop, date, err, out};
 use source::Source;
 
 /// The timeout for reaching the node and, with `--wait`, for all requested MBeans to appear.

@@ -10,8 +10,8 @@ use milena_log::meta_properties;
 use milena_protocol::Str;
 use milena_protocol::add_raft_voter_request::Listener;
 
-use crate::commands::storage;
 use crate::shared::connect::Properties;
+use crate::shared::metadata_files::read_meta_properties;
 
 #[derive(Clone, Debug)]
 pub struct NewController {
@@ -87,7 +87,7 @@ fn directory_id(properties: &Properties) -> Result<Uuid, String> {
         .ok_or_else(|| {
             format!("Neither metadata.log.dir nor log.dirs were found. {CONFIG_HINT}")
         })?;
-    let meta = storage::read(&Path::new(&directory).join(meta_properties::FILE))?;
+    let meta = read_meta_properties(&Path::new(&directory).join(meta_properties::FILE))?;
     let meta = meta.ok_or_else(|| format!("Unable to read meta.properties from {directory}"))?;
     meta.directory_id
         .ok_or_else(|| format!("No directory id found in {directory}"))

@@ -9,10 +9,9 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
 use self::controller::NewController;
-use crate::commands::cluster;
-use crate::shared::connect;
 use crate::shared::output::{self, out};
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::{connect, controllers};
 
 const DRY_RUN: Arg = arg("dry-run", 'n', "Show what would be done, without doing it.")
     .long_only()
@@ -216,7 +215,7 @@ impl ControllerRemoval {
             return Ok(());
         }
         if !self.dry_run {
-            let unregistered = cluster::unregister_controller(&mut client, id).await;
+            let unregistered = controllers::unregister_controller(&mut client, id).await;
             unregistered.map_err(|error| self.still_registered("unregister controller", &error))?;
         }
         let verb = self.verb("unregistering", "Unregistered");

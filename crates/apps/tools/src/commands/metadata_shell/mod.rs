@@ -10,13 +10,12 @@ use std::path::Path;
 
 use milena_base::Offset;
 use milena_disk::{DirLock, Disk, OsDisk};
-use milena_metadata::{Image, Loader, Provenance};
-use milena_protocol::MetadataRecord;
-use milena_records::{Limits, batches};
+use milena_metadata::{Image, Loader};
 
 use self::commands::{Outcome, Shell};
 use self::nodes::Node;
 use crate::shared::flat;
+use crate::shared::metadata_files::replay;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::subcommands::{Command, Tool, arg};
 
@@ -113,38 +112,6 @@ fn load(path: &Path) -> Result<Image, Stop> {
     let mut loader = Loader::default();
     replay(&mut loader, path, Offset::ZERO)?;
     Ok(loader.image().clone())
-}
-
-/// Replays the records of a file from an offset on.
-pub(crate) fn replay(loader: &mut Loader, path: &Path, from: Offset) -> Result<(), String> {
-    let path_text = path.display();
-    let bytes = std::fs::read(path).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => format!("java.nio.file.NoSuchFileException: {path_text}"),
-        _ => format!("{path_text}: {error}"),
-    })?;
-    let unreadable =
-        |reason: &dyn std::fmt::Display| format!("{path_text} can't be read: {reason}");
-    for batch in batches(bytes.into()) {
-        let batch = batch.map_err(|error| unreadable(&error))?;
-        let header = batch.header();
-        if header.is_control() || header.last_offset() < from {
-            continue;
-        }
-        let mut records = Vec::new();
-        for record in batch.records(Limits::default()) {
-            let value = record.map_err(|error| unreadable(&error))?.value;
-            let record = MetadataRecord::decode(&value.unwrap_or_default());
-            records.push(record.map_err(|error| unreadable(&error))?);
-        }
-        let last = Provenance {
-            offset: header.last_offset(),
-            epoch: header.leader_epoch(),
-            timestamp: header.max_timestamp(),
-        };
-        let loaded = loader.load_batch(&records, last);
-        loaded.map_err(|error| unreadable(&error))?;
-    }
-    Ok(())
 }
 
 /// Reads commands until the end of input, or `exit`.

@@ -11,11 +11,10 @@ use milena_protocol::create_topics_request::CreatableTopic;
 
 use super::stats::percentile;
 use super::to_stop;
-use crate::commands::topics;
 use crate::shared::connect::{self, Properties};
-use crate::shared::offsets;
 use crate::shared::options::{HELP, Options, Spec, VERSION, value};
 use crate::shared::output::{self, Stop, out};
+use crate::shared::{offsets, topics};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 

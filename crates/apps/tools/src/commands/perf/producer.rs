@@ -10,11 +10,10 @@ use milena_protocol::Str;
 use super::records::Records;
 use super::stats::Stats;
 use super::to_stop;
-use crate::shared::connect;
 use crate::shared::failed_records::FailedRecords;
-use crate::shared::flat;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::{connect, flat};
 
 const fn flag(name: &'static str, help: &'static str) -> Arg {
     arg(name, ' ', help).long_only()

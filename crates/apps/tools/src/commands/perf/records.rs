@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::producer::TOOL;
-use crate::commands::console_producer::lines::split;
 use crate::shared::flat;
 use crate::shared::output::{Stop, out};
+use crate::shared::separators::split;
 use crate::shared::subcommands::Parsed;
 
 /// Generates records. The same seed gives the same records as with Kafka's tool.

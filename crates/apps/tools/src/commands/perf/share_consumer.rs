@@ -8,11 +8,11 @@ use milena_client::share::{Delivery, ShareConfig};
 use milena_client::{Client, ClientConfig, Metric, ShareConsumer, now_millis};
 use milena_protocol::Str;
 
-use super::consumer::{DATE_FORMAT, date};
+use super::consumer::DATE_FORMAT;
 use super::to_stop;
 use crate::shared::connect::{self, Properties};
 use crate::shared::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
+use crate::shared::output::{self, Stop, date, out};
 
 /// The timeout for a member to leave its group on close.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);

@@ -11,10 +11,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::{json, to_stop};
-use crate::shared::connect;
-use crate::shared::flat;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::{connect, flat};
 
 /// How long the current poll may still take after a signal.
 const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);

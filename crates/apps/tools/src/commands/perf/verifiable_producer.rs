@@ -8,11 +8,10 @@ use milena_protocol::Str;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{json, to_stop};
-use crate::shared::connect;
 use crate::shared::exceptions::exception;
-use crate::shared::flat;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::{connect, flat};
 
 const fn flag(name: &'static str, help: &'static str) -> Arg {
     arg(name, ' ', help).long_only()

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::consumer::TopicPartition;
+use milena_client::groups::{self as collect, GroupListing, at_coordinator, missing};
 use milena_client::{Client, Error, Node, Target};
 use milena_protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -15,8 +16,6 @@ use milena_protocol::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest, Str,
 };
-
-use crate::commands::consumer_groups::collect::{self, GroupListing, at_coordinator, missing};
 
 /// A described share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

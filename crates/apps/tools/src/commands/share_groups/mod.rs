@@ -11,8 +11,8 @@ use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, now_millis};
 use milena_protocol::Str;
 
-use crate::commands::consumer_groups::{self, is_not_found};
 use crate::shared::connect;
+use crate::shared::groups::is_not_found;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::{self, Failure, Plan, Strategy, csv};
@@ -159,7 +159,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
                 let class = "org.apache.kafka.common.errors.GroupIdNotFoundException";
                 format!("{class}: Group '{id}' is not a share group.")
             }
-            Some("Empty") => match consumer_groups::collect::delete(client, id).await {
+            Some("Empty") => match milena_client::groups::delete(client, id).await {
                 Ok(()) => {
                     deleted.push(format!("'{id}'"));
                     continue;

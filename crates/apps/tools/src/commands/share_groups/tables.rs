@@ -5,11 +5,11 @@ use std::fmt::{Display, Write as _};
 
 use milena_client::Error;
 use milena_client::consumer::TopicPartition;
+use milena_client::groups::GroupListing;
 use milena_client::share::Backlog;
 
 use super::collect::{Group, Member};
-use crate::commands::consumer_groups::collect::GroupListing;
-use crate::commands::consumer_groups::tables::assignment;
+use crate::shared::groups::assignment;
 use crate::shared::output;
 
 /// Formats a table. The last column is not padded, and columns that are marked to grow fit their widest cell.

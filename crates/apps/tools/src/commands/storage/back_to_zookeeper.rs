@@ -14,8 +14,8 @@ use milena_zk_migration::{
     FindOldCluster, NodeSettings, ZooKeeperStart, roll_back_dirs, unfinished,
 };
 
-use crate::commands::metadata_shell::replay;
 use crate::commands::storage;
+use crate::shared::metadata_files::replay;
 use crate::shared::output::out;
 use crate::shared::settings;
 use crate::shared::subcommands::Parsed;

@@ -12,14 +12,14 @@ use milena_base::{BrokerId, Timestamp, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_log::meta_properties::{self, MetaProperties};
-use milena_metadata::{FEATURES, METADATA_VERSION, MetadataVersion, feature};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format, parse_feature};
 use milena_zk_migration::FindOldCluster;
 
-use crate::shared::connect;
+use crate::shared::feature_levels::{dependencies, version_mapping};
+use crate::shared::metadata_files::read_meta_properties;
 use crate::shared::output::{self, out};
-use crate::shared::settings;
 use crate::shared::subcommands::{Arg, Command, Parsed, Tool, arg};
+use crate::shared::{connect, settings};
 
 const CONFIG: Arg = arg(
     "config",
@@ -114,57 +114,6 @@ fn print_text(text: String) -> i32 {
     0
 }
 
-pub(crate) fn metadata_version(text: &str) -> Result<MetadataVersion, String> {
-    MetadataVersion::parse(text).ok_or_else(|| {
-        let known: Vec<&str> = MetadataVersion::production().map(|v| v.name()).collect();
-        format!(
-            "Unknown metadata.version '{text}'. Supported metadata.version are: {}",
-            known.join(", ")
-        )
-    })
-}
-
-pub(crate) fn version_mapping(release: Option<&str>) -> Result<String, String> {
-    let release = release.unwrap_or(MetadataVersion::LATEST_PRODUCTION.name());
-    let version = metadata_version(release)?;
-    let mut text = format!("{METADATA_VERSION}={} ({release})\n", version.level());
-    for feature in &FEATURES {
-        let _ = writeln!(text, "{}={}", feature.name, feature.default_level(version));
-    }
-    Ok(text)
-}
-
-pub(crate) fn dependencies(argument: &str) -> Result<String, String> {
-    let Some((name, level)) = argument.split_once('=') else {
-        return Err(format!(
-            "Invalid feature {argument}: name=level is expected"
-        ));
-    };
-    let invalid = || format!("Invalid version format: {level} for feature {name}");
-    let level: i16 = level.parse().map_err(|_| invalid())?;
-    if name == METADATA_VERSION {
-        let known = MetadataVersion::from_level(level);
-        let version = known.ok_or_else(|| format!("Unknown metadata.version {level}"))?;
-        let version = version.name();
-        return Ok(format!("{name}={level} ({version}) has no dependencies.\n"));
-    }
-    let known = feature(name).ok_or_else(|| format!("Unknown feature: {name}"))?;
-    let unsupported = || format!("Feature level {level} is not supported for feature {name}");
-    let required = known.level(level).ok_or_else(unsupported)?.dependencies;
-    if required.is_empty() {
-        return Ok(format!("{name}={level} has no dependencies.\n"));
-    }
-    let mut text = format!("{name}={level} requires:\n");
-    for (other, level) in required {
-        let version = MetadataVersion::from_level(*level).filter(|_| *other == METADATA_VERSION);
-        let _ = match version {
-            Some(version) => writeln!(text, "    {other}={level} ({})", version.name()),
-            None => writeln!(text, "    {other}={level}"),
-        };
-    }
-    Ok(text)
-}
-
 /// The node's configuration; warnings go to stderr.
 fn config(parsed: &Parsed) -> Result<NodeConfig, String> {
     let path = parsed.value("config").unwrap_or_default();
@@ -233,7 +182,7 @@ pub(crate) fn request(parsed: &Parsed, config: &NodeConfig) -> Result<FormatRequ
 /// The id of the node that the directories belong to.
 pub(crate) fn known_node(request: &FormatRequest) -> Result<Option<BrokerId>, String> {
     for dir in request.log_dirs.iter().chain([&request.metadata_dir]) {
-        if let Some(meta) = read(&dir.join(meta_properties::FILE))? {
+        if let Some(meta) = read_meta_properties(&dir.join(meta_properties::FILE))? {
             return Ok(meta.node_id);
         }
     }
@@ -266,7 +215,7 @@ fn describe_directories(directories: &[PathBuf]) -> (String, bool) {
             continue;
         }
         found.push(path.to_string());
-        match read(&directory.join(meta_properties::FILE)) {
+        match read_meta_properties(&directory.join(meta_properties::FILE)) {
             Ok(None) => problems.push(format!("{path} is not formatted.")),
             Ok(Some(meta)) => match &first {
                 None => first = Some(meta),
@@ -312,19 +261,6 @@ fn describe_directories(directories: &[PathBuf]) -> (String, bool) {
     (text, !problems.is_empty())
 }
 
-pub(crate) fn read(path: &Path) -> Result<Option<MetaProperties>, String> {
-    let load_error = |reason: String| format!("Error loading {}: {reason}", path.display());
-    match std::fs::read_to_string(path) {
-        Ok(text) => {
-            let meta = MetaProperties::parse(&text);
-            meta.map(Some)
-                .map_err(|error| load_error(error.to_string()))
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(load_error(error.to_string())),
-    }
-}
-
 fn mismatch(first: &MetaProperties, other: &MetaProperties) -> Option<String> {
     let field = if first.cluster_id != other.cluster_id {
         "cluster IDs"
@@ -349,33 +285,4 @@ fn fields(meta: &MetaProperties) -> BTreeMap<&'static str, String> {
     fields.extend(meta.node_id.map(|id| (node, id.0.to_string())));
     fields.extend(meta.directory_id.map(|id| ("directory.id", id.to_string())));
     fields
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn feature_levels_are_printed_as_in_kafka() {
-        let old = version_mapping(Some("4.0")).unwrap();
-        assert!(
-            old.starts_with("metadata.version=25 (4.0)\nkraft.version=1\ntransaction.version=2\n")
-        );
-        let latest = version_mapping(None).unwrap();
-        assert!(latest.starts_with("metadata.version=33 (4.4-IV2)\n"));
-        assert!(
-            version_mapping(Some("9.9"))
-                .unwrap_err()
-                .starts_with("Unknown metadata.version '9.9'.")
-        );
-        assert_eq!(
-            dependencies("eligible.leader.replicas.version=1").unwrap(),
-            "eligible.leader.replicas.version=1 requires:\n    metadata.version=23 (4.0-IV1)\n"
-        );
-        assert_eq!(
-            dependencies("metadata.version=23").unwrap(),
-            "metadata.version=23 (4.0-IV1) has no dependencies.\n"
-        );
-        assert_eq!(dependencies("nope=1").unwrap_err(), "Unknown feature: nope");
-    }
 }

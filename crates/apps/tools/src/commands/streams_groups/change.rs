@@ -4,19 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
 use milena_client::consumer::TopicPartition;
+use milena_client::groups::{commit, committed_offsets, missing};
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
 use super::collect::{self, Group};
 use super::tables;
-use crate::commands::consumer_groups::change::{delete_partitions, resolve_partitions};
-use crate::commands::consumer_groups::collect::{commit, committed_offsets, missing};
-use crate::commands::consumer_groups::{self, is_not_found};
-use crate::commands::streams_reset;
+use crate::shared::groups::{self, delete_partitions, is_not_found, resolve_partitions};
 use crate::shared::options::Options;
 use crate::shared::output::{self, out};
 use crate::shared::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
-use crate::shared::topics;
+use crate::shared::{streams_topics, topics};
 
 /// Resets offsets, or shows the new ones. Returns true if there were any and every step succeeded.
 pub async fn reset(
@@ -117,7 +115,7 @@ pub async fn delete_offsets(
 ) -> Result<bool, Failure> {
     if !options.has("all-input-topics") {
         let topics = options.values("input-topic");
-        return consumer_groups::change::delete_offsets(client, id, &topics).await;
+        return groups::delete_offsets(client, id, &topics).await;
     }
     let group = collect::describe(client, id, false).await?;
     let committed = committed_offsets(client, id).await?.into_keys();
@@ -188,7 +186,7 @@ async fn delete_group(client: &mut Client, options: &Options, id: &str) -> Resul
     if options.has("delete-all-internal-topics") {
         internal = internal_topics_of(id, &collect::describe(client, id, false).await?);
     }
-    consumer_groups::collect::delete(client, id).await?;
+    milena_client::groups::delete(client, id).await?;
     Ok(internal)
 }
 
@@ -236,7 +234,7 @@ fn internal_topics_of(id: &str, group: &Group) -> Vec<Str> {
     let (owned, others): (Vec<Str>, Vec<Str>) = group
         .internal_topics()
         .into_iter()
-        .partition(|name| streams_reset::is_internal(name, id));
+        .partition(|name| streams_topics::is_internal(name, id));
     for name in others {
         out(format_args!(
             "\nError: The internal topic '{name}' is not inferred as internal and thus will not be deleted with the group '{id}'.\n"
@@ -257,7 +255,7 @@ fn topics_to_delete(
     let names = options.values("delete-internal-topic");
     let other = names
         .iter()
-        .find(|name| !streams_reset::is_internal(name, id));
+        .find(|name| !streams_topics::is_internal(name, id));
     match other {
         Some(name) => Err(Failure::Usage(format!(
             "The topic {name} is not an internal topic of the group '{id}'"

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::consumer::TopicPartition;
+use milena_client::groups::{self as collect, GroupListing, at_coordinator, missing};
 use milena_client::{Client, Error, Node, Target};
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
 
-use crate::commands::consumer_groups::collect::{self, GroupListing, at_coordinator, missing};
 use crate::shared::offsets::{self, EARLIEST, LATEST};
 
 /// A streams group as its coordinator describes it.

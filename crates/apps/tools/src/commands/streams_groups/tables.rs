@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use milena_client::consumer::TopicPartition;
+use milena_client::groups::GroupListing;
 use milena_protocol::streams_group_describe_response::{Assignment, Member, TaskIds};
 
 use super::collect::{Group, Progress};
-use crate::commands::consumer_groups::collect::GroupListing;
 use crate::shared::reset_offsets::Plan;
 
 /// Formats a table. `min_widths` has the minimum column widths; further columns are not padded.

@@ -14,12 +14,12 @@ use milena_protocol::create_partitions_request::{
 use milena_protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use milena_protocol::{CreatePartitionsRequest, CreateTopicsRequest, Str};
+use milena_protocol::{CreatePartitionsRequest, Str};
 
 use crate::shared::connect;
 use crate::shared::options::Options;
 use crate::shared::output::{self, Stop, out};
-use crate::shared::topics::delete_by_name;
+use crate::shared::topics::{create_topic, delete_by_name};
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
 
@@ -122,36 +122,8 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates a topic.
-pub async fn create_topic(client: &mut Client, new_topic: CreatableTopic) -> Result<(), Error> {
-    let name = new_topic.name.clone();
-    let request = CreateTopicsRequest {
-        topics: vec![new_topic],
-        timeout_ms: client.config().request_timeout.as_millis() as i32,
-        validate_only: false,
-    };
-    let create = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
-        let topic = response
-            .topics
-            .first()
-            .ok_or_else(|| missing_topic_error(&name))?;
-        Error::check(topic.error_code, topic.error_message.as_deref())
-    };
-    let already_applied = ErrorCode::TopicAlreadyExists;
-    client.change("createTopics", already_applied, create).await
-}
-
 fn exists(error: &Error) -> bool {
     error.code() == Some(ErrorCode::TopicAlreadyExists)
-}
-
-fn missing_topic_error(name: &str) -> Error {
-    Error::Malformed {
-        peer: "the broker".into(),
-        description: format!("the response does not contain the topic {name}"),
-    }
 }
 
 fn creatable(options: &Options) -> Result<CreatableTopic, String> {

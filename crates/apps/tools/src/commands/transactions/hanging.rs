@@ -10,6 +10,7 @@ use milena_protocol::describe_producers_response::ProducerState;
 use super::{TOOL, requests, with_context};
 use crate::shared::pretty;
 use crate::shared::subcommands::Parsed;
+use crate::shared::transactions::{OpenTransaction, hanging, partitions_of};
 
 const MINUTE_MS: i64 = 60_000;
 /// Kafka's `--max-transaction-timeout`, in minutes.
@@ -22,13 +23,6 @@ pub(crate) struct Search {
     topic: Option<String>,
     partition: Option<i32>,
     longer_than_ms: i64,
-}
-
-/// An open transaction in a partition.
-#[derive(Clone, Debug)]
-pub(crate) struct OpenTransaction {
-    pub topic_partition: TopicPartition,
-    pub producer: ProducerState,
 }
 
 impl Search {
@@ -138,25 +132,12 @@ async fn transaction_partitions(
     id: &Str,
 ) -> Result<BTreeSet<TopicPartition>, Error> {
     match requests::describe(client, id).await {
-        Ok((_, state)) => Ok(requests::partitions_of(&state)),
+        Ok((_, state)) => Ok(partitions_of(&state)),
         Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {
             Ok(BTreeSet::new())
         }
         Err(error) => Err(error),
     }
-}
-
-/// The transactions for which no coordinator will write a marker. `expected` has the partitions of each producer's
-/// transaction.
-pub(crate) fn hanging(
-    open: Vec<OpenTransaction>,
-    expected: &BTreeMap<i64, BTreeSet<TopicPartition>>,
-) -> Vec<OpenTransaction> {
-    let is_expected = |open: &OpenTransaction| {
-        let partitions = expected.get(&open.producer.producer_id);
-        partitions.is_some_and(|partitions| partitions.contains(&open.topic_partition))
-    };
-    open.into_iter().filter(|open| !is_expected(open)).collect()
 }
 
 pub(crate) fn table(found: &[OpenTransaction], now_ms: i64) -> String {

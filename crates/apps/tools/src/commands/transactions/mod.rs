@@ -10,9 +10,9 @@ use milena_protocol::describe_producers_response::ProducerState;
 use milena_protocol::describe_transactions_response::TransactionState;
 
 use self::requests::Abort;
-pub(crate) use self::requests::partitions_of;
 use crate::shared::output::{self, out};
 use crate::shared::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, Tool, arg};
+use crate::shared::transactions::partitions_of;
 use crate::shared::{connect, pretty};
 
 const TOPIC: Arg = arg("topic", 't', "The topic.").long_only().required();
@@ -322,7 +322,7 @@ pub(crate) fn listing(found: &[Listed]) -> String {
 pub(crate) fn description(coordinator: i32, state: &TransactionState, now_ms: i64) -> String {
     let started = Some(state.transaction_start_time_ms).filter(|at| *at >= 0);
     let or_none = |ms: Option<i64>| ms.map_or("None".into(), |ms| ms.to_string());
-    let partitions = requests::partitions_of(state);
+    let partitions = partitions_of(state);
     let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     let row = vec![
         coordinator.to_string(),

@@ -1,7 +1,5 @@
 //! The requests of `kafka-transactions`.
 
-use std::collections::BTreeSet;
-
 use milena_base::{ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::describe_producers_request::TopicRequest;
@@ -85,16 +83,6 @@ pub(super) async fn describe(
         Ok((node.id, state))
     });
     call.await
-}
-
-/// The partitions of a described transaction.
-pub(crate) fn partitions_of(state: &TransactionState) -> BTreeSet<TopicPartition> {
-    let topics = state.topics.iter();
-    let partitions = topics.flat_map(|topic| {
-        let indexes = topic.partitions.iter();
-        indexes.map(|index| TopicPartition::new(topic.topic.as_str(), *index))
-    });
-    partitions.collect()
 }
 
 /// The current leader of a partition, without retries.

@@ -5,6 +5,7 @@ use milena_config::NodeConfig;
 use milena_tls::Certificate;
 
 use crate::commands::doctor::cluster::Cluster;
+use crate::shared::listeners::certificates_from_config;
 use milena_admin::health::Report;
 
 const SUBJECT: &str = "certificates";
@@ -64,7 +65,7 @@ fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &
 /// Checks the certificates in the keystores that a properties file names.
 pub fn check_file(config: &NodeConfig, report: &mut Report) {
     let now = now_millis() / 1000;
-    for (endpoint, certificates) in crate::commands::certs::from_config(config) {
+    for (endpoint, certificates) in certificates_from_config(config) {
         let listener = &endpoint.listener;
         match certificates {
             Ok(certificates) => certificates

@@ -11,8 +11,7 @@ use tokio::time::Instant;
 
 use crate::commands::doctor::cluster::{Cluster, Probed, call};
 use crate::commands::doctor::probe::Probe;
-use crate::commands::transactions::hanging::{OpenTransaction, hanging};
-use crate::commands::transactions::partitions_of;
+use crate::shared::transactions::{OpenTransaction, hanging, partitions_of};
 
 const SUBJECT: &str = "transactions";
 
