@@ -9,13 +9,13 @@ use milena_connection::Incoming;
 
 use crate::events::caller::{Caller, ClientConnection};
 use crate::events::reply::ConnectionId;
+use crate::monitoring::lag::Samples;
 use crate::partitions::Partitions;
 use crate::partitions::dirs::Dirs;
 use crate::remote::Remote;
 use crate::remote::reads::RemoteReads;
 use crate::shares::Shares;
 use crate::stripes::{StripedArc, Stripes};
-use crate::survey::Samples;
 use crate::telemetry::Telemetry;
 use crate::view::View;
 use crate::view::settings::Settings;

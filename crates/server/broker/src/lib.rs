@@ -9,19 +9,17 @@
 mod api;
 mod broker;
 mod coordinators;
-mod counts;
 mod events;
 mod mailboxes;
 mod maintenance;
 mod metadata;
-pub mod metrics;
+pub mod monitoring;
 mod partitions;
 mod remote;
 mod replication;
 mod shares;
 pub mod start;
 mod stripes;
-pub mod survey;
 mod telemetry;
 mod tiering;
 mod view;
@@ -31,12 +29,7 @@ pub use api::{handle, served_apis, serves};
 pub use broker::Broker;
 pub use coordinators::groups::Groups;
 pub use coordinators::share_state::ShareStates;
-pub use coordinators::surveyor::LagSampler;
 pub use coordinators::transactions::Transactions;
-pub use counts::Counts;
-pub use counts::certificates::ListenerCertificate;
-pub use counts::machine::{ListenerTraffic, Process, SystemStats};
-pub use counts::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
 pub use events::caller::{
     Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
 };
@@ -69,6 +62,13 @@ pub use metadata::lifecycle::{Lifecycle, LifecycleState, Registration};
 pub use metadata::publisher::Publisher;
 pub use metadata::quorum::{Quorum, QuorumParts};
 pub use metadata::to_controller::ToController;
+pub use monitoring::counters::Counts;
+pub use monitoring::counters::certificates::ListenerCertificate;
+pub use monitoring::counters::machine::{ListenerTraffic, Process, SystemStats};
+pub use monitoring::counters::requests::{
+    RequestCounts, RequestKind, RequestTimer, RequestTimings,
+};
+pub use monitoring::lag_sampler::LagSampler;
 pub use partitions::Partitions;
 pub use partitions::dirs::{Dir, Dirs};
 pub use partitions::hosted::Hosted;

@@ -1,5 +1,4 @@
-//! The mailboxes of the group, transaction and share coordinators, transaction markers, and the periodic survey of
-//! coordinator state.
+//! The mailboxes of the group, transaction and share coordinators, and transaction markers.
 
 pub(crate) mod appends;
 pub(crate) mod client_requests;
@@ -13,5 +12,4 @@ pub(crate) mod marker_calls;
 pub(crate) mod markers;
 mod prefixes;
 pub(crate) mod share_state;
-pub(crate) mod surveyor;
 pub(crate) mod transactions;

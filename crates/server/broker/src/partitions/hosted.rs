@@ -8,7 +8,7 @@ use milena_base::Offset;
 use milena_log::{Log, LogReader};
 use milena_replica::Partition;
 
-use crate::counts::topics::PartitionTraffic;
+use crate::monitoring::counters::topics::PartitionTraffic;
 use crate::view::topic_rules::TopicRules;
 
 /// A hosted partition and the settings derived from its topic's configuration.

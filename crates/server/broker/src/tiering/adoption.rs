@@ -17,12 +17,12 @@ use milena_tiered::{RemoteStorage, SegmentMetadata, StoreError};
 use tracing::info;
 
 use super::RemoteLogManager;
-use crate::counts::tiering::Activity;
 use crate::events::controller_call::ControllerCallback;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
+use crate::monitoring::counters::tiering::Activity;
 
 /// Brokers take turns by rank, so that they rarely create a marker each.
 const RANK_DELAY: Duration = Duration::from_millis(300);

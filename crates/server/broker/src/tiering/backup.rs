@@ -16,10 +16,10 @@ use milena_tiered::RemoteStorage;
 
 use super::health::BackupReporter;
 use crate::broker::Broker;
-use crate::counts::backup::BackupState;
 use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Action;
 use crate::events::metadata::ToControllerEvent;
+use crate::monitoring::counters::backup::BackupState;
 
 pub const BACKUP_INTERVAL: &str = "remote.storage.backup.interval.ms";
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{Instant, TopicIdPartition};
 use tracing::{info, warn};
 
-use crate::counts::tiering::{Activity, Outage};
+use crate::monitoring::counters::tiering::{Activity, Outage};
 use crate::view::View;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

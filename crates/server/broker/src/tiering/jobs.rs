@@ -16,11 +16,11 @@ use super::RemoteLogManager;
 use super::options::Backoff;
 use super::topic::explain;
 use super::tracking::Mode;
-use crate::counts::tiering::Activity;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
+use crate::monitoring::counters::tiering::Activity;
 
 /// A partition returns to the end of the queue after this many deletions.
 const DELETION_SEGMENTS_MAX: usize = 32;

@@ -26,10 +26,10 @@ use milena_quota::Rate;
 use milena_tiered::{RemoteStorage, SegmentMetadata};
 
 use crate::broker::Broker;
-use crate::counts::tiering::{Activity, State};
 use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
+use crate::monitoring::counters::tiering::{Activity, State};
 use deleted::PendingDeletions;
 use health::Reporter;
 use jobs::{Job, SlotQueue};

@@ -36,9 +36,9 @@ use logins::CurrentLogins;
 use quotas::Quotas;
 use settings::{ListenerKind, Settings};
 
-use crate::counts::Counts;
 use crate::events::reply::ConnectionId;
 use crate::events::verification::TxnSupport;
+use crate::monitoring::counters::Counts;
 use crate::stripes::{StripedArc, Stripes};
 
 /// Validates the certificates of a configuration.

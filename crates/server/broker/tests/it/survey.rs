@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::survey::Survey;
+use milena_broker::monitoring::lag::Survey;
 use milena_broker::{CallError, PeerCall, PeerChannel, RawResponse, SurveyEvent};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

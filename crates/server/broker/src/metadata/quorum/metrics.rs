@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use milena_base::{Instant, Now, Offset};
 
 use super::Quorum;
-use crate::counts::quorum::ROLES;
+use crate::monitoring::counters::quorum::ROLES;
 
 /// The maximum number of uncommitted batches that are timed.
 const UNCOMMITTED_MAX: usize = 1000;

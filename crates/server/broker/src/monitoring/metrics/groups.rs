@@ -8,7 +8,7 @@ use milena_group::GroupSummary;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::survey::{GroupPosition, Survey};
+use crate::monitoring::lag::{GroupPosition, Survey};
 
 static MEMBERS: Family = Family::without_bean(
     Kind::Gauge,

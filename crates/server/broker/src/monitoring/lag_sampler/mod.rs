@@ -22,8 +22,8 @@ use crate::events::mailbox::Mailbox;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::events::survey::{SampledGroups, SurveyEvent};
-use crate::survey::load::{LoadHistory, SAMPLE_INTERVAL};
-use crate::survey::{EndOffsetHistory, NamedPartition, SharePosition, Survey};
+use crate::monitoring::lag::load::{LoadHistory, SAMPLE_INTERVAL};
+use crate::monitoring::lag::{EndOffsetHistory, NamedPartition, SharePosition, Survey};
 use leaders::Calls;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.

@@ -4,7 +4,7 @@
 use milena_metrics::{Bean, Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::counts::machine::{ListenerTraffic, SystemStats};
+use crate::monitoring::counters::machine::{ListenerTraffic, SystemStats};
 
 type Value = fn(&ListenerTraffic) -> u64;
 

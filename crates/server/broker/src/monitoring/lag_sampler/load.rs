@@ -5,8 +5,8 @@ use milena_metadata::Partition;
 use milena_metrics::QUANTILES;
 
 use crate::broker::Broker;
-use crate::counts::topics::Field;
-use crate::survey::load::Reading;
+use crate::monitoring::counters::topics::Field;
+use crate::monitoring::lag::load::Reading;
 
 const BYTES: [Field; 2] = [|traffic| &traffic.bytes_in, |traffic| &traffic.bytes_out];
 

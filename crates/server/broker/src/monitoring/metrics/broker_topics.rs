@@ -3,7 +3,7 @@
 use milena_metrics::{Family, Label, Sink};
 
 use crate::broker::Broker;
-use crate::counts::topics::Field;
+use crate::monitoring::counters::topics::Field;
 
 macro_rules! meter {
     ($name:literal, $bean:literal, $help:literal) => {

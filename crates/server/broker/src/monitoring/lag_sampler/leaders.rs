@@ -11,8 +11,8 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
 
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
-use crate::survey::next_record::{Lookup, NextRecord, Read};
-use crate::survey::{NamedPartition, Position, Survey};
+use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
+use crate::monitoring::lag::{NamedPartition, Position, Survey};
 
 /// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);

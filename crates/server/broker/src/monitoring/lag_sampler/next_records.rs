@@ -10,10 +10,10 @@ use super::leader_of;
 use super::leaders::Calls;
 use crate::broker::Broker;
 use crate::events::reply::Outbox;
+use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
+use crate::monitoring::lag::{NamedPartition, Position, Survey};
 use crate::partitions::hosted::Hosted;
 use crate::remote::reads::{ConsumerRead, RemoteRead};
-use crate::survey::next_record::{Lookup, NextRecord, Read};
-use crate::survey::{NamedPartition, Position, Survey};
 
 /// The limit for locally led partitions in one survey. The next survey continues with the rest.
 const LOCAL_LOOKUPS_MAX: usize = 10_000;

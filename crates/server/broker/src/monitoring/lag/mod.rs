@@ -1,5 +1,5 @@
 //! A recent snapshot of the local coordinators' state for metrics and the console: groups, their offsets, and their
-//! lag. `coordinators/surveyor/` builds it in the background.
+//! lag. `lag_sampler/` builds it in the background.
 
 mod growth;
 mod history;

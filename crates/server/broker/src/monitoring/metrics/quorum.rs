@@ -5,7 +5,7 @@ use milena_metadata::FEATURES;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::counts::quorum::{QuorumCounts, ROLES};
+use crate::monitoring::counters::quorum::{QuorumCounts, ROLES};
 
 const RAFT: &str = "kafka.server:type=raft-metrics";
 const CHANNEL: &str = "kafka.server:type=raft-channel-metrics";

@@ -8,7 +8,7 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use milena_tiered::store::{Operation, OperationCounts, StoreHealth};
 
 use crate::broker::Broker;
-use crate::counts::tiering::{Activity, TierStats, Traffic};
+use crate::monitoring::counters::tiering::{Activity, TierStats, Traffic};
 
 type Column<T> = (Family<'static>, fn(&T) -> u64);
 

@@ -2,7 +2,7 @@
 
 use milena_metrics::{Family, Kind, Label, Sink};
 
-use crate::counts::machine::Process;
+use crate::monitoring::counters::machine::Process;
 
 type Value = fn(&Process) -> Option<f64>;
 
