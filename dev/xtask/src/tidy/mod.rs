@@ -27,8 +27,8 @@ const BANNED_BELOW_EDGE: &[&str] = &[
 const USES_FUTURES: &[&str] = &[
     "crates/cluster/backup/",
     "crates/storage/tiered/",
-    "crates/server/broker/src/remote/",
-    "crates/server/broker/src/tiering/",
+    "crates/server/broker/src/remote_reads/",
+    "crates/server/broker/src/remote_uploads/",
 ];
 const FUTURES: &[&str] = &["async fn", ".await"];
 /// Deterministic code may not start threads either. Its tests may, in order to check lock-free readers.

@@ -27,7 +27,7 @@ use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::ReadPermit;
-use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
+use crate::remote_reads::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
 use crate::stripes::StripedArc;
 use crate::view::View;
 use crate::view::quotas::{ClientQuota, Kind};

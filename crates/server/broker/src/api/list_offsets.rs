@@ -19,7 +19,7 @@ use milena_replica::{Isolation, Lookup, LookupRequester, ReadFailure};
 use super::{Api, Broker, Caller, Outbox, Reply, ServedOn};
 use crate::metadata::log_ends::DEBUGGING_REPLICA;
 use crate::partitions::Partitions;
-use crate::remote::lookups::{LookupOutcome, RemoteLookup};
+use crate::remote_reads::lookups::{LookupOutcome, RemoteLookup};
 use crate::waiting::parked::{Parked, ParkedSlot};
 
 pub(super) const API: Api = Api {

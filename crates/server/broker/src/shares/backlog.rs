@@ -20,7 +20,7 @@ use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::request_state;
 use crate::partitions::hosted::Hosted;
-use crate::remote::lookups::LookupOutcome;
+use crate::remote_reads::lookups::LookupOutcome;
 
 /// How long a request to the share coordinator is retried.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);

@@ -29,8 +29,8 @@ use crate::events::reply::Outbox;
 use crate::events::share_state::request_state;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
-use crate::remote::lookups::{LookupOutcome, RemoteLookup};
-use crate::remote::reads::RemoteReads;
+use crate::remote_reads::lookups::{LookupOutcome, RemoteLookup};
+use crate::remote_reads::reads::RemoteReads;
 use crate::waiting::Waiting;
 use crate::waiting::parked::{Parked, ParkedSlot, WaiterId, WatchKey};
 

@@ -20,7 +20,7 @@ use milena_share::{Acknowledgement, SharePartition};
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox};
-use crate::remote::reads::RemoteReads;
+use crate::remote_reads::reads::RemoteReads;
 use crate::waiting::Waiting;
 use ack_result::{AckCallback, AckResult, PartitionErrors};
 use group_rules::{GroupRules, GroupRulesCache};

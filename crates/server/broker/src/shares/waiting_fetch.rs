@@ -17,7 +17,7 @@ use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::partitions::permit::ReadPermit;
-use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead};
+use crate::remote_reads::reads::{ConsumerRead, ReadKey, RemoteRead};
 use crate::waiting::Waiting;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WaiterId};
 

@@ -111,7 +111,7 @@ pub fn start(
     out: &mut Outbox,
 ) -> Result<Parts, StartError> {
     check_selector(&config)?;
-    crate::tiering::check(&config).map_err(StartError)?;
+    crate::remote_uploads::check(&config).map_err(StartError)?;
     let listener_logins = logins::for_listeners(&config, host)?;
     let peer_logins = PeerLogins::new(&config, host.random, &host.kerberos);
     let peer_logins = peer_logins.map_err(StartError)?;

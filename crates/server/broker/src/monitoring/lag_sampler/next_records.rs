@@ -13,7 +13,7 @@ use crate::events::reply::Outbox;
 use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
 use crate::monitoring::lag::{NamedPartition, Position, Survey};
 use crate::partitions::hosted::Hosted;
-use crate::remote::reads::{ConsumerRead, RemoteRead};
+use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 
 /// The limit for locally led partitions in one survey. The next survey continues with the rest.
 const LOCAL_LOOKUPS_MAX: usize = 10_000;

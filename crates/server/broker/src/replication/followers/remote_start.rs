@@ -27,9 +27,9 @@ use crate::broker::Broker;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
-use crate::remote::pieces::RemoteReadError;
-use crate::remote::spawn::spawn;
-use crate::remote::state::state_after;
+use crate::remote_reads::pieces::RemoteReadError;
+use crate::remote_reads::spawn::spawn;
+use crate::remote_reads::state::state_after;
 use crate::view::View;
 
 /// The ListOffsets timestamps of the local start offset and of the first offset that is not uploaded.

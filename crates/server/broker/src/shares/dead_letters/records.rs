@@ -9,7 +9,7 @@ use milena_share::DeadLetter;
 use tracing::warn;
 
 use crate::events::reply::Outbox;
-use crate::remote::reads::{ConsumerRead, RemoteRead};
+use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 use crate::shares::leader::ShareLeader;
 
 const TOPIC: &str = "__dlq.errors.topic";

@@ -1,4 +1,5 @@
-//! The state of tiered storage that handlers and mailboxes share.
+//! Reads and offset lookups in remote storage, and the state of tiered storage that handlers and mailboxes share.
+//! `remote_uploads/` writes and deletes the segments.
 
 mod downloads;
 pub(crate) mod lookups;
