@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::{IsTerminal, Write, stderr, stdout};
 use std::os::fd::{AsFd, BorrowedFd};
 
-use milena_broker::{Loggers, translate_targets};
+use milena_broker::settings::{Loggers, translate_targets};
 use serde_json::json;
 use tracing::warn;
 use tracing_subscriber::layer::SubscriberExt;

@@ -16,7 +16,7 @@ use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{
     BrokerId, Epoch, Now, Offset, Prng, Timestamp, TopicIdPartition, TopicPartition, Uuid,
 };
-use milena_broker::{Counts, RequestKind, RequestTimings};
+use milena_broker::monitoring::{Counts, RequestKind, RequestTimings};
 use milena_disk::OsDisk;
 use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};

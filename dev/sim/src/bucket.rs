@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{Instant, Now, Prng, Timestamp};
-use milena_broker::{Action, Outbox, RemoteTask};
+use milena_broker::mailbox::{Action, Outbox};
+use milena_broker::storage::RemoteTask;
 use milena_tiered::storage::CompressionMode;
 use milena_tiered::store::{SimFaults, SimRuntime, SimStore};
 use milena_tiered::{
@@ -162,7 +163,7 @@ impl BucketClient {
 
     pub fn start_backups(&self, broker: &milena_broker::Broker) {
         let results = self.results.clone();
-        milena_broker::start_backups(broker, move |action| {
+        milena_broker::storage::start_backups(broker, move |action| {
             results.lock().expect("no panic while held").push(action);
         });
     }

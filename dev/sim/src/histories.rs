@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use milena_backup::restore::{Target, choose};
 use milena_base::{Digest, Prng, take_reached};
-use milena_broker::{ControllerCall, ToControllerEvent};
+use milena_broker::mailbox::ToControllerEvent;
+use milena_broker::peers::ControllerCall;
 use milena_controller::ControllerRequest;
 use milena_disk::{Disk, SimDisk, read_all, replace};
 use milena_metadata::ConfigResource;

@@ -1,6 +1,6 @@
 //! Appends the tails of all replicas' logs to the transcript of a failed run.
 
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 
 use crate::partition_checks::walk;
 use crate::world::World;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::Prng;
+use milena_broker::mailbox::{Action, LifecycleEvent, Outbox};
 use milena_broker::start::{HostInfo, start};
-use milena_broker::{Action, LifecycleEvent, Outbox};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, Op, SimDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};

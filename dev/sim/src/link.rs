@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Instant};
-use milena_broker::{CallError, PeerCall, PeerChannel, ReturnAddress};
+use milena_broker::peers::{CallError, PeerCall, PeerChannel, ReturnAddress};
 use milena_connection::{Action, Closed, Link, LinkOptions, Login, call};
 use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};

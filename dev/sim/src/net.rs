@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use milena_base::Prng;
-use milena_broker::ClientConnection;
+use milena_broker::requests::ClientConnection;
 use milena_connection::Connection;
 
 use crate::plan::{MILLI, Shape, Time};

@@ -3,11 +3,13 @@
 use std::collections::VecDeque;
 
 use milena_base::{Instant, Now, Timestamp, Uuid};
-use milena_broker::start::Parts;
-use milena_broker::{
-    Action, Broker, CleanerEvent, HasShards, ListenerKind, Mailbox, MovesEvent, Outbox, Quorum,
-    Router, Sharded, TieringEvent, Transactions,
+use milena_broker::Broker;
+use milena_broker::mailbox::{
+    Action, CleanerEvent, HasShards, Mailbox, MovesEvent, Outbox, Quorum, Router, Sharded,
+    TieringEvent, Transactions,
 };
+use milena_broker::settings::ListenerKind;
+use milena_broker::start::Parts;
 use milena_config::NodeConfig;
 use milena_disk::SimDisk;
 

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use milena_base::{Digest, Epoch, Offset, TopicIdPartition, Uuid};
-use milena_broker::{Broker, Hosted};
+use milena_broker::Broker;
+use milena_broker::storage::Hosted;
 use milena_records::{Batch, Limits, batches};
 use milena_replica::Offsets;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::{Offset, Timestamp};
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 use milena_records::BatchHeader;
 
 use crate::partition_checks::{Check, violation, walk};

@@ -4,7 +4,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::{Bytes, BytesMut};
 use milena_base::Instant;
-use milena_broker::{ClientConnection, ConnectionId, ListenerKind, QuorumEvent, Reply, ReplyTo};
+use milena_broker::mailbox::QuorumEvent;
+use milena_broker::requests::{ClientConnection, ConnectionId, Reply, ReplyTo};
+use milena_broker::settings::ListenerKind;
 use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part};
 use milena_protocol::ApiKey;
 
@@ -158,7 +160,7 @@ impl World {
             };
             let now = self.nodes[server].clock(self.now).mono;
             let serves = |api, version| {
-                milena_broker::serves(&live.broker.view, client.listener, api, version)
+                milena_broker::requests::serves(&live.broker.view, client.listener, api, version)
                     && client.session.accepts(api, || now)
             };
             end.expect(client.session.expects());
@@ -177,7 +179,7 @@ impl World {
         let sequence = incoming.sequence;
         let reply = self.on_node(server, |live, now, out| {
             let caller = live.broker.caller(client, &incoming, now);
-            milena_broker::handle(&live.broker, &caller, incoming, out)
+            milena_broker::requests::handle(&live.broker, &caller, incoming, out)
         });
         let Some(reply) = reply else {
             return false;

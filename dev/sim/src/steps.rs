@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use milena_base::Now;
-use milena_broker::{Action, Outbox, QuorumEvent, Reply};
+use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
+use milena_broker::requests::Reply;
 use milena_disk::Op;
 
 use crate::coordinator_checks::commits_own_records;

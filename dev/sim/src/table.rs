@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use milena_base::Digest;
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 use milena_records::{Batch, ControlType, Limits};
 
 use crate::partition_checks::{Check, Violation, violation, walk};

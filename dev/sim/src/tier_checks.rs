@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{Offset, TopicIdPartition, Uuid};
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 use milena_records::{Limits, batches};
 use milena_tiered::SegmentMetadata;
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};

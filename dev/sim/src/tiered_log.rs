@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::{Digest, Epoch, Offset, Uuid};
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 use milena_records::{Batch, BatchHeader, ControlType, Limits};
 use milena_tiered::{SegmentMetadata, SegmentState};
 

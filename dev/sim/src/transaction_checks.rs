@@ -3,7 +3,7 @@
 //! Numbers in brackets refer to INVARIANTS.md.
 
 use milena_base::TopicIdPartition;
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 use milena_coordinator::{KeyValue, Shard};
 use milena_records::Limits;
 use milena_txn::{State, Transaction, Transactions, TxnShard};

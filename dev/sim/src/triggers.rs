@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{Offset, TopicIdPartition};
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 use milena_metadata::Partition;
 
 use crate::node::{Corruption, Live};

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use milena_base::{Digest, Prng};
-use milena_broker::{Action, Reply, ReplyTo};
+use milena_broker::mailbox::Action;
+use milena_broker::requests::{Reply, ReplyTo};
 
 use crate::bucket::Bucket;
 use crate::clients::Client;

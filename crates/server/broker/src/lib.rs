@@ -1,9 +1,10 @@
 //! The `broker` crate holds a node's logic: request handling, parked requests, applying committed metadata, and the
 //! mailboxes for the quorum, the coordinators and the broker lifecycle. It is synchronous. Time is passed as an
-//! argument and effects go into an [`Outbox`]; it opens no sockets, starts no threads and reads no clocks.
+//! argument and effects go into an [`Outbox`](mailbox::Outbox); it opens no sockets, starts no threads and reads no
+//! clocks.
 //!
-//! Start at [`handle`] for the request path (`api/` has one file per API), and at [`start`] for how a node is
-//! assembled.
+//! Start at [`requests::handle`] for the request path (`api/` has one file per API), and at [`start`] for how a node is
+//! assembled. The public modules group the exports by subject; the README describes the folders.
 #![forbid(unsafe_code)]
 
 mod api;
@@ -25,70 +26,88 @@ mod telemetry;
 mod view;
 mod waiting;
 
-pub use api::{handle, served_apis, serves};
 pub use broker::Broker;
-pub use coordinators::groups::Groups;
-pub use coordinators::share_state::ShareStates;
-pub use coordinators::transactions::Transactions;
-pub use events::caller::{
-    Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
-};
-pub use events::controller_call::{
-    Client, ControllerCall, ControllerCallback, QuorumRequest, RequiredAcls,
-};
-pub use events::coordinators::{
-    CoordinatorEvent, Deferred, GroupsKind, LargeReply, MarkerCallback, TxnKind,
-};
-pub use events::mailbox::{Action, Mailbox};
-pub use events::maintenance::{CleanerEvent, HousekeepingTask, MovesEvent};
-pub use events::metadata::{
-    ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
-};
-pub use events::peers::{
-    CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
-    Requester, ReturnAddress,
-};
-pub use events::replication::{CatchUpEvent, FollowerAssignment, FollowersEvent, InSyncEvent};
-pub use events::reply::{ConnectionId, EnvelopeHeader, Outbox, Reply, ReplyTo};
-pub use events::shards::{HasShards, Router, Sharded};
-pub use events::share_state::ShareStateKind;
-pub use events::survey::SurveyEvent;
-pub use events::task::RemoteTask;
-pub use events::tiering::TieringEvent;
-pub use maintenance::cleaner::Cleaner;
-pub use maintenance::housekeeping::Housekeeper;
-pub use maintenance::moves::Moves;
-pub use metadata::lifecycle::{Lifecycle, LifecycleState, Registration};
-pub use metadata::publisher::Publisher;
-pub use metadata::quorum::{Quorum, QuorumParts};
-pub use metadata::to_controller::ToController;
-pub use monitoring::counters::Counts;
-pub use monitoring::counters::certificates::ListenerCertificate;
-pub use monitoring::counters::machine::{ListenerTraffic, Process, SystemStats};
-pub use monitoring::counters::requests::{
-    RequestCounts, RequestKind, RequestTimer, RequestTimings,
-};
-pub use monitoring::lag_sampler::LagSampler;
-pub use partitions::Partitions;
-pub use partitions::dirs::{Dir, Dirs};
-pub use partitions::hosted::Hosted;
-pub use partitions::io_health::{IoHealth, IoWatchdog};
-pub use partitions::workers::Workers;
-pub use remote_reads::Remote;
-pub use remote_uploads::Tiering;
-pub use remote_uploads::backup::{BACKUP_INTERVAL, start_backups};
-pub use replication::followers::{CatchUp, Followers};
-pub use replication::insync::InSync;
-pub use shares::Shares;
-pub use stripes::{StripedArc, Stripes};
-pub use telemetry::Telemetry;
 pub use view::View;
-pub use view::log_targets::translate_targets;
-pub use view::loggers::Loggers;
-pub use view::quotas::{ClientQuota, Quotas};
-pub use view::settings::{ListenerKind, ListenerSettings, Settings};
-pub use view::threads::Threads;
-pub use view::topic_rules::TopicRules;
-pub use view::topics;
-pub use waiting::Waiting;
-pub use waiting::offload::OffloadQueue;
+
+/// The mailboxes, their events, and the [`Outbox`](mailbox::Outbox) that collects their effects. [`each_mailbox!`]
+/// lists them.
+pub mod mailbox {
+    pub use crate::coordinators::groups::Groups;
+    pub use crate::coordinators::share_state::ShareStates;
+    pub use crate::coordinators::transactions::Transactions;
+    pub use crate::events::coordinators::{CoordinatorEvent, GroupsKind, MarkerCallback, TxnKind};
+    pub use crate::events::mailbox::{Action, Mailbox};
+    pub use crate::events::maintenance::{CleanerEvent, HousekeepingTask, MovesEvent};
+    pub use crate::events::metadata::{
+        ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
+    };
+    pub use crate::events::replication::{
+        CatchUpEvent, FollowerAssignment, FollowersEvent, InSyncEvent,
+    };
+    pub use crate::events::reply::Outbox;
+    pub use crate::events::shards::{HasShards, Router, Sharded};
+    pub use crate::events::share_state::ShareStateKind;
+    pub use crate::events::survey::SurveyEvent;
+    pub use crate::events::tiering::TieringEvent;
+    pub use crate::maintenance::cleaner::Cleaner;
+    pub use crate::maintenance::housekeeping::Housekeeper;
+    pub use crate::maintenance::moves::Moves;
+    pub use crate::metadata::lifecycle::{Lifecycle, LifecycleState, Registration};
+    pub use crate::metadata::publisher::Publisher;
+    pub use crate::metadata::quorum::{Quorum, QuorumParts};
+    pub use crate::metadata::to_controller::ToController;
+    pub use crate::monitoring::lag_sampler::LagSampler;
+    pub use crate::remote_uploads::Tiering;
+    pub use crate::replication::followers::{CatchUp, Followers};
+    pub use crate::replication::insync::InSync;
+}
+
+/// Requests to other nodes and to the active controller. The caller of this crate owns the connections.
+pub mod peers {
+    pub use crate::events::controller_call::{
+        Client, ControllerCall, ControllerCallback, QuorumRequest, RequiredAcls,
+    };
+    pub use crate::events::peers::{
+        CallError, PeerAddress, PeerCall, PeerChannel, PeerRequest, PeerResponse, RawResponse,
+        Requester, ReturnAddress,
+    };
+}
+
+/// The request path: [`handle`](requests::handle), the caller and the reply, and the state that is kept between
+/// requests.
+pub mod requests {
+    pub use crate::api::{handle, served_apis, serves};
+    pub use crate::events::caller::{
+        Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource, ResponseFilters,
+    };
+    pub use crate::events::coordinators::{Deferred, LargeReply};
+    pub use crate::events::reply::{ConnectionId, EnvelopeHeader, Reply, ReplyTo};
+    pub use crate::shares::Shares;
+    pub use crate::stripes::{StripedArc, Stripes};
+    pub use crate::telemetry::Telemetry;
+    pub use crate::waiting::Waiting;
+    pub use crate::waiting::offload::OffloadQueue;
+}
+
+/// The node's configuration: listeners, thread counts, quotas, topic rules and log levels.
+pub mod settings {
+    pub use crate::view::log_targets::translate_targets;
+    pub use crate::view::loggers::Loggers;
+    pub use crate::view::quotas::{ClientQuota, Quotas};
+    pub use crate::view::settings::{ListenerKind, ListenerSettings, Settings};
+    pub use crate::view::threads::Threads;
+    pub use crate::view::topic_rules::TopicRules;
+    pub use crate::view::topics;
+}
+
+/// Hosted partitions, log directories and their health, remote storage, and metadata backups.
+pub mod storage {
+    pub use crate::events::task::RemoteTask;
+    pub use crate::partitions::Partitions;
+    pub use crate::partitions::dirs::{Dir, Dirs};
+    pub use crate::partitions::hosted::Hosted;
+    pub use crate::partitions::io_health::{IoHealth, IoWatchdog};
+    pub use crate::partitions::workers::Workers;
+    pub use crate::remote_reads::Remote;
+    pub use crate::remote_uploads::backup::{BACKUP_INTERVAL, start_backups};
+}

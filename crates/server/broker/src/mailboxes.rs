@@ -1,7 +1,8 @@
 //! The table of all mailboxes. The variants of `Action`, the fields of `start::Parts`, the threads of `node` and the
 //! slots of the simulator are generated from it, so an action reaches its mailbox through a plain `match`.
 //!
-//! To add a mailbox, implement `Mailbox`, export the type and its event type from `lib.rs`, and append an entry.
+//! To add a mailbox, implement `Mailbox`, export the type and its event type from `mailbox` in `lib.rs`, and append an
+//! entry.
 
 /// Invokes the macro `$consumer` with one entry for each mailbox. An entry begins with the mailbox's field in
 /// `start::Parts` and its type, followed by:
@@ -24,104 +25,104 @@
 macro_rules! each_mailbox {
     ($consumer:ident) => {
         $consumer! {
-            quorum: $crate::Quorum {
-                action: Quorum($crate::QuorumEvent),
+            quorum: $crate::mailbox::Quorum {
+                action: Quorum($crate::mailbox::QuorumEvent),
                 thread: "quorum",
                 runs: Last,
-                stop: $crate::QuorumEvent::Stop,
+                stop: $crate::mailbox::QuorumEvent::Stop,
             }
-            publisher: $crate::Publisher {
-                action: Metadata($crate::MetadataEvent),
+            publisher: $crate::mailbox::Publisher {
+                action: Metadata($crate::mailbox::MetadataEvent),
                 thread: "metadata",
                 runs: Dedicated,
-                stop: $crate::MetadataEvent::Stop,
+                stop: $crate::mailbox::MetadataEvent::Stop,
             }
-            groups: $crate::Sharded<$crate::Groups> {
-                action: Groups($crate::CoordinatorEvent<$crate::GroupsKind>),
+            groups: $crate::mailbox::Sharded<$crate::mailbox::Groups> {
+                action: Groups($crate::mailbox::CoordinatorEvent<$crate::mailbox::GroupsKind>),
                 thread: "groups",
                 runs: SharedShards,
-                stop: $crate::CoordinatorEvent::Stop,
+                stop: $crate::mailbox::CoordinatorEvent::Stop,
             }
-            lifecycle: $crate::Lifecycle {
-                action: Lifecycle($crate::LifecycleEvent),
+            lifecycle: $crate::mailbox::Lifecycle {
+                action: Lifecycle($crate::mailbox::LifecycleEvent),
                 thread: "lifecycle",
                 runs: Dedicated,
-                stop: $crate::LifecycleEvent::Terminate,
+                stop: $crate::mailbox::LifecycleEvent::Terminate,
             }
-            to_controller: $crate::ToController {
-                action: ToController($crate::ToControllerEvent),
+            to_controller: $crate::mailbox::ToController {
+                action: ToController($crate::mailbox::ToControllerEvent),
                 thread: "to-controller",
                 runs: Dedicated,
-                stop: $crate::ToControllerEvent::Stop,
-                new: |s| $crate::ToController::new(s.broker.clone()),
+                stop: $crate::mailbox::ToControllerEvent::Stop,
+                new: |s| $crate::mailbox::ToController::new(s.broker.clone()),
             }
-            housekeeper: $crate::Housekeeper {
-                action: Housekeeping($crate::HousekeepingTask),
+            housekeeper: $crate::mailbox::Housekeeper {
+                action: Housekeeping($crate::mailbox::HousekeepingTask),
                 thread: "housekeeping",
                 runs: Dedicated,
-                stop: $crate::HousekeepingTask::Stop,
-                new: |s| $crate::Housekeeper::new(s.broker.clone(), s.now),
+                stop: $crate::mailbox::HousekeepingTask::Stop,
+                new: |s| $crate::mailbox::Housekeeper::new(s.broker.clone(), s.now),
             }
-            followers: $crate::Sharded<$crate::Followers> {
-                action: Followers($crate::FollowersEvent),
+            followers: $crate::mailbox::Sharded<$crate::mailbox::Followers> {
+                action: Followers($crate::mailbox::FollowersEvent),
                 thread: "followers",
                 runs: FetcherShards,
-                stop: $crate::FollowersEvent::Stop,
-                new: |s| $crate::Followers::sharded(&s.broker),
+                stop: $crate::mailbox::FollowersEvent::Stop,
+                new: |s| $crate::mailbox::Followers::sharded(&s.broker),
             }
-            insync: $crate::InSync {
-                action: InSync($crate::InSyncEvent),
+            insync: $crate::mailbox::InSync {
+                action: InSync($crate::mailbox::InSyncEvent),
                 thread: "insync",
                 runs: Dedicated,
-                stop: $crate::InSyncEvent::Stop,
-                new: |s| $crate::InSync::new(s.broker.clone(), s.now),
+                stop: $crate::mailbox::InSyncEvent::Stop,
+                new: |s| $crate::mailbox::InSync::new(s.broker.clone(), s.now),
             }
-            transactions: $crate::Transactions {
-                action: Transactions($crate::CoordinatorEvent<$crate::TxnKind>),
+            transactions: $crate::mailbox::Transactions {
+                action: Transactions($crate::mailbox::CoordinatorEvent<$crate::mailbox::TxnKind>),
                 thread: "transactions",
                 runs: Shared,
-                stop: $crate::CoordinatorEvent::Stop,
+                stop: $crate::mailbox::CoordinatorEvent::Stop,
             }
-            cleaner: $crate::Sharded<$crate::Cleaner> {
-                action: Cleaner($crate::CleanerEvent),
+            cleaner: $crate::mailbox::Sharded<$crate::mailbox::Cleaner> {
+                action: Cleaner($crate::mailbox::CleanerEvent),
                 thread: "cleaner",
                 runs: DedicatedShards,
-                stop: $crate::CleanerEvent::Stop,
-                new: |s| $crate::Cleaner::sharded(&s.broker, s.prng.fork(), s.now),
+                stop: $crate::mailbox::CleanerEvent::Stop,
+                new: |s| $crate::mailbox::Cleaner::sharded(&s.broker, s.prng.fork(), s.now),
             }
-            moves: $crate::Moves {
-                action: Moves($crate::MovesEvent),
+            moves: $crate::mailbox::Moves {
+                action: Moves($crate::mailbox::MovesEvent),
                 thread: "moves",
                 runs: Dedicated,
-                stop: $crate::MovesEvent::Stop,
-                new: |s| $crate::Moves::new(s.broker.partitions.clone(), s.prng.fork()),
+                stop: $crate::mailbox::MovesEvent::Stop,
+                new: |s| $crate::mailbox::Moves::new(s.broker.partitions.clone(), s.prng.fork()),
             }
-            catch_up: $crate::Sharded<$crate::CatchUp> {
-                action: CatchUp($crate::CatchUpEvent),
+            catch_up: $crate::mailbox::Sharded<$crate::mailbox::CatchUp> {
+                action: CatchUp($crate::mailbox::CatchUpEvent),
                 thread: "catch-up",
                 runs: BackgroundFetcherShards,
-                stop: $crate::CatchUpEvent::Stop,
-                new: |s| $crate::CatchUp::sharded(&s.broker),
+                stop: $crate::mailbox::CatchUpEvent::Stop,
+                new: |s| $crate::mailbox::CatchUp::sharded(&s.broker),
             }
-            share_states: $crate::ShareStates {
-                action: ShareState($crate::CoordinatorEvent<$crate::ShareStateKind>),
+            share_states: $crate::mailbox::ShareStates {
+                action: ShareState($crate::mailbox::CoordinatorEvent<$crate::mailbox::ShareStateKind>),
                 thread: "share-state",
                 runs: Shared,
-                stop: $crate::CoordinatorEvent::Stop,
+                stop: $crate::mailbox::CoordinatorEvent::Stop,
             }
-            lag_sampler: $crate::LagSampler {
-                action: Survey($crate::SurveyEvent),
+            lag_sampler: $crate::mailbox::LagSampler {
+                action: Survey($crate::mailbox::SurveyEvent),
                 thread: "survey",
                 runs: Dedicated,
-                stop: $crate::SurveyEvent::Stop,
-                new: |s| $crate::LagSampler::new(s.broker.clone()),
+                stop: $crate::mailbox::SurveyEvent::Stop,
+                new: |s| $crate::mailbox::LagSampler::new(s.broker.clone()),
             }
-            tiering: $crate::Tiering {
-                action: Tiering($crate::TieringEvent),
+            tiering: $crate::mailbox::Tiering {
+                action: Tiering($crate::mailbox::TieringEvent),
                 thread: "tiering",
                 runs: Dedicated,
-                stop: $crate::TieringEvent::Stop,
-                new: |s| $crate::Tiering::new(s.broker.clone(), s.prng.fork()),
+                stop: $crate::mailbox::TieringEvent::Stop,
+                new: |s| $crate::mailbox::Tiering::new(s.broker.clone(), s.prng.fork()),
             }
         }
     };

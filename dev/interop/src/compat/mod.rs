@@ -5,7 +5,8 @@ mod tools;
 
 use std::collections::BTreeMap;
 
-use milena_broker::{ListenerKind, served_apis};
+use milena_broker::requests::served_apis;
+use milena_broker::settings::ListenerKind;
 use milena_protocol::ApiKey;
 use milena_xtask::files;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use milena_base::{ErrorCode, TopicPartition, Uuid};
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::{
     AddRaftVoterRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
     IncrementalAlterConfigsRequest, RemoveRaftVoterRequest,

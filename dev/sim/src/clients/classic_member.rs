@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::consumer_protocol_assignment::TopicPartition;
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::leave_group_request::MemberIdentity;

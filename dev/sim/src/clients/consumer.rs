@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::TopicIdPartition;
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::FetchRequest;
 use milena_testkit::history::{Op, Outcome, Step};
 

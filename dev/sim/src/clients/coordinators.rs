@@ -1,6 +1,6 @@
 //! A client's cache of its group and transaction coordinators.
 
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::{FindCoordinatorRequest, Str};
 
 use super::{Cx, METADATA_TAG};

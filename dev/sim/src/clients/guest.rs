@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_metadata::Image;
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::{MetadataRequest, Str};

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use milena_base::Timestamp;
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_records::{BatchBuilder, Compression, NewRecord};
 
 use super::producer::{PRODUCE_VERSION, request};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

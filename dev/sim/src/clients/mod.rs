@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{Prng, TopicIdPartition, Uuid};
-use milena_broker::{PeerRequest, RawResponse};
+use milena_broker::peers::{PeerRequest, RawResponse};
 use milena_connection::LinkOptions;
 use milena_protocol::{MetadataRequest, MetadataResponse, Request};
 use milena_testkit::history::Op;

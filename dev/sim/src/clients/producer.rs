@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Timestamp, TopicIdPartition};
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::produce_response::PartitionProduceResponse;
 use milena_protocol::{InitProducerIdRequest, ProduceRequest, Records};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::{Epoch, ErrorCode, Offset, TopicIdPartition};
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records};
 use milena_records::{Batch, batches};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use milena_base::{ErrorCode, Prng, TopicIdPartition, Uuid};
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,

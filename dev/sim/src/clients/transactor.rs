@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
     OffsetFetchRequest, ProduceRequest, Str, TxnOffsetCommitRequest,

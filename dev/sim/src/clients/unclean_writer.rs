@@ -1,6 +1,6 @@
 //! A producer for the topic with unclean elections. It has no producer id, uses `acks=1` and never retries.
 
-use milena_broker::RawResponse;
+use milena_broker::peers::RawResponse;
 use milena_protocol::ProduceRequest;
 
 use super::producer::{PRODUCE_VERSION, Writes, batch_bytes, request};

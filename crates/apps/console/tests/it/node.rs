@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 
 use milena_auth::LocalBroker;
 use milena_base::{Prng, Timestamp, Uuid};
-use milena_broker::Loggers;
+use milena_broker::settings::Loggers;
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, NodeListener, SchemaSource};
 use milena_disk::{Disk, OsDisk};

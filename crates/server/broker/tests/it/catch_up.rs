@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::{
-    Authorizer, CallError, Operation, PeerCall, PeerChannel, RawResponse, Resource,
-};
+use milena_broker::peers::{CallError, PeerCall, PeerChannel, RawResponse};
+use milena_broker::requests::{Authorizer, Operation, Resource};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp, Uuid};
-use milena_broker::Outbox;
+use milena_broker::mailbox::Outbox;
 use milena_broker::start::{HostInfo, start};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk, read_all, replace};

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_base::{ErrorCode, Uuid};
-use milena_broker::{CallError, ConnectionId, PeerCall, PeerChannel, RawResponse, Workers};
+use milena_broker::peers::{CallError, PeerCall, PeerChannel, RawResponse};
+use milena_broker::requests::ConnectionId;
+use milena_broker::storage::Workers;
 use milena_config::{NodeConfig, Properties};
 use milena_connection::call;
 use milena_disk::{Disk, Op, SimDisk};

@@ -1,7 +1,7 @@
 //! Tests that no long poll, backoff or throttle keeps a follower from a partition whose high watermark waits for it.
 
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::{CallError, PeerCall, RawResponse};
+use milena_broker::peers::{CallError, PeerCall, RawResponse};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use milena_base::Timestamp;
-use milena_broker::ConnectionId;
+use milena_broker::requests::ConnectionId;
 use milena_protocol::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::delete_topics_request::DeleteTopicState;

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_broker::SystemStats;
-use milena_broker::monitoring::metrics;
+use milena_broker::monitoring::{SystemStats, metrics};
 use milena_metrics::{Family, Label, Sink};
 
 use crate::memory::{TOPIC, create, produce_idempotent};

@@ -10,7 +10,8 @@ use milena_base::ErrorCode::{
     self, ClusterAuthorizationFailed, DelegationTokenRequestNotAllowed, GroupAuthorizationFailed,
     IllegalSaslState, InvalidRequest, TopicAuthorizationFailed, TransactionalIdAuthorizationFailed,
 };
-use milena_broker::{Authorizer, ListenerKind, Operation, Resource, served_apis};
+use milena_broker::requests::{Authorizer, Operation, Resource, served_apis};
+use milena_broker::settings::ListenerKind;
 use milena_protocol::*;
 
 use crate::test_node::TestNode;

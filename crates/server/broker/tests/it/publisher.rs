@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp, TopicIdPartition, Uuid};
+use milena_broker::mailbox::{Action, Mailbox, MetadataEvent, Outbox, Publisher};
 use milena_broker::start::{HostInfo, Parts, start};
-use milena_broker::{Action, Mailbox, MetadataEvent, Outbox, Publisher};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::Provenance;

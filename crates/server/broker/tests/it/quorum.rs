@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use milena_auth::NoKerberos;
 use milena_base::{ErrorCode, Instant, Prng, Timestamp};
+use milena_broker::mailbox::{Mailbox, Outbox, Quorum};
 use milena_broker::start::{HostInfo, start};
-use milena_broker::{Mailbox, Outbox, Quorum};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_node_dirs::format::{InitialControllers, format};

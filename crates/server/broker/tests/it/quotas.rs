@@ -1,6 +1,6 @@
 //! Tests clients that exceed their quotas, with a manual clock.
 
-use milena_broker::ConnectionId;
+use milena_broker::requests::ConnectionId;
 use milena_protocol::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::create_topics_request::CreatableTopic;

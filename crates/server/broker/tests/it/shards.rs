@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_broker::{Action, CoordinatorEvent, Mailbox, Outbox, PeerChannel, SurveyEvent};
+use milena_broker::mailbox::{Action, CoordinatorEvent, Mailbox, Outbox, SurveyEvent};
+use milena_broker::peers::PeerChannel;
 use milena_disk::OsDisk;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

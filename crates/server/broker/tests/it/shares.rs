@@ -5,7 +5,8 @@ mod limits;
 
 use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
-use milena_broker::{Action, ConnectionId, Outbox};
+use milena_broker::mailbox::{Action, Outbox};
+use milena_broker::requests::ConnectionId;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::initialize_share_group_state_request as initialize;

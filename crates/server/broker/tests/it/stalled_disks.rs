@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp};
+use milena_broker::mailbox::Outbox;
 use milena_broker::start::{HostInfo, Parts, start};
-use milena_broker::{IoWatchdog, Outbox};
+use milena_broker::storage::IoWatchdog;
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_node_dirs::format::{FormatRequest, format};

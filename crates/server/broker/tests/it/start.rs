@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp};
+use milena_broker::mailbox::{Mailbox, Outbox};
 use milena_broker::start::{HostInfo, start};
-use milena_broker::{Mailbox, Outbox};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_log::LogDir;

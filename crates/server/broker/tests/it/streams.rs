@@ -12,7 +12,7 @@ use milena_protocol::{
 };
 
 use crate::test_node::TestNode;
-use milena_broker::ConnectionId;
+use milena_broker::requests::ConnectionId;
 
 const KEYS: &str = "offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1

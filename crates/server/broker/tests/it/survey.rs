@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Timestamp};
+use milena_broker::mailbox::SurveyEvent;
 use milena_broker::monitoring::lag::Survey;
-use milena_broker::{CallError, PeerCall, PeerChannel, RawResponse, SurveyEvent};
+use milena_broker::peers::{CallError, PeerCall, PeerChannel, RawResponse};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

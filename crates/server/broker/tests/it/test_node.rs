@@ -9,11 +9,13 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use milena_auth::{NoKerberos, Principal};
 use milena_base::{Instant, Now, Prng, Timestamp};
-use milena_broker::start::{HostInfo, Parts, start};
-use milena_broker::{
-    Action, Authorizer, CallError, Caller, ClientConnection, ConnectionId, Mailbox, Outbox,
-    PeerCall, RawResponse, Reply, StripedArc, each_mailbox,
+use milena_broker::each_mailbox;
+use milena_broker::mailbox::{Action, Mailbox, Outbox};
+use milena_broker::peers::{CallError, PeerCall, RawResponse};
+use milena_broker::requests::{
+    Authorizer, Caller, ClientConnection, ConnectionId, Reply, StripedArc,
 };
+use milena_broker::start::{HostInfo, Parts, start};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::{Frame, Incoming, Part, call};
 use milena_disk::{Disk, OsDisk};
@@ -265,7 +267,8 @@ impl TestNode {
         let body = writer.into_bytes().unwrap();
         let (caller, incoming) = self.build_request(connection, R::API_KEY, version, body);
         let mut out = Outbox::default();
-        let reply = milena_broker::handle(&self.parts.broker, &caller, incoming, &mut out);
+        let reply =
+            milena_broker::requests::handle(&self.parts.broker, &caller, incoming, &mut out);
         out.replies.push((caller.to, reply));
         out
     }

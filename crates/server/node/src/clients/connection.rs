@@ -9,7 +9,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use milena_broker::{ClientConnection, ListenerKind, Outbox, Reply, RequestKind, serves};
+use milena_broker::mailbox::Outbox;
+use milena_broker::monitoring::RequestKind;
+use milena_broker::requests::{ClientConnection, Reply, serves};
+use milena_broker::settings::ListenerKind;
 use milena_connection::{Connection, ExpectedFrame, Frame, Incoming, Next, ProtocolError};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;

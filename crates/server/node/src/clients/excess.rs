@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::ListenerKind;
+use milena_broker::settings::ListenerKind;
 use tokio::time::sleep;
 use tracing::info;
 

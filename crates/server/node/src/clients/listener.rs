@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{Action, ClientConnection, ListenerKind};
+use milena_broker::mailbox::Action;
+use milena_broker::requests::ClientConnection;
+use milena_broker::settings::ListenerKind;
 use milena_web::Sockets;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -263,7 +265,7 @@ async fn wait_for_capacity(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_broker::PeerChannel;
+    use milena_broker::peers::PeerChannel;
     use milena_config::{NodeConfig, Properties};
     use rustix::net::sockopt;
     use tokio::net::TcpListener;

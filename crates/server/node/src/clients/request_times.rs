@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
+use milena_broker::monitoring::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
 use milena_connection::Incoming;
 
 use crate::os::clock::Clock;

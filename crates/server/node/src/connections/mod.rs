@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use milena_base::Instant;
-use milena_broker::{ConnectionId, ListenerTraffic, Reply, ReplyTo, Stripes};
+use milena_broker::monitoring::ListenerTraffic;
+use milena_broker::requests::{ConnectionId, Reply, ReplyTo, Stripes};
 use milena_metrics::SingleWriterCounter;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 

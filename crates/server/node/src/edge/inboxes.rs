@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::Sender;
 
-use milena_broker::{Action, HasShards, Mailbox, Outbox, Router};
+use milena_broker::mailbox::{Action, HasShards, Mailbox, Outbox, Router};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::edge::shared_mailbox::SharedMailbox;

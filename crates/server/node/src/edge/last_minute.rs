@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::ListenerTraffic;
+use milena_broker::monitoring::ListenerTraffic;
 
 const WINDOW: Duration = Duration::from_secs(60);
 

@@ -13,10 +13,15 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
 use milena_base::{LogLimit, WhenFull};
-use milena_broker::{
-    Action, Broker, Caller, ClientConnection, ConnectionId, ListenerKind, OffloadQueue, Outbox,
-    PeerAddress, PeerChannel, PeerResponse, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
+use milena_broker::Broker;
+use milena_broker::mailbox::{Action, Outbox, QuorumEvent};
+use milena_broker::monitoring::RequestKind;
+use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse};
+use milena_broker::requests::{
+    Caller, ClientConnection, ConnectionId, OffloadQueue, Reply, ReplyTo,
 };
+use milena_broker::settings::ListenerKind;
+use milena_broker::storage::RemoteTask;
 use milena_connection::{Connection, Incoming, Limits, Login};
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
@@ -255,7 +260,7 @@ impl Edge {
     /// Executes one request. If that panics, the connection is closed after the responses to earlier requests.
     fn execute(&self, caller: &Caller, incoming: Incoming, out: &mut Outbox) -> Reply {
         let (api, version) = (caller.to.api, caller.version());
-        let handle = || milena_broker::handle(&self.broker, caller, incoming, out);
+        let handle = || milena_broker::requests::handle(&self.broker, caller, incoming, out);
         let reply = catch_unwind(AssertUnwindSafe(handle))
             .unwrap_or_else(|_| Reply::Close(format!("{api:?} v{version} broke an invariant")));
         let kind = RequestKind::new(api, out.is_follower_fetch);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_broker::{Caller, Deferred, LargeReply, OffloadQueue};
+use milena_broker::requests::{Caller, Deferred, LargeReply, OffloadQueue};
 use milena_connection::Incoming;
 
 /// An idle thread exits after this time.

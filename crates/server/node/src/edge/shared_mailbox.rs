@@ -8,7 +8,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Mutex, MutexGuard};
 
 use milena_base::Instant;
-use milena_broker::{Mailbox, Outbox};
+use milena_broker::mailbox::{Mailbox, Outbox};
 
 use crate::os::clock::Clock;
 

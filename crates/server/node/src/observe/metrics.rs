@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::monitoring::metrics;
-use milena_broker::{SurveyEvent, SystemStats};
+use milena_broker::mailbox::SurveyEvent;
+use milena_broker::monitoring::{SystemStats, metrics};
 use milena_config::{NodeConfig, Value};
 use milena_metrics::{AnonymousSink, BeanQuery, Beans, FamilyFilter, FilteredSink, Sink, Text};
 use milena_web::{Address, Body, Login, Options, Request, Response, ResponseFuture, Server};

@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use milena_broker::PeerChannel;
+use milena_broker::peers::PeerChannel;
 use milena_config::NodeConfig;
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

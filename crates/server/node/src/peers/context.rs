@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_broker::{PeerAddress, PeerCall, PeerChannel, PeerResponse};
+use milena_broker::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse};
 use milena_connection::Login;
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;

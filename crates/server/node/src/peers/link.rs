@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use milena_broker::{CallError, PeerCall, ReturnAddress};
+use milena_broker::peers::{CallError, PeerCall, ReturnAddress};
 use milena_connection::{Action, Closed, Link, LoginStep, LoginWork};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use milena_broker::{CallError, PeerCall};
+use milena_broker::peers::{CallError, PeerCall};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use context::Target;
@@ -76,7 +76,7 @@ mod tests {
     use std::thread::JoinHandle;
     use std::time::Duration;
 
-    use milena_broker::{PeerAddress, PeerChannel, PeerResponse, Requester};
+    use milena_broker::peers::{PeerAddress, PeerChannel, PeerResponse, Requester};
     use milena_connection::{Frame, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{

@@ -14,8 +14,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use milena_auth::LocalBroker;
+use milena_broker::mailbox::{LifecycleEvent, Outbox};
+use milena_broker::peers::PeerCall;
+use milena_broker::settings::{ListenerKind, Loggers};
 use milena_broker::start::{HostInfo, Parts, start};
-use milena_broker::{LifecycleEvent, ListenerKind, Loggers, Outbox, PeerCall};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::Limits;
 use milena_disk::OsDisk;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{BACKUP_INTERVAL, start_backups};
+use milena_broker::storage::{BACKUP_INTERVAL, start_backups};
 use milena_config::NodeConfig;
 use milena_object_store::{OpenError, Opened, Settings, environment};
 use milena_tiered::RemoteStorage;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 
+use milena_broker::Broker;
+use milena_broker::mailbox::{Action, Mailbox, Sharded};
 use milena_broker::start::Parts;
-use milena_broker::{Action, Broker, Mailbox, Sharded};
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::edge::inboxes::{Fetcher, Inboxes, Shards};

@@ -13,7 +13,8 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::{Action, IoWatchdog, Mailbox, Outbox, Workers};
+use milena_broker::mailbox::{Action, Mailbox, Outbox};
+use milena_broker::storage::{IoWatchdog, Workers};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 

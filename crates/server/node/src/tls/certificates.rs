@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
-use milena_broker::{ListenerCertificate, PeerChannel};
+use milena_broker::monitoring::ListenerCertificate;
+use milena_broker::peers::PeerChannel;
 use milena_config::{NodeConfig, Properties, SecurityProtocol};
 use milena_tls::{Certificate, ClientTls, Error, Keys, ServerTls, Stores};
 use tokio_rustls::rustls::pki_types::UnixTime;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use milena_broker::Action;
+use milena_broker::mailbox::Action;
 use milena_zk_migration::{Addresses, Member, MembershipError, NextSync, Registration};
 use tracing::{info, warn};
 

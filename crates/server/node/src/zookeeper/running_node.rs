@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use milena_broker::{Broker, ListenerKind, ListenerSettings};
+use milena_broker::Broker;
+use milena_broker::settings::{ListenerKind, ListenerSettings};
 use milena_metadata::Image;
 use milena_zk_migration::{Addresses, NodeListener, RunningNode};
 

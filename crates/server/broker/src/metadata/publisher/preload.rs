@@ -12,7 +12,7 @@ use super::{Publisher, assignment};
 use crate::partitions::dirs::OpenLog;
 use crate::partitions::unopened::UnopenedLog;
 
-/// The result of [`Dirs::open`](crate::Dirs::open).
+/// The result of [`Dirs::open`](crate::storage::Dirs::open).
 pub(super) type Opened = Result<OpenLog, Fault>;
 
 impl Publisher {

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::Prng;
-use milena_broker::ConnectionId;
+use milena_broker::requests::ConnectionId;
 use milena_connection::call;
 use milena_testkit::{Arbitrary, for_each_seed};
 

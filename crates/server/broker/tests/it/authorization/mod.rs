@@ -10,7 +10,7 @@ use milena_auth::Principal;
 use milena_base::ErrorCode::{self, FetchSessionIdNotFound, TopicAuthorizationFailed};
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{Timestamp, TopicIdPartition, Uuid};
-use milena_broker::{Authorizer, Operation, Resource};
+use milena_broker::requests::{Authorizer, Operation, Resource};
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 

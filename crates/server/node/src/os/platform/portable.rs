@@ -7,7 +7,7 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use milena_base::Timestamp;
-use milena_broker::Process;
+use milena_broker::monitoring::Process;
 use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit};
 
