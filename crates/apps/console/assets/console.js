@@ -9,7 +9,7 @@ function quoted(value, name) {
   return /^[\w.\/:=,@%+-]+$/.test(value) ? value : "'" + value.replaceAll("'", "'\\''") + "'";
 }
 
-// Mirrors `fill` in parts/line.rs.
+// Mirrors `fill` in parts/command_line.rs.
 function fill(rest, value) {
   const optional = (_, part) => {
     const [, mark, name, more] = part.match(/^([?!])(\S+) (.*)$/s) ?? [];
