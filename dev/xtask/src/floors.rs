@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use milena_xtask::files::{self, TextFile};
 
 /// The folders and some top-level files of each crate with several folders, from the highest floor down. Names on the
-/// same floor are separated by spaces.
+/// same floor are separated by spaces. A folder can be divided: `a/b` is its module `b`, and `a/*` is each of its
+/// modules that is not listed.
 const LAYERS: &[(&str, &[&str])] = &[
     ("admin", &["health", "balance"]),
     ("auth", &["acl server", "client", "kerberos", "oauth"]),
@@ -15,18 +16,18 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "broker",
         &[
-            "metrics",
+            "monitoring/metrics",
             "start",
             "api",
-            "metadata coordinators replication tiering upkeep",
+            "metadata coordinators replication remote_uploads maintenance monitoring/lag_sampler",
             "broker",
-            "shares survey telemetry",
-            "remote",
+            "shares monitoring/lag telemetry",
+            "remote_reads",
             "waiting",
             "partitions",
             "view",
             "events",
-            "counts mailboxes stripes",
+            "monitoring/counters mailboxes stripes",
         ],
     ),
     ("client", &["producer share", "consumer"]),
@@ -39,8 +40,8 @@ const LAYERS: &[(&str, &[&str])] = &[
             "shard",
             "classic consumer share streams",
             "offsets",
-            "kind joining",
-            "record turn",
+            "kind join",
+            "record context",
             "topics",
             "config",
             "assignor",
@@ -73,16 +74,20 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "tools",
         &[
-            "acls balance doctor features jmx metadata_quorum metadata_shell secure",
-            "certs console_consumer dump_log perf reassign share_groups streams_groups",
-            "configs console_producer consumer_groups topics transactions",
-            "reset_offsets",
+            "completion",
+            "commands/*",
+            "shared/groups shared/formatter shared/listeners shared/delete_records shared/flat shared/schemas",
+            "shared/reset_offsets",
+            "shared/connect shared/api_versions shared/consuming shared/failed_records shared/ownership shared/topics",
+            "shared/subcommands",
+            "shared/output",
+            "shared/*",
         ],
     ),
     ("xtask", &["dist tidy"]),
     (
         "zk-migration",
-        &["membership old_cluster", "convert give_back properties"],
+        &["membership old_cluster", "convert rollback properties"],
     ),
 ];
 const LIST: &str = "dev/xtask/upward-arrows.txt";
@@ -101,19 +106,26 @@ impl Source<'_> {
     fn of(file: &TextFile) -> Option<Source<'_>> {
         let krate = file.krate().filter(|_| file.is_rust())?;
         let inside = file.path_in_crate()?.strip_prefix("src/")?;
+        let mut ends = inside.match_indices(['/', '.']).map(|(end, _)| end);
+        let mut folder = &inside[..ends.next()?];
+        if is_divided(krate, folder) {
+            folder = &inside[..ends.next()?];
+        }
         Some(Source {
             file,
             krate,
-            folder: inside.split(['/', '.']).next()?,
-            is_top_file: !inside.contains('/'),
+            folder,
+            is_top_file: !inside[folder.len()..].contains('/'),
         })
     }
 
     /// The floor of a folder of this crate; 0 is the highest.
     fn layer_of(&self, folder: &str) -> Option<usize> {
-        let (_, layers) = LAYERS.iter().find(|(krate, _)| *krate == self.krate)?;
-        let contains = |layer: &&str| layer.split(' ').any(|name| name == folder);
-        layers.iter().position(contains)
+        let position = |folder: &str| {
+            let contains = |layer: &&str| layer.split(' ').any(|name| name == folder);
+            layers(self.krate).iter().position(contains)
+        };
+        position(folder).or_else(|| position(&format!("{}/*", folder.split_once('/')?.0)))
     }
 
     fn code(&self) -> impl Iterator<Item = &str> {
@@ -121,11 +133,24 @@ impl Source<'_> {
         lines.filter(|line| !line.starts_with("//"))
     }
 
-    /// The first path segments after `crate::`, including those in braces.
+    /// The folders in the paths after `crate::`, including those in braces.
     fn used(&self) -> BTreeSet<String> {
         let code = self.code().collect::<Vec<_>>().join(" ");
         let paths = code.split("crate::").skip(1);
-        paths.flat_map(first_names).map(str::to_owned).collect()
+        let paths = paths.flat_map(branches);
+        paths.flat_map(|path| self.folders_in(path)).collect()
+    }
+
+    fn folders_in(&self, path: &str) -> Vec<String> {
+        let folder = word(path);
+        match path[folder.len()..].strip_prefix("::") {
+            Some(rest) if is_divided(self.krate, folder) => {
+                let modules = branches(rest).into_iter().map(word);
+                let modules = modules.filter(|module| !module.is_empty());
+                modules.map(|module| format!("{folder}/{module}")).collect()
+            }
+            _ => vec![folder.to_owned()],
+        }
     }
 
     fn defines(&self, name: &str) -> bool {
@@ -147,24 +172,38 @@ impl Source<'_> {
     }
 }
 
+fn layers(krate: &str) -> &'static [&'static str] {
+    let found = LAYERS.iter().find(|(name, _)| *name == krate);
+    found.map_or(&[], |(_, layers)| layers)
+}
+
+/// Whether the modules of a folder have floors of their own.
+fn is_divided(krate: &str, folder: &str) -> bool {
+    let mut names = layers(krate).iter().flat_map(|layer| layer.split(' '));
+    names.any(|name| {
+        name.split_once('/')
+            .is_some_and(|(parent, _)| parent == folder)
+    })
+}
+
 /// Returns the identifier at the start of `text`.
 fn word(text: &str) -> &str {
     let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     &text[..end.unwrap_or(text.len())]
 }
 
-/// Returns `a` for `a::b`, and `a` and `d` for `{a::{b, c}, d}`.
-fn first_names(path: &str) -> Vec<&str> {
-    let (mut names, mut depth) = (vec![word(path)], 0);
+/// Returns the text from each first segment on: from `a` for `a::b`, and from `a` and `d` for `{a::{b, c}, d}`.
+fn branches(path: &str) -> Vec<&str> {
+    let (mut found, mut depth) = (vec![path], 0);
     for (at, letter) in path.char_indices() {
         depth += i32::from(letter == '{') - i32::from(letter == '}');
         match (depth, letter) {
             (0, _) => break,
-            (1, '{' | ',') => names.push(word(path[at + 1..].trim_start())),
+            (1, '{' | ',') => found.push(path[at + 1..].trim_start()),
             _ => {}
         }
     }
-    names
+    found
 }
 
 fn sources(files: &[TextFile]) -> Vec<Source<'_>> {
@@ -271,9 +310,26 @@ mod tests {
 
     #[test]
     fn names_within_braces_count() {
-        let text = "use crate::{\n    events::{api, start},\n    metrics,\n};";
+        let text =
+            "use crate::{\n    events::{api, start},\n    monitoring::{counters, metrics},\n};";
         let path = "crates/server/broker/src/view/mod.rs";
-        assert_eq!(dependencies(path, text), [format!("{path} metrics")]);
+        assert_eq!(
+            dependencies(path, text),
+            [format!("{path} monitoring/metrics")]
+        );
+    }
+
+    #[test]
+    fn a_command_is_used_by_no_other_command_and_by_no_shared_module() {
+        let text = "use crate::commands::{acls::flags, topics};\nuse crate::shared::output;";
+        let path = "crates/apps/tools/src/commands/acls/mod.rs";
+        assert_eq!(
+            dependencies(path, text),
+            [format!("{path} commands/topics")]
+        );
+        let path = "crates/apps/tools/src/shared/connect.rs";
+        let expected = ["acls", "topics"].map(|name| format!("{path} commands/{name}"));
+        assert_eq!(dependencies(path, text), expected);
     }
 
     #[test]
@@ -320,10 +376,10 @@ mod tests {
 
     #[test]
     fn folders_of_one_layer_do_not_use_each_other() {
-        let text = "let x = crate::upkeep::housekeeping::Chore::Flush;";
+        let text = "let x = crate::maintenance::housekeeping::HousekeepingTask::Flush;";
         assert_eq!(
             dependencies("crates/server/broker/src/metadata/quorum.rs", text),
-            ["crates/server/broker/src/metadata/quorum.rs upkeep"]
+            ["crates/server/broker/src/metadata/quorum.rs maintenance"]
         );
         assert!(dependencies("crates/server/broker/src/maintenance/cleaner.rs", text).is_empty());
     }
