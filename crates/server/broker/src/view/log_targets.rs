@@ -1,9 +1,13 @@
 //! Keeps log filters working when modules move. A log target is a module path, and users have these paths in
 //! `MILENA_LOG`.
 
-/// The former and the current path of each module that has moved.
+/// The former and the current path of each module that has moved. A row also covers the submodules, so a submodule that
+/// was renamed needs a row for each former path of its parent.
 #[rustfmt::skip]
 const MOVED: &[(&str, &str)] = &[
+    ("milena_auth::kerberos::kept", "milena_auth::kerberos::renewer"),
+    ("milena_broker::api::kept_back", "milena_broker::api::disabled_protocols"),
+    ("milena_broker::api::own_keys", "milena_broker::api::milena_keys"),
     ("milena_broker::cleaner", "milena_broker::maintenance::cleaner"),
     ("milena_broker::closing", "milena_broker::partitions::closing"),
     ("milena_broker::configs", "milena_broker::view::configs"),
@@ -12,21 +16,39 @@ const MOVED: &[(&str, &str)] = &[
     ("milena_broker::dirs", "milena_broker::partitions::dirs"),
     ("milena_broker::dormant", "milena_broker::partitions::unopened"),
     ("milena_broker::followers", "milena_broker::replication::followers"),
+    ("milena_broker::followers::answers", "milena_broker::replication::followers::responses"),
     ("milena_broker::housekeeping", "milena_broker::maintenance::housekeeping"),
     ("milena_broker::insync", "milena_broker::replication::insync"),
     ("milena_broker::lifecycle", "milena_broker::metadata::lifecycle"),
     ("milena_broker::loggers", "milena_broker::view::loggers"),
     ("milena_broker::markers", "milena_broker::coordinators::markers"),
+    ("milena_broker::metadata::publisher::ahead", "milena_broker::metadata::publisher::preload"),
+    ("milena_broker::metadata::publisher::first", "milena_broker::metadata::publisher::initial"),
+    ("milena_broker::metadata::quorum::telling", "milena_broker::metadata::quorum::change_log"),
     ("milena_broker::metadata::zookeeper", "milena_zk_migration::membership"),
+    ("milena_broker::metadata::zookeeper::old_home", "milena_zk_migration::membership::old_storage"),
     ("milena_broker::moves", "milena_broker::maintenance::moves"),
+    ("milena_broker::moves::found", "milena_broker::maintenance::moves::recovery"),
     ("milena_broker::partitions::dormant", "milena_broker::partitions::unopened"),
+    ("milena_broker::partitions::make_room", "milena_broker::partitions::reclaim"),
+    ("milena_broker::partitions::pace", "milena_broker::partitions::io_health"),
     ("milena_broker::publisher", "milena_broker::metadata::publisher"),
+    ("milena_broker::publisher::ahead", "milena_broker::metadata::publisher::preload"),
+    ("milena_broker::publisher::first", "milena_broker::metadata::publisher::initial"),
     ("milena_broker::quorum", "milena_broker::metadata::quorum"),
+    ("milena_broker::quorum::telling", "milena_broker::metadata::quorum::change_log"),
+    ("milena_broker::remote", "milena_broker::remote_reads"),
+    ("milena_broker::replication::followers::answers", "milena_broker::replication::followers::responses"),
     ("milena_broker::shares::letters", "milena_broker::shares::dead_letters"),
+    ("milena_broker::tiering", "milena_broker::remote_uploads"),
     ("milena_broker::to_controller", "milena_broker::metadata::to_controller"),
     ("milena_broker::transactions", "milena_broker::coordinators::transactions"),
     ("milena_broker::unopened", "milena_broker::partitions::unopened"),
+    ("milena_broker::upkeep", "milena_broker::maintenance"),
+    ("milena_broker::upkeep::moves::found", "milena_broker::maintenance::moves::recovery"),
+    ("milena_broker::view::rights", "milena_broker::view::acls"),
     ("milena_group::consumer::migrate", "milena_group::shard::migrate"),
+    ("milena_group::share::states", "milena_group::share::state_requests"),
     ("milena_node::admission", "milena_node::connections::admission"),
     ("milena_node::aside", "milena_node::edge::offload"),
     ("milena_node::certificates", "milena_node::tls::certificates"),
@@ -56,6 +78,9 @@ const MOVED: &[(&str, &str)] = &[
     ("milena_node::stopping", "milena_node::server::stopping"),
     ("milena_node::tls_settings", "milena_node::tls::tls_settings"),
     ("milena_node::transmit", "milena_node::clients::transmit"),
+    ("milena_node::zookeeper::entrance", "milena_node::zookeeper::join"),
+    ("milena_web::renewed", "milena_web::reload"),
+    ("milena_zk_migration::membership::old_home", "milena_zk_migration::membership::old_storage"),
 ];
 
 /// Translates the directives of `MILENA_LOG` to the current module paths. A directive for a former path applies to the
@@ -85,12 +110,14 @@ fn split(directive: &str) -> (&str, &str) {
     directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()))
 }
 
+/// The current path of a target. The longest former path that matches applies.
 fn rename(target: &str) -> String {
-    let moved = MOVED.iter().find_map(|(old, new)| {
+    let matching = MOVED.iter().filter_map(|(old, new)| {
         let below = target.strip_prefix(old)?;
-        (below.is_empty() || below.starts_with("::")).then(|| format!("{new}{below}"))
+        (below.is_empty() || below.starts_with("::")).then_some((new, below))
     });
-    moved.unwrap_or_else(|| target.to_owned())
+    let longest = matching.min_by_key(|(_, below)| below.len());
+    longest.map_or_else(|| target.to_owned(), |(new, below)| format!("{new}{below}"))
 }
 
 /// A directive that gives `new` the level that `old` had, unless the given directives already decide its level. As in
@@ -101,12 +128,13 @@ fn inherit(directive_list: &[(&str, &str)], old: &str, new: &str) -> Option<Stri
             .iter()
             .filter(|(_, rest)| !rest.starts_with('['))
     };
-    if plain().any(|(target, _)| new.starts_with(target) && !old.starts_with(target)) {
+    let covers_new = |target: &str| new.starts_with(&rename(target));
+    if plain().any(|(target, _)| covers_new(target) && !old.starts_with(target)) {
         return None;
     }
     let matching = plain().filter(|(target, _)| old.starts_with(target));
     let (target, level) = matching.max_by_key(|(target, _)| target.len())?;
-    (*target != old && !new.starts_with(target)).then(|| format!("{new}{level}"))
+    (!covers_new(target)).then(|| format!("{new}{level}"))
 }
 
 #[cfg(test)]
@@ -140,24 +168,38 @@ mod tests {
             let (krate, module) = new.split_once("::").unwrap();
             let krate = krate.trim_start_matches("milena_").replace('_', "-");
             let path = format!("{krate}/src/{}", module.replace("::", "/"));
-            let paths =
-                ["server", "cluster", "coordinators"].map(|group| crates.join(group).join(&path));
-            assert!(
-                paths
-                    .iter()
-                    .any(|path| path.is_dir() || path.with_extension("rs").is_file()),
-                "{new}"
-            );
+            let groups = std::fs::read_dir(&crates).unwrap();
+            let mut paths = groups.map(|group| group.unwrap().path().join(&path));
+            let exists = paths.any(|path| path.is_dir() || path.with_extension("rs").is_file());
+            assert!(exists, "{new}");
         }
     }
 
     #[test]
     fn submodules_spans_and_levels_are_kept() {
         let old = "info,milena_broker::publisher::logs=debug,milena_broker::moves,milena_node::link[a]=warn";
-        let new = "info,milena_broker::metadata::publisher::logs=debug,milena_broker::upkeep::moves,\
+        let new = "info,milena_broker::metadata::publisher::logs=debug,milena_broker::maintenance::moves,\
                    milena_node::peers::link[a]=warn";
         assert_eq!(translate_targets(old), new);
         assert_eq!(translate_targets(new), new);
+    }
+
+    #[test]
+    fn a_renamed_submodule_is_found_under_every_path_of_its_parent() {
+        let module = "milena_broker::maintenance::moves::recovery";
+        for parent in ["milena_broker::moves", "milena_broker::upkeep::moves"] {
+            let directives = format!("{parent}::found=trace,{parent}=warn");
+            assert_eq!(level(&directives, module).as_deref(), Some("trace"));
+            let directives = format!("{parent}=warn,milena_broker::upkeep=debug");
+            assert_eq!(level(&directives, module).as_deref(), Some("warn"));
+        }
+    }
+
+    #[test]
+    fn a_former_path_does_not_cover_a_new_module_that_begins_with_it() {
+        let level = |module| level("milena_broker::remote=debug", module);
+        assert!(level("milena_broker::remote_reads::reads").is_some());
+        assert_eq!(level("milena_broker::remote_uploads::jobs"), None);
     }
 
     #[test]
