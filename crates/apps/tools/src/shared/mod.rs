@@ -1,5 +1,5 @@
-//! The code that several commands use: flag parsers, output, connections, requests and file readers. Nothing here uses a
-//! command, and `cargo xtask arrows` checks that these modules have no cycles.
+//! The code that several commands use: flag parsers, output, connections, requests and file readers. Nothing here uses
+//! a command, and `cargo xtask arrows` checks that these modules have no cycles.
 
 pub(crate) mod api_versions;
 pub(crate) mod config_resources;
