@@ -106,10 +106,10 @@ impl Source<'_> {
     fn of(file: &TextFile) -> Option<Source<'_>> {
         let krate = file.krate().filter(|_| file.is_rust())?;
         let inside = file.path_in_crate()?.strip_prefix("src/")?;
-        let mut ends = inside.match_indices(['/', '.']).map(|(end, _)| end);
-        let mut folder = &inside[..ends.next()?];
+        let mut separators = inside.match_indices(['/', '.']).map(|(end, _)| end);
+        let mut folder = &inside[..separators.next()?];
         if is_divided(krate, folder) {
-            folder = &inside[..ends.next()?];
+            folder = &inside[..separators.next()?];
         }
         Some(Source {
             file,
