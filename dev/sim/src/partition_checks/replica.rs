@@ -1,7 +1,7 @@
 //! The invariants of a single replica, which need no comparison with other replicas.
 
 use milena_base::TopicIdPartition;
-use milena_broker::Hosted;
+use milena_broker::storage::Hosted;
 use milena_replica::Offsets;
 
 use super::{Check, Replica, violation};
