@@ -150,12 +150,11 @@ impl GroupRecord {
 
     /// Copies all data out of the input, so that no read buffer is kept alive. Returns `Ok(None)` for an unknown record
     /// type.
-    pub(crate) fn decode(record: KeyValue) -> Result<Option<GroupRecord>, String> {
-        let to_message = |error: DecodeError| error.to_string();
+    pub(crate) fn decode(record: KeyValue) -> Result<Option<GroupRecord>, DecodeError> {
         let key = match GroupCoordinatorKey::decode(&record.key) {
             Ok(key) => key,
             Err(DecodeError::UnknownRecord { .. }) => return Ok(None),
-            Err(error) => return Err(to_message(error)),
+            Err(error) => return Err(error),
         };
         let value = record.value.as_ref();
         let parse = |type_id| {
@@ -166,18 +165,18 @@ impl GroupRecord {
         let parsed = match key {
             GroupCoordinatorKey::LegacyOffsetCommit(key) => GroupRecord::Offset {
                 key: OffsetKey::new(&key.group, &key.topic, key.partition),
-                value: parse(0).map_err(to_message)?.and_then(offset_value),
+                value: parse(0)?.and_then(offset_value),
             },
             GroupCoordinatorKey::OffsetCommit(key) => GroupRecord::Offset {
                 key: OffsetKey::new(&key.group, &key.topic, key.partition),
-                value: parse(1).map_err(to_message)?.and_then(offset_value),
+                value: parse(1)?.and_then(offset_value),
             },
             GroupCoordinatorKey::GroupMetadata(key) => GroupRecord::Classic {
                 group: key.group.detached(),
-                value: parse(2).map_err(to_message)?.and_then(classic_value),
+                value: parse(2)?.and_then(classic_value),
             },
             other => {
-                let parsed = parse(other.type_id()).map_err(to_message)?;
+                let parsed = parse(other.type_id())?;
                 let mut parsed = parsed.map(|(value, _)| value);
                 return Ok(parse_modern_record(&other, &mut parsed, value));
             }

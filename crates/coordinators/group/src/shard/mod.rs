@@ -566,7 +566,7 @@ impl Shard for GroupShard {
     }
 
     fn decode(record: KeyValue) -> Result<Option<GroupRecord>, String> {
-        GroupRecord::decode(record)
+        GroupRecord::decode(record).map_err(|error| error.to_string())
     }
 
     fn inspect(&mut self, record: &KeyValue) {

@@ -2,9 +2,12 @@
 //! Topic names are ASCII, so a character class is a 128-bit mask and non-ASCII characters never match. Matching time is
 //! proportional to the length of the expression times that of the name.
 
+mod error;
 mod parse;
 
 use parse::Node;
+
+pub use error::RegexError;
 
 /// The maximum number of states of a compiled expression.
 const STATES_MAX: usize = 10_000;
@@ -27,9 +30,7 @@ enum State {
 pub struct Regex(Vec<State>);
 
 impl Regex {
-    /// # Errors
-    /// Returns a description of the syntax error, without a final period.
-    pub fn parse(text: &str) -> Result<Regex, String> {
+    pub fn parse(text: &str) -> Result<Regex, RegexError> {
         let node = parse::parse(text)?;
         let mut states = Vec::new();
         compile(&node, &mut states)?;
@@ -119,9 +120,9 @@ impl StateSet {
 }
 
 /// Appends states that continue with the following state.
-fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), String> {
+fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), RegexError> {
     if states.len() >= STATES_MAX {
-        return Err("expression is too large".into());
+        return Err(RegexError::TooLarge);
     }
     match node {
         Node::Class(mask) => states.push(State::Class(*mask)),
@@ -139,7 +140,7 @@ fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), String> {
     Ok(())
 }
 
-fn compile_alternation(nodes: &[Node], states: &mut Vec<State>) -> Result<(), String> {
+fn compile_alternation(nodes: &[Node], states: &mut Vec<State>) -> Result<(), RegexError> {
     let mut jumps = Vec::new();
     for (i, node) in nodes.iter().enumerate() {
         if i + 1 == nodes.len() {
@@ -164,7 +165,7 @@ fn compile_repeat(
     min: u32,
     max: Option<u32>,
     states: &mut Vec<State>,
-) -> Result<(), String> {
+) -> Result<(), RegexError> {
     for _ in 0..min {
         compile(node, states)?;
     }
@@ -273,8 +274,9 @@ mod tests {
             assert!(Regex::parse(regex).is_err(), "{regex:?} is refused");
         }
         let large = format!("({}){{1000}}", "a".repeat(100));
-        assert!(Regex::parse(&large).is_err());
-        assert!(Regex::parse(&"(".repeat(100_000)).is_err());
+        assert_eq!(Regex::parse(&large).err(), Some(RegexError::TooLarge));
+        let deep = "(".repeat(100_000);
+        assert_eq!(Regex::parse(&deep).err(), Some(RegexError::TooDeep));
     }
 
     /// Backtracking matchers take exponential time on this expression.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
+use super::RegexError;
+
 /// The maximum repetition count.
 const REPEAT_MAX: u32 = 1_000;
 /// The maximum nesting depth of groups.
@@ -20,7 +22,7 @@ pub(super) enum Node {
     Repeat(Box<Node>, u32, Option<u32>),
 }
 
-pub(super) fn parse(text: &str) -> Result<Node, String> {
+pub(super) fn parse(text: &str) -> Result<Node, RegexError> {
     let mut parser = Parser {
         rest: text.chars().peekable(),
         depth: 0,
@@ -31,7 +33,7 @@ pub(super) fn parse(text: &str) -> Result<Node, String> {
     let node = parser.alternation()?;
     match parser.rest.next() {
         None => Ok(node),
-        Some(_) => Err("unexpected )".into()),
+        Some(_) => Err(RegexError::UnexpectedParenthesis),
     }
 }
 
@@ -61,9 +63,9 @@ impl Parser<'_> {
     }
 
     /// Parses alternatives up to the required closing parenthesis, which also ends the scope of flags.
-    fn alternation(&mut self) -> Result<Node, String> {
+    fn alternation(&mut self) -> Result<Node, RegexError> {
         if self.depth > DEPTH_MAX {
-            return Err("expression nests too deeply".into());
+            return Err(RegexError::TooDeep);
         }
         let mut branches = vec![self.sequence()?];
         while self.eat('|') {
@@ -75,7 +77,7 @@ impl Parser<'_> {
         })
     }
 
-    fn sequence(&mut self) -> Result<Node, String> {
+    fn sequence(&mut self) -> Result<Node, RegexError> {
         let mut nodes: Vec<Node> = Vec::new();
         let mut may_repeat = false;
         while let Some(&c) = self.rest.peek() {
@@ -84,21 +86,19 @@ impl Parser<'_> {
             }
             if let Some((min, max)) = self.repetition()? {
                 if !may_repeat {
-                    return Err("missing argument to repetition operator".into());
+                    return Err(RegexError::MissingRepeatArgument);
                 }
                 self.eat('?');
                 if matches!(self.rest.peek(), Some('*' | '+' | '?')) {
-                    return Err("invalid nested repetition operator".into());
+                    return Err(RegexError::NestedRepeat);
                 }
                 let mut ahead = self.rest.clone();
                 let nested = self.repetition()?.is_some();
                 if nested {
-                    return Err("invalid nested repetition operator".into());
+                    return Err(RegexError::NestedRepeat);
                 }
                 std::mem::swap(&mut self.rest, &mut ahead);
-                let last = nodes
-                    .pop()
-                    .ok_or("missing argument to repetition operator")?;
+                let last = nodes.pop().ok_or(RegexError::MissingRepeatArgument)?;
                 nodes.push(Node::Repeat(Box::new(last), min, max));
                 may_repeat = false;
                 continue;
@@ -111,7 +111,7 @@ impl Parser<'_> {
     }
 
     /// Parses a repetition operator, if one is next. Braces that hold no count are literal text.
-    fn repetition(&mut self) -> Result<Option<(u32, Option<u32>)>, String> {
+    fn repetition(&mut self) -> Result<Option<(u32, Option<u32>)>, RegexError> {
         let simple = match self.rest.peek() {
             Some('*') => (0, None),
             Some('+') => (1, None),
@@ -123,7 +123,7 @@ impl Parser<'_> {
         Ok(Some(simple))
     }
 
-    fn counted(&mut self) -> Result<Option<(u32, Option<u32>)>, String> {
+    fn counted(&mut self) -> Result<Option<(u32, Option<u32>)>, RegexError> {
         let mut ahead = self.rest.clone();
         ahead.next();
         let Some(min) = number(&mut ahead) else {
@@ -143,14 +143,14 @@ impl Parser<'_> {
             return Ok(None);
         }
         if min > REPEAT_MAX || max.is_some_and(|max| max > REPEAT_MAX || max < min) {
-            return Err("invalid repeat count".into());
+            return Err(RegexError::InvalidRepeatCount);
         }
         self.rest = ahead;
         Ok(Some((min, max)))
     }
 
     /// Parses one repeatable atom. A flags group yields none.
-    fn atom(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
+    fn atom(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
         let Some(c) = self.rest.next() else {
             return Ok(());
         };
@@ -175,7 +175,7 @@ impl Parser<'_> {
         }
     }
 
-    fn group(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
+    fn group(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
         let flags = (self.case_insensitive, self.dot_all);
         if self.eat('?') {
             if self.eat_all("P<") || self.eat('<') {
@@ -189,34 +189,34 @@ impl Parser<'_> {
         let node = self.alternation()?;
         self.depth -= 1;
         if !self.eat(')') {
-            return Err("missing closing )".into());
+            return Err(RegexError::MissingParenthesis);
         }
         (self.case_insensitive, self.dot_all) = flags;
         nodes.push(node);
         Ok(())
     }
 
-    fn name(&mut self) -> Result<(), String> {
+    fn name(&mut self) -> Result<(), RegexError> {
         let mut name = String::new();
         loop {
             match self.rest.next() {
                 Some('>') => break,
                 Some(c) if c.is_ascii_alphanumeric() || c == '_' => name.push(c),
-                _ => return Err("invalid named capture".into()),
+                _ => return Err(RegexError::InvalidNamedCapture),
             }
         }
         if name.is_empty() {
-            return Err("invalid named capture".into());
+            return Err(RegexError::InvalidNamedCapture);
         }
         if self.names.insert(name) {
             Ok(())
         } else {
-            Err("duplicate capture group name".into())
+            Err(RegexError::DuplicateCaptureName)
         }
     }
 
     /// Parses flags. Returns whether they form a group of their own, as in `(?i)`.
-    fn flags(&mut self) -> Result<bool, String> {
+    fn flags(&mut self) -> Result<bool, RegexError> {
         let (mut on, mut any) = (true, false);
         loop {
             match self.rest.next() {
@@ -229,15 +229,15 @@ impl Parser<'_> {
                     continue;
                 }
                 Some(c @ (':' | ')')) if on || any => return Ok(c == ')'),
-                _ => return Err("invalid or unsupported Perl syntax".into()),
+                _ => return Err(RegexError::UnsupportedPerlSyntax),
             }
             any = true;
         }
     }
 
-    fn escape(&mut self, nodes: &mut Vec<Node>) -> Result<(), String> {
+    fn escape(&mut self, nodes: &mut Vec<Node>) -> Result<(), RegexError> {
         let Some(&c) = self.rest.peek() else {
-            return Err("trailing backslash at end of expression".into());
+            return Err(RegexError::TrailingBackslash);
         };
         let node = match c {
             'A' => Node::Begin,
@@ -271,7 +271,7 @@ impl Parser<'_> {
     }
 
     /// Parses `\d` and similar classes, and `\p{…}`. The backslash has been consumed.
-    fn class_escape(&mut self) -> Result<Option<u128>, String> {
+    fn class_escape(&mut self) -> Result<Option<u128>, RegexError> {
         let Some(&c) = self.rest.peek() else {
             return Ok(None);
         };
@@ -289,17 +289,17 @@ impl Parser<'_> {
                 match self.rest.next() {
                     Some('}') => break,
                     Some(c) => name.push(c),
-                    None => return Err("invalid character class range".into()),
+                    None => return Err(RegexError::InvalidClassRange),
                 }
             },
             Some(c) => name.push(c),
-            None => return Err("invalid character class range".into()),
+            None => return Err(RegexError::InvalidClassRange),
         }
         let (negated, name) = match name.strip_prefix('^') {
             Some(rest) => (c == 'p', rest),
             None => (c == 'P', name.as_str()),
         };
-        let mask = unicode(name).ok_or("invalid character class range")?;
+        let mask = unicode(name).ok_or(RegexError::InvalidClassRange)?;
         let mask = if self.case_insensitive {
             folded(mask)
         } else {
@@ -309,14 +309,12 @@ impl Parser<'_> {
     }
 
     /// Parses an escaped character. The backslash has been consumed.
-    fn char_escape(&mut self) -> Result<char, String> {
-        let invalid = || "invalid escape sequence".to_string();
-        let c = self
-            .rest
-            .next()
-            .ok_or("trailing backslash at end of expression")?;
+    fn char_escape(&mut self) -> Result<char, RegexError> {
+        let c = self.rest.next().ok_or(RegexError::TrailingBackslash)?;
         Ok(match c {
-            '1'..='7' if !matches!(self.rest.peek(), Some('0'..='7')) => return Err(invalid()),
+            '1'..='7' if !matches!(self.rest.peek(), Some('0'..='7')) => {
+                return Err(RegexError::InvalidEscape);
+            }
             '0'..='7' => {
                 let mut code = c.to_digit(8).unwrap_or(0);
                 for _ in 0..2 {
@@ -326,9 +324,9 @@ impl Parser<'_> {
                     };
                     code = code * 8 + digit;
                 }
-                char::from_u32(code).ok_or_else(invalid)?
+                char::from_u32(code).ok_or(RegexError::InvalidEscape)?
             }
-            'x' => self.hexadecimal().ok_or_else(invalid)?,
+            'x' => self.hexadecimal().ok_or(RegexError::InvalidEscape)?,
             'a' => '\x07',
             'f' => '\x0c',
             'n' => '\n',
@@ -336,7 +334,7 @@ impl Parser<'_> {
             't' => '\t',
             'v' => '\x0b',
             c if c.is_ascii() && !c.is_ascii_alphanumeric() => c,
-            _ => return Err(invalid()),
+            _ => return Err(RegexError::InvalidEscape),
         })
     }
 
@@ -360,13 +358,13 @@ impl Parser<'_> {
     }
 
     /// Parses a bracketed class. The opening bracket has been consumed.
-    fn class(&mut self) -> Result<u128, String> {
+    fn class(&mut self) -> Result<u128, RegexError> {
         let negated = self.eat('^');
         let mut mask = 0;
         let mut first = true;
         loop {
             let Some(&c) = self.rest.peek() else {
-                return Err("missing closing ]".into());
+                return Err(RegexError::MissingBracket);
             };
             if c == ']' && !first {
                 self.rest.next();
@@ -379,7 +377,7 @@ impl Parser<'_> {
         Ok(if negated { !mask } else { mask })
     }
 
-    fn class_item(&mut self) -> Result<u128, String> {
+    fn class_item(&mut self) -> Result<u128, RegexError> {
         if let Some(mask) = self.posix()? {
             return Ok(mask);
         }
@@ -399,7 +397,7 @@ impl Parser<'_> {
             high = self.class_char()?;
         }
         if high < low {
-            return Err("invalid character class range".into());
+            return Err(RegexError::InvalidClassRange);
         }
         let mask = (low..=high.min('\x7f')).map(bit).fold(0, |a, b| a | b);
         Ok(if self.case_insensitive {
@@ -411,16 +409,16 @@ impl Parser<'_> {
         })
     }
 
-    fn class_char(&mut self) -> Result<char, String> {
+    fn class_char(&mut self) -> Result<char, RegexError> {
         match self.rest.next() {
-            None => Err("missing closing ]".into()),
+            None => Err(RegexError::MissingBracket),
             Some('\\') => self.char_escape(),
             Some(c) => Ok(c),
         }
     }
 
     /// Parses a POSIX class such as `[:alpha:]`.
-    fn posix(&mut self) -> Result<Option<u128>, String> {
+    fn posix(&mut self) -> Result<Option<u128>, RegexError> {
         let mut ahead = self.rest.clone();
         if ahead.next() != Some('[') || ahead.next() != Some(':') {
             return Ok(None);
@@ -439,7 +437,7 @@ impl Parser<'_> {
             Some(rest) => (true, rest),
             None => (false, name.as_str()),
         };
-        let mask = posix_mask(name).ok_or("invalid character class range")?;
+        let mask = posix_mask(name).ok_or(RegexError::InvalidClassRange)?;
         Ok(Some(if negated { !mask } else { mask }))
     }
 }
