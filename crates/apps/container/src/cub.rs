@@ -119,7 +119,7 @@ fn count_at_zookeeper(binary: Binary, check: &ReadyCheck) -> Result<usize, Strin
         .map_err(|error| error.to_string())?
         .ok_or("-z is empty")?;
     start.connection_timeout = check.timeout;
-    (binary.find_old_cluster)(start)?.count_brokers()
+    Ok((binary.find_old_cluster)(start)?.count_brokers()?)
 }
 
 fn wait(binary: Binary, check: &ReadyCheck) -> Result<(), String> {

@@ -26,12 +26,14 @@
 #![forbid(unsafe_code)]
 
 mod convert;
+mod error;
 mod membership;
 mod old_cluster;
 mod properties;
 mod rollback;
 
 pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
+pub use error::{AccessError, ConnectError, StorageError};
 pub use membership::{
     Addresses, Member, MembershipError, NextSync, NodeListener, NodeStorage, Registration,
     RunningNode, cluster_id, format_manually, preview, record_rollback, running_brokers,

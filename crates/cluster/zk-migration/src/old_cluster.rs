@@ -8,10 +8,11 @@ use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 
 use crate::convert::{MigratedMetadata, Options};
+use crate::error::AccessError;
 use crate::properties::ZooKeeperStart;
 
-/// Connects to the ZooKeeper in a properties file, or returns why it is unreachable.
-pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, String>;
+/// Connects to the ZooKeeper in a properties file.
+pub type FindOldCluster = fn(ZooKeeperStart) -> Result<Box<dyn OldCluster>, AccessError>;
 
 /// A preview of the migration.
 pub struct MigrationPreview {
@@ -20,7 +21,7 @@ pub struct MigrationPreview {
     pub running: Vec<(String, String)>,
 }
 
-/// A cluster in ZooKeeper, accessed while the local node is stopped. An error is one sentence for the operator.
+/// A cluster in ZooKeeper, accessed while the local node is stopped.
 pub trait OldCluster {
     /// The migration options from the node's configuration.
     fn options(&self, config: &NodeConfig) -> Options;
@@ -29,21 +30,21 @@ pub trait OldCluster {
     fn controller_port(&self) -> (u16, u16);
 
     /// The number of brokers registered in ZooKeeper, whether old brokers or Milena nodes.
-    fn count_brokers(self: Box<Self>) -> Result<usize, String>;
+    fn count_brokers(self: Box<Self>) -> Result<usize, AccessError>;
 
     /// Previews the migration without changing anything.
     fn preview(
         &mut self,
         request: &FormatRequest,
         options: &Options,
-    ) -> Result<MigrationPreview, String>;
+    ) -> Result<MigrationPreview, AccessError>;
 
     /// Formats the directories of a node that starts without ZooKeeper.
     fn format(
         self: Box<Self>,
         request: FormatRequest,
         options: &Options,
-    ) -> Result<(Arc<MigratedMetadata>, Formatted), String>;
+    ) -> Result<(Arc<MigratedMetadata>, Formatted), AccessError>;
 
     /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `report`
     /// reports that wait.
@@ -52,11 +53,11 @@ pub trait OldCluster {
         request: &FormatRequest,
         image: Option<&Image>,
         report: &dyn Fn(&str),
-    ) -> Result<(), String>;
+    ) -> Result<(), AccessError>;
 
     /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.
-    fn record_rollback(self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String>;
+    fn record_rollback(self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, AccessError>;
 
     /// Does what the node's first start would do, up to the point where it serves.
-    fn enter_cluster(self: Box<Self>) -> Result<(), String>;
+    fn enter_cluster(self: Box<Self>) -> Result<(), AccessError>;
 }

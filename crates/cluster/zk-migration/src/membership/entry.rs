@@ -10,12 +10,12 @@
 //! Neither the number of nodes nor their start order has to be known.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use milena_zookeeper::nodes::{self, Cluster, Running, State};
 use milena_zookeeper::{ANY_VERSION, Code, Mode, Request, Response, Tree};
 
 use super::used_ids;
+use crate::error::StorageError;
 
 /// The maximum number of attempts if another node wins a race.
 pub(super) const TRIES_MAX: u32 = 10;
@@ -58,31 +58,37 @@ pub struct JoinResult {
 }
 
 /// The reason why a node could not enter a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
     /// ZooKeeper did not respond, or returned an unexpected error.
+    #[error("{0}")]
     ZooKeeper(Code),
     /// A temporary condition. The caller should retry.
+    #[error("{0}")]
     Retriable(String),
     /// The cluster's only node has shut down cleanly and may restart.
+    #[error("{0}")]
     OnlyNodeStopped(String),
+    /// The contents of ZooKeeper do not permit the operation.
+    #[error("{0}")]
     Rejected(String),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl MembershipError {
+    /// Whether a retry cannot succeed until the operator intervenes.
+    pub fn is_fatal(&self) -> bool {
+        matches!(
+            self,
+            MembershipError::Rejected(_) | MembershipError::Storage(_)
+        )
+    }
 }
 
 impl From<Code> for MembershipError {
     fn from(code: Code) -> MembershipError {
         MembershipError::ZooKeeper(code)
-    }
-}
-
-impl fmt::Display for MembershipError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            MembershipError::ZooKeeper(code) => code.fmt(f),
-            MembershipError::Retriable(reason)
-            | MembershipError::OnlyNodeStopped(reason)
-            | MembershipError::Rejected(reason) => f.write_str(reason),
-        }
     }
 }
 

@@ -10,9 +10,9 @@ use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
 use super::entry::{Member, MembershipError, TRIES_MAX, contention_error, read_cluster};
-use super::storage::rejected;
 use super::takeover::{check_stopped, cluster_id_of, preview};
 use crate::convert::{self, MigratedMetadata, Options};
+use crate::error::StorageError;
 
 /// Reads the old cluster's id from the directories, or from ZooKeeper if all are new, as on a dedicated controller.
 pub fn cluster_id(
@@ -20,8 +20,9 @@ pub fn cluster_id(
     disk: &dyn Disk,
     request: &FormatRequest,
 ) -> Result<String, MembershipError> {
-    let ensemble = Ensemble::load(disk, &request.directories()).map_err(rejected)?;
-    verify(&ensemble, None, Some(request.node)).map_err(rejected)?;
+    let ensemble =
+        Ensemble::load(disk, &request.directories()).map_err(StorageError::Unreadable)?;
+    verify(&ensemble, None, Some(request.node)).map_err(StorageError::Inconsistent)?;
     cluster_id_of(tree, disk, &ensemble)
 }
 
@@ -47,7 +48,7 @@ pub fn format_manually(
         metadata: Some(migrated.clone()),
         writes_topic_ids: true,
     });
-    let formatted = format(disk, &request, prng, now.wall).map_err(rejected)?;
+    let formatted = format(disk, &request, prng, now.wall).map_err(StorageError::Format)?;
     Ok((migrated, formatted))
 }
 

@@ -14,9 +14,10 @@ use milena_zookeeper::Tree;
 use tracing::info;
 
 use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
-use super::storage::{NodeStorage, rejected};
+use super::storage::NodeStorage;
 use super::takeover::{check_cluster, check_stopped, enter, preview, remove_fence};
 use crate::convert::Options;
+use crate::error::StorageError;
 use crate::properties::NodeSettings;
 
 /// The lock file of an old broker's log directory.
@@ -32,9 +33,9 @@ impl NodeStorage {
         prng: &mut Prng,
         now: Now,
     ) -> Result<(Member, Addresses), MembershipError> {
-        self.check_id(node).map_err(rejected)?;
+        self.check_id(node)?;
         let locked = self.lock_all()?;
-        let options = self.old_options(now).map_err(rejected)?;
+        let options = self.old_options(now)?;
         check_cluster(tree, &cluster_id)?;
         if read_cluster(tree)?.is_none() {
             preview(tree, &cluster_id, &options)?;
@@ -80,15 +81,18 @@ impl NodeStorage {
     fn lock_all(&self) -> Result<Vec<Box<dyn DirLock>>, MembershipError> {
         let locked = self.dirs.iter().filter(|dir| self.exists(dir));
         let locked = locked.map(|dir| {
-            self.disk.lock(&dir.join(LOCK)).map_err(|error| {
-                let dir = dir.display();
-                match error.kind() {
+            self.disk
+                .lock(&dir.join(LOCK))
+                .map_err(|error| match error.kind() {
                     std::io::ErrorKind::WouldBlock => MembershipError::Retriable(format!(
-                        "{dir} is in use by another process: stop the old broker"
+                        "{} is in use by another process: stop the old broker",
+                        dir.display()
                     )),
-                    _ => rejected(format!("{dir}: {error}")),
-                }
-            })
+                    _ => MembershipError::Storage(StorageError::Lock {
+                        dir: dir.clone(),
+                        source: error,
+                    }),
+                })
         });
         locked.collect()
     }
@@ -98,10 +102,9 @@ impl NodeStorage {
     }
 
     /// The migration options from the old broker's properties file.
-    fn old_options(&self, now: Now) -> Result<Options, String> {
+    fn old_options(&self, now: Now) -> Result<Options, StorageError> {
         let properties = self.start.node_properties(&NodeSettings::default());
-        let config = NodeConfig::from_properties(&properties);
-        let (config, _) = config.map_err(|error| error.to_string())?;
+        let (config, _) = NodeConfig::from_properties(&properties)?;
         let secrets = self.start.password_secrets.clone();
         Ok(Options::new(&config, secrets, now.wall))
     }
@@ -134,6 +137,6 @@ impl NodeStorage {
             }
             Ok(())
         };
-        undo().map_err(rejected)
+        Ok(undo().map_err(StorageError::Io)?)
     }
 }

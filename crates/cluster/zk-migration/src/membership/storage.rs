@@ -18,6 +18,7 @@ use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, belo
 use super::local_state::LocalState;
 use super::takeover::cluster_id_of;
 use crate::convert::{self, MigratedMetadata};
+use crate::error::StorageError;
 use crate::properties::{NodeSettings, ZooKeeperStart};
 
 /// The directories and identity of a node that starts with `zookeeper.connect`.
@@ -35,10 +36,6 @@ pub struct NodeStorage {
     pub migrated: Option<Arc<MigratedMetadata>>,
 }
 
-pub(super) fn rejected(reason: impl std::fmt::Display) -> MembershipError {
-    MembershipError::Rejected(reason.to_string())
-}
-
 impl NodeStorage {
     /// Reads the state on disk without changing it. `free_port` chooses the controller port, preferring the previous
     /// one.
@@ -47,13 +44,12 @@ impl NodeStorage {
         start: ZooKeeperStart,
         free_port: impl FnOnce(&ZooKeeperStart, Option<u16>) -> u16,
         prng: &mut Prng,
-    ) -> Result<NodeStorage, String> {
+    ) -> Result<NodeStorage, StorageError> {
         // Report configuration errors before contacting ZooKeeper.
         let config = start.node_properties(&NodeSettings::default());
-        let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
+        let config = NodeConfig::from_properties(&config)?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
-        let local_state =
-            LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
+        let local_state = LocalState::read(&*disk, metadata_dir)?;
         let controller_port = free_port(
             &start,
             local_state
@@ -83,18 +79,18 @@ impl NodeStorage {
         Ok(storage)
     }
 
-    fn load_ensemble(&self) -> Result<Ensemble, String> {
+    fn load_ensemble(&self) -> Result<Ensemble, StorageError> {
         let mut all = self.dirs.clone();
         all.push(self.metadata_dir.clone());
         all.sort();
         all.dedup();
-        let ensemble = Ensemble::load(&*self.disk, &all).map_err(|fault| fault.to_string())?;
-        verify(&ensemble, None, None)?;
+        let ensemble = Ensemble::load(&*self.disk, &all)?;
+        verify(&ensemble, None, None).map_err(StorageError::Inconsistent)?;
         Ok(ensemble)
     }
 
     /// The cluster id and node id stored in the directories.
-    fn stored_ids(&self) -> Result<Option<(String, i32)>, String> {
+    fn stored_ids(&self) -> Result<Option<(String, i32)>, StorageError> {
         let ensemble = self.load_ensemble()?;
         let ids_of = |(_, meta): &(PathBuf, MetaProperties)| {
             Some((meta.cluster_id.clone()?, meta.node_id?.0))
@@ -103,20 +99,19 @@ impl NodeStorage {
     }
 
     /// The id of the ZooKeeper-mode broker that owns any of these directories.
-    fn old_broker(&self) -> Result<Option<i32>, String> {
+    fn old_broker(&self) -> Result<Option<i32>, StorageError> {
         let formatted = self.load_ensemble()?.formatted;
         let Some((dir, meta)) = formatted.iter().find(|(_, meta)| meta.version == 0) else {
             return Ok(None);
         };
-        let node = meta.node_id.ok_or_else(|| {
-            let file = dir.join(meta_properties::FILE);
-            format!("{} lacks broker.id", file.display())
+        let node = meta.node_id.ok_or_else(|| StorageError::MissingBrokerId {
+            file: dir.join(meta_properties::FILE),
         })?;
         Ok(Some(node.0))
     }
 
     /// Whether the directories belong to a ZooKeeper-mode broker.
-    pub fn has_old_data(&self) -> Result<bool, String> {
+    pub fn has_old_data(&self) -> Result<bool, StorageError> {
         self.old_broker().map(|old| old.is_some())
     }
 
@@ -129,7 +124,7 @@ impl NodeStorage {
     }
 
     /// Returns the membership if it is completely stored on disk. Such a node can start without ZooKeeper.
-    pub fn member(&self) -> Result<Option<Member>, String> {
+    pub fn member(&self) -> Result<Option<Member>, StorageError> {
         if self.local_state.founding.is_some() || self.old_broker()?.is_some() {
             return Ok(None);
         }
@@ -144,12 +139,12 @@ impl NodeStorage {
         }))
     }
 
-    pub(super) fn check_id(&self, node: i32) -> Result<(), String> {
+    pub(super) fn check_id(&self, node: i32) -> Result<(), StorageError> {
         match self.start.node.filter(|configured| *configured != node) {
-            Some(configured) => Err(format!(
-                "broker.id={configured}, but the data belongs to broker {node}: remove broker.id, or configure the \
-                 correct directories"
-            )),
+            Some(configured) => Err(StorageError::WrongBrokerId {
+                configured,
+                stored: node,
+            }),
             None => Ok(()),
         }
     }
@@ -164,8 +159,8 @@ impl NodeStorage {
         now: Now,
     ) -> Result<(Member, Addresses), MembershipError> {
         self.undo_if_replaced(tree)?;
-        if let Some(node) = self.old_broker().map_err(rejected)? {
-            let ensemble = self.load_ensemble().map_err(rejected)?;
+        if let Some(node) = self.old_broker()? {
+            let ensemble = self.load_ensemble()?;
             let cluster_id = cluster_id_of(tree, &*self.disk, &ensemble)?;
             return self.take_over(tree, cluster_id, node, prng, now);
         }
@@ -176,7 +171,7 @@ impl NodeStorage {
         // Persist the intent first, so that the founder can resume after a crash.
         self.local_state.founding = Some(cluster_id.clone());
         self.persist()?;
-        let known = self.stored_ids().map_err(rejected)?;
+        let known = self.stored_ids()?;
         let id = self.start.node.or(self.generated_id);
         let mut new_node = NewNode {
             running: self.running(),
@@ -186,7 +181,7 @@ impl NodeStorage {
             lost_cluster_id: self.start.lost_cluster_id.clone(),
             replaces_stopped,
         };
-        let is_fully_formatted = self.load_ensemble().map_err(rejected)?.empty.is_empty();
+        let is_fully_formatted = self.load_ensemble()?.empty.is_empty();
         if let Some((cluster_id, node)) = known.filter(|_| is_fully_formatted)
             && belongs_to(tree, &cluster_id)?
         {
@@ -225,9 +220,8 @@ impl NodeStorage {
         Ok((member, others))
     }
 
-    pub(super) fn persist(&self) -> Result<(), MembershipError> {
-        let written = self.local_state.write(&*self.disk, &self.metadata_dir);
-        written.map_err(rejected)
+    pub(super) fn persist(&self) -> Result<(), StorageError> {
+        Ok(self.local_state.write(&*self.disk, &self.metadata_dir)?)
     }
 
     pub(super) fn format(
@@ -236,10 +230,10 @@ impl NodeStorage {
         old: Option<OldBroker>,
         prng: &mut Prng,
         now: Now,
-    ) -> Result<(), MembershipError> {
+    ) -> Result<(), StorageError> {
         let member = &join_result.member;
         // Directories formatted for a cluster that never ran contain no client data.
-        let ensemble = self.load_ensemble().map_err(rejected)?;
+        let ensemble = self.load_ensemble()?;
         for (dir, meta) in &ensemble.formatted {
             // Brokers before Kafka 2.4 stored no cluster id. Their file is kept.
             let is_same_cluster = match &meta.cluster_id {
@@ -248,20 +242,18 @@ impl NodeStorage {
             };
             let is_same_node = is_same_cluster && meta.node_id == Some(BrokerId(member.node));
             if !is_same_node && meta.version == 0 {
-                let (dir, id, node) = (dir.display(), &member.cluster_id, member.node);
-                return Err(rejected(format!(
-                    "{dir} has data that does not belong to broker {node} of cluster {id}"
-                )));
+                return Err(StorageError::ForeignData {
+                    dir: dir.clone(),
+                    node: member.node,
+                    cluster_id: member.cluster_id.clone(),
+                });
             }
             if !is_same_node {
-                let removed = self.disk.remove_file(&dir.join(meta_properties::FILE));
-                let removed = removed.and_then(|()| self.disk.sync_dir(dir));
-                removed.map_err(rejected)?;
+                self.disk.remove_file(&dir.join(meta_properties::FILE))?;
+                self.disk.sync_dir(dir)?;
             }
         }
-        let (config, _) = self
-            .config(member, &join_result.controllers)
-            .map_err(rejected)?;
+        let (config, _) = self.config(member, &join_result.controllers)?;
         let mut request = FormatRequest::new(&config, &member.cluster_id);
         request.initial_controllers = if join_result.is_founder {
             InitialControllers::Standalone
@@ -275,7 +267,7 @@ impl NodeStorage {
             None => request.scram = users.map(|user| user.reveal().to_owned()).collect(),
         }
         request.old = old;
-        format(&self.disk, &request, prng, now.wall).map_err(rejected)?;
+        format(&self.disk, &request, prng, now.wall).map_err(StorageError::Format)?;
         Ok(())
     }
 

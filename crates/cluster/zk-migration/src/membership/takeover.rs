@@ -21,6 +21,7 @@ use super::entry::{
     read_cluster, read_cluster_id, resume_founding,
 };
 use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata};
+use crate::error::StorageError;
 
 impl From<TreeReadError> for MembershipError {
     fn from(error: TreeReadError) -> MembershipError {
@@ -58,7 +59,7 @@ pub(super) fn cluster_id_of(
     let id = read_cluster_id(tree)?;
     let id = id.ok_or_else(|| MembershipError::Rejected("it knows of no cluster".into()))?;
     let on_disk = ensemble.partitions(disk, DirectoryKind::Current);
-    let on_disk = on_disk.map_err(|fault| MembershipError::Rejected(fault.to_string()))?;
+    let on_disk = on_disk.map_err(StorageError::Unreadable)?;
     let on_disk = on_disk.into_iter().map(|dir| dir.partition.topic);
     // Internal topics exist in every cluster, so they prove nothing.
     let on_disk: BTreeSet<String> = on_disk.filter(|topic| !topic.starts_with("__")).collect();

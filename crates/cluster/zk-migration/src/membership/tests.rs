@@ -14,6 +14,7 @@ use milena_zookeeper::simulated::{Shared, SimClient, ZooKeeper};
 use milena_zookeeper::{Code, Mode, Request, Response, Tree};
 
 use super::{Member, MembershipError, NodeStorage, used_ids};
+use crate::error::StorageError;
 use crate::properties::ZooKeeperStart;
 
 mod rollback;
@@ -35,13 +36,13 @@ impl Machine {
         }
     }
 
-    fn storage(&self) -> Result<NodeStorage, String> {
+    fn storage(&self) -> Result<NodeStorage, StorageError> {
         let text = format!(
             "zookeeper.connect=z\nlog.dirs=/a,/b\n{}",
             self.extra_properties
         );
         let properties = Properties::parse(text.as_bytes()).expect("they are in order");
-        let start = ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?;
+        let start = ZooKeeperStart::read(&properties)?;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let (start, _) = start.expect("it names a ZooKeeper");
         let mut storage = NodeStorage::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
@@ -59,8 +60,8 @@ impl Machine {
         tree: &mut dyn Tree,
         replaces_stopped: bool,
     ) -> Result<Member, MembershipError> {
-        let mut storage = self.storage().map_err(MembershipError::Rejected)?;
-        if let Some(member) = storage.member().map_err(MembershipError::Rejected)? {
+        let mut storage = self.storage()?;
+        if let Some(member) = storage.member()? {
             member.register(tree, 0)?;
             return Ok(member);
         }
@@ -236,7 +237,7 @@ fn another_node_may_start_between_any_two_requests() {
         let mut client = SimClient::with_hook(&zookeeper, Box::new(hook));
         let booted = first.boot(&mut client);
         assert!(
-            !matches!(booted, Err(MembershipError::Rejected(_))),
+            !booted.as_ref().is_err_and(MembershipError::is_fatal),
             "{nth}: {booted:?}"
         );
         let members = [first.run(&zookeeper), second.run(&zookeeper)];

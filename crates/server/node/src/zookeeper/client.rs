@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_zk_migration::ZooKeeperStart;
+use milena_zk_migration::{AccessError, ConnectError, MembershipError, ZooKeeperStart};
 use milena_zookeeper::{Action, Address, Code, Request, Response, Session, Tree};
 
 use super::security::{Security, Socket};
@@ -78,19 +78,18 @@ impl Client {
     }
 
     /// Waits for a connection until `timeout` has passed or each server has been tried `tries` times.
-    ///
-    /// # Errors
-    ///
-    /// Returns the reason why no connection was made.
-    pub fn connect(&mut self, timeout: Duration, tries: usize) -> Result<(), String> {
+    pub fn connect(&mut self, timeout: Duration, tries: usize) -> Result<(), ConnectError> {
         if let Err(reason) = &self.security {
-            return Err(reason.clone());
+            return Err(ConnectError::InvalidSecurity(reason.clone()));
         }
         let until = self.now() + timeout;
         let failures_max = tries.saturating_mul(self.session.address().servers.len());
         while !self.session.is_open() {
             if self.now() >= until || self.failures >= failures_max {
-                return Err(format!("{}: {}", self.session.address(), self.last_error));
+                return Err(ConnectError::Failed {
+                    address: self.address().clone(),
+                    reason: self.last_error.clone(),
+                });
             }
             self.step(until);
         }
@@ -111,6 +110,14 @@ impl Client {
 
     pub fn address(&self) -> &Address {
         self.session.address()
+    }
+
+    /// Adds this ZooKeeper's address to an error, whose message refers to ZooKeeper only as "it" or "there".
+    pub fn with_address(&self, error: MembershipError) -> AccessError {
+        AccessError::Membership {
+            address: self.address().clone(),
+            source: Box::new(error),
+        }
     }
 
     /// The address by which ZooKeeper's network sees this node.

@@ -9,7 +9,9 @@ use milena_base::{Instant, Prng};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
 use milena_web::Sockets;
-use milena_zk_migration::{Addresses, Member, MembershipError, NodeStorage, ZooKeeperStart};
+use milena_zk_migration::{
+    AccessError, Addresses, Member, MembershipError, NodeStorage, ZooKeeperStart,
+};
 use milena_zookeeper::{Address, Tree, nodes};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot::{Sender, channel};
@@ -52,21 +54,19 @@ fn exit_on_signals() -> std::io::Result<Sender<()>> {
     Ok(sender)
 }
 
-pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
+pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, AccessError> {
     let connect = &start.connect;
-    Address::parse(connect).map_err(|reason| format!("zookeeper.connect={connect}: {}", reason.0))
+    Address::parse(connect).map_err(|reason| AccessError::InvalidAddress {
+        connect: connect.clone(),
+        reason: reason.0,
+    })
 }
 
 /// Makes a node with `zookeeper.connect` a member of a cluster, and returns its configuration and ZooKeeper session.
-///
-/// # Errors
-///
-/// Returns a message with the problem and its fix.
-pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), String> {
+pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), AccessError> {
     let address = address(&start)?;
-    let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
-    let signal_guard =
-        exit_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
+    let seed = limits::seed().map_err(AccessError::Random)?;
+    let signal_guard = exit_on_signals().map_err(AccessError::Threads)?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
@@ -82,8 +82,7 @@ pub fn join_cluster(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), S
         Some(_) => joiner.rejoin()?,
         None => joiner.join()?,
     };
-    let config = joiner.storage.config(&member, &controllers);
-    let (config, warnings) = config.map_err(|error| error.to_string())?;
+    let (config, warnings) = joiner.storage.config(&member, &controllers)?;
     for warning in warnings {
         warn!("{warning}");
     }
@@ -106,59 +105,46 @@ struct Joiner {
 
 impl Joiner {
     /// Rejoins a cluster whose identity is already on disk.
-    fn rejoin(&mut self) -> Result<(Member, Addresses), String> {
+    fn rejoin(&mut self) -> Result<(Member, Addresses), AccessError> {
         let connected = self.client.connect(REJOIN_TIMEOUT, 1);
         self.storage.host = self.local_host();
         let member = self.storage.member()?.expect("it was one before");
-        let registered = connected.and_then(|()| {
-            let created = self.client.create_chroot();
-            let created = created.map_err(MembershipError::from);
-            let registered =
-                created.and_then(|()| member.register(&mut self.client, self.clock.now().wall.0));
-            match registered {
-                Err(MembershipError::Rejected(reason)) => Ok(Err(self.describe_error(&reason))),
-                Err(other) => Err(self.describe_error(&other)),
-                Ok(controllers) => Ok(Ok(controllers)),
-            }
-        });
-        let controllers = registered.unwrap_or_else(|reason| {
-            warn!(
-                "cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk"
-            );
-            Ok(Addresses::new())
-        })?;
-        Ok((member, controllers))
+        let reason = match connected.map(|()| self.register(&member)) {
+            Ok(Ok(controllers)) => return Ok((member, controllers)),
+            Ok(Err(error)) if error.is_fatal() => return Err(self.client.with_address(error)),
+            Ok(Err(error)) => self.client.with_address(error).to_string(),
+            Err(error) => error.to_string(),
+        };
+        warn!("cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk");
+        Ok((member, Addresses::new()))
     }
 
-    fn describe_error(&self, reason: &dyn std::fmt::Display) -> String {
-        format!("ZooKeeper at {}: {reason}", self.client.address())
+    fn register(&mut self, member: &Member) -> Result<Addresses, MembershipError> {
+        self.client.create_chroot()?;
+        member.register(&mut self.client, self.clock.now().wall.0)
     }
 
-    fn join(&mut self) -> Result<(Member, Addresses), String> {
+    fn join(&mut self) -> Result<(Member, Addresses), AccessError> {
         let timeout = self.start.connection_timeout;
-        self.client.connect(timeout, usize::MAX).map_err(|reason| {
-            format!(
-                "cannot reach ZooKeeper: {reason}. A new node requires it; timed out after {} s \
-                 (zookeeper.connection.timeout.ms)",
-                timeout.as_secs()
-            )
-        })?;
+        let connected = self.client.connect(timeout, usize::MAX);
+        connected.map_err(|source| AccessError::NewNodeCannotConnect { timeout, source })?;
         self.storage.host = self.local_host();
         let started_at = self.clock.now().mono;
         let mut last_logged = String::new();
         loop {
-            let reason = match self.try_join(started_at) {
+            let error = match self.try_join(started_at) {
                 Ok(joined) => {
                     let (cluster, node) = (&joined.0.cluster_id, joined.0.node);
                     info!(cluster, node, "this node joined the cluster");
                     return Ok(joined);
                 }
-                Err(MembershipError::Rejected(reason)) => return Err(self.describe_error(&reason)),
-                Err(other) => self.describe_error(&other),
+                Err(error) if error.is_fatal() => return Err(self.client.with_address(error)),
+                Err(error) => self.client.with_address(error),
             };
             if self.clock.now().mono.since(started_at) > JOIN_TIMEOUT {
-                return Err(reason);
+                return Err(error);
             }
+            let reason = error.to_string();
             if last_logged != reason {
                 info!("waiting: {reason}");
                 last_logged = reason;
@@ -169,11 +155,7 @@ impl Joiner {
 
     fn try_join(&mut self, started_at: Instant) -> Result<(Member, Addresses), MembershipError> {
         // If an old cluster's data is present, a missing path is a configuration error.
-        if !self
-            .storage
-            .has_old_data()
-            .map_err(MembershipError::Rejected)?
-        {
+        if !self.storage.has_old_data()? {
             self.client.create_chroot()?;
             self.wait_for_restore(started_at)?;
         }

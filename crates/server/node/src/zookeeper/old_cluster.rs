@@ -8,8 +8,9 @@ use milena_disk::{Disk, OsDisk};
 use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 use milena_zk_migration::{
-    MembershipError, MigratedMetadata, MigrationPreview, OldCluster, Options, ZooKeeperStart,
-    cluster_id, format_manually, preview, record_rollback, running_brokers, write_final_metadata,
+    AccessError, MembershipError, MigratedMetadata, MigrationPreview, OldCluster, Options,
+    ZooKeeperStart, cluster_id, format_manually, preview, record_rollback, running_brokers,
+    write_final_metadata,
 };
 
 use super::SYNC_INTERVAL;
@@ -28,16 +29,12 @@ struct ZooKeeperCluster {
 }
 
 /// Connects to the old cluster's ZooKeeper.
-///
-/// # Errors
-///
-/// Fails if ZooKeeper is unreachable.
-pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, String> {
-    let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
+pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, AccessError> {
+    let seed = limits::seed().map_err(AccessError::Random)?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
     let connected = client.connect(start.connection_timeout, usize::MAX);
-    connected.map_err(|reason| format!("no ZooKeeper: {reason}"))?;
+    connected.map_err(AccessError::Unreachable)?;
     Ok(Box::new(ZooKeeperCluster {
         start,
         client,
@@ -45,12 +42,6 @@ pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, St
         prng,
         disk: Arc::new(OsDisk),
     }))
-}
-
-impl ZooKeeperCluster {
-    fn describe_error(&self, reason: &dyn std::fmt::Display) -> String {
-        format!("ZooKeeper at {}: {reason}", self.client.address())
-    }
 }
 
 impl OldCluster for ZooKeeperCluster {
@@ -65,9 +56,9 @@ impl OldCluster for ZooKeeperCluster {
         (port, preferred.first().copied().unwrap_or(port))
     }
 
-    fn count_brokers(mut self: Box<Self>) -> Result<usize, String> {
+    fn count_brokers(mut self: Box<Self>) -> Result<usize, AccessError> {
         let brokers =
-            running_brokers(&mut self.client).map_err(|reason| self.describe_error(&reason));
+            running_brokers(&mut self.client).map_err(|code| self.client.with_address(code.into()));
         self.client.close();
         Ok(brokers?.len())
     }
@@ -76,7 +67,7 @@ impl OldCluster for ZooKeeperCluster {
         &mut self,
         request: &FormatRequest,
         options: &Options,
-    ) -> Result<MigrationPreview, String> {
+    ) -> Result<MigrationPreview, AccessError> {
         let tree = &mut self.client;
         let preview = cluster_id(tree, &*self.disk, request)
             .and_then(|id| preview(tree, &id, options))
@@ -87,18 +78,18 @@ impl OldCluster for ZooKeeperCluster {
                     running,
                 })
             });
-        preview.map_err(|reason| self.describe_error(&reason))
+        preview.map_err(|error| self.client.with_address(error))
     }
 
     fn format(
         mut self: Box<Self>,
         request: FormatRequest,
         options: &Options,
-    ) -> Result<(Arc<MigratedMetadata>, Formatted), String> {
+    ) -> Result<(Arc<MigratedMetadata>, Formatted), AccessError> {
         let now = self.clock.now();
         let (tree, prng) = (&mut self.client, &mut self.prng);
         let formatted = format_manually(tree, &self.disk, request, options, prng, now);
-        let formatted = formatted.map_err(|reason| self.describe_error(&reason))?;
+        let formatted = formatted.map_err(|error| self.client.with_address(error))?;
         self.client.close();
         Ok(formatted)
     }
@@ -108,9 +99,9 @@ impl OldCluster for ZooKeeperCluster {
         request: &FormatRequest,
         image: Option<&Image>,
         report: &dyn Fn(&str),
-    ) -> Result<(), String> {
+    ) -> Result<(), AccessError> {
         let id = cluster_id(&mut self.client, &*self.disk, request);
-        let id = id.map_err(|reason| self.describe_error(&reason))?;
+        let id = id.map_err(|error| self.client.with_address(error))?;
         let started_at = self.clock.now().mono;
         let mut is_reported = false;
         loop {
@@ -125,19 +116,23 @@ impl OldCluster for ZooKeeperCluster {
                     std::thread::sleep(SYNC_INTERVAL);
                     self.client.poll();
                 }
-                result => return result.map_err(|reason| self.describe_error(&reason)),
+                result => return result.map_err(|error| self.client.with_address(error)),
             }
         }
     }
 
-    fn record_rollback(mut self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
+    fn record_rollback(
+        mut self: Box<Self>,
+        node: i32,
+        is_last: bool,
+    ) -> Result<Vec<i32>, AccessError> {
         let remaining = record_rollback(&mut self.client, node, is_last);
-        let remaining = remaining.map_err(|reason| self.describe_error(&reason))?;
+        let remaining = remaining.map_err(|error| self.client.with_address(error))?;
         self.client.close();
         Ok(remaining)
     }
 
-    fn enter_cluster(self: Box<Self>) -> Result<(), String> {
+    fn enter_cluster(self: Box<Self>) -> Result<(), AccessError> {
         self.client.close();
         let (_, membership) = join_cluster(self.start)?;
         membership.client.close();
