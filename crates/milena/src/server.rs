@@ -11,7 +11,7 @@ use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, NodeListener};
 use milena_disk::{Disk, OsDisk};
 use milena_node::zookeeper::Membership;
-use milena_node::{Clock, Ready};
+use milena_node::{Clock, Ready, ServerError};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use milena_tools::settings;
 use milena_zk_migration::ZooKeeperStart;
@@ -149,7 +149,7 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
             settings::add_sibling_brokers(path, &mut start);
         }
         let (config, migration) = milena_node::zookeeper::join_cluster(start)?;
-        return serve(config, unresolved, Some(migration), log);
+        return serve(config, unresolved, Some(migration), log).map_err(|error| error.to_string());
     }
     let (config, warnings) =
         NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
@@ -158,9 +158,15 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
     }
     if arguments.file.is_none() {
         format_if_new(&config)?;
-        return serve(config, unresolved, None, log).map_err(local::with_port_hint);
     }
-    serve(config, unresolved, None, log)
+    serve(config, unresolved, None, log).map_err(|error| {
+        // --port cannot be combined with a properties file.
+        if error.is_port_in_use() && arguments.file.is_none() {
+            format!("{error}. {}", local::PORT_HINT)
+        } else {
+            error.to_string()
+        }
+    })
 }
 
 fn serve(
@@ -168,7 +174,7 @@ fn serve(
     unresolved: Properties,
     migration: Option<Membership>,
     log: Log,
-) -> Result<(), String> {
+) -> Result<(), ServerError> {
     let config = config.with_system_properties(settings::system_properties());
     let data = config.log_dirs()[0].display().to_string();
     let announce = log.announcer();
@@ -192,7 +198,7 @@ fn serve(
     };
     let result = milena_node::run_with(config, unresolved, migration, ready, None, log.loggers);
     drop(apps_receiver);
-    result.map_err(|error| error.to_string())
+    result
 }
 
 /// Prints the lines of Apache Kafka that deployment scripts wait for.

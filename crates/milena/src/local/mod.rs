@@ -136,9 +136,11 @@ fn parse_overrides(overrides: &[String]) -> Result<Properties, String> {
     Ok(properties)
 }
 
+pub const PORT_HINT: &str = "Choose other ports with --port PORT.";
+
 /// Adds the remedy to an error that reports a port in use.
-pub fn with_port_hint(error: String) -> String {
-    with_remedy_if_in_use(error, "Choose other ports with --port PORT.")
+fn with_port_hint(error: String) -> String {
+    with_remedy_if_in_use(error, PORT_HINT)
 }
 
 pub fn with_remedy_if_in_use(error: String, remedy: &str) -> String {

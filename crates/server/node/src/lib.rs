@@ -18,3 +18,4 @@ pub use os::clock::Clock;
 pub use os::host::name as host_name;
 pub use os::limits::seed;
 pub use server::{LocalView, Ready, ServerError, run, run_with};
+pub use tls::error::{ListenerTlsError, TlsConfigError};

@@ -15,7 +15,8 @@ pub fn install_validator(edge: &Arc<Edge>) {
         .view
         .set_certificate_check(Box::new(move |config| {
             let edge = weak_edge.upgrade();
-            edge.map_or(Ok(()), |edge| edge.certificates.check(config))
+            let checked = edge.map_or(Ok(()), |edge| edge.certificates.check(config));
+            checked.map_err(|error| error.to_string())
         }));
 }
 

@@ -32,6 +32,7 @@ impl LocalBroker for ThisBroker {
 
     fn tls_setting(&self, listener: &str, key: &str) -> Result<Option<String>, String> {
         let layers = self.0.broker.view.layers();
-        self.0.certificates.setting(layers.current(), listener, key)
+        let setting = self.0.certificates.setting(layers.current(), listener, key);
+        setting.map_err(|error| error.to_string())
     }
 }

@@ -2,12 +2,12 @@
 
 mod auth_refresh;
 mod certificate_watch;
+mod error;
 mod local_broker;
 mod local_view;
 mod remote_storage;
 mod stopping;
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
@@ -42,22 +42,11 @@ use crate::threads::{self, NETWORK_THREADS};
 use crate::tls::certificates::Certificates;
 use crate::zookeeper;
 
+pub use error::ServerError;
 pub use local_view::LocalView;
 
 /// The controller may take this long to move the leaderships of a stopping broker.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Why a node failed to start or stopped abnormally.
-#[derive(Debug)]
-pub struct ServerError(pub String);
-
-impl fmt::Display for ServerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ServerError {}
 
 /// The addresses of a node that has begun to serve.
 #[derive(Clone, Debug)]
@@ -100,26 +89,23 @@ pub fn run_with(
     let clock = Clock::start();
     let files = OpenFiles::from_limit(limits::raise_open_files());
     milena_disk::set_open_files_max(files.logs);
-    let certificates = Certificates::read(&config, unresolved).map_err(ServerError)?;
+    let certificates = Certificates::read(&config, unresolved)?;
     let remote = remote_storage::open(&config, clock)?;
     let listeners = bind(&config, membership.as_ref())?;
-    let random_error = |error| ServerError(format!("cannot generate random bytes: {error}"));
     let bound = HostInfo {
         ports: listeners.iter().map(port).collect(),
         host: crate::os::host::advertised(&config),
         cores: limits::cores(),
-        random: limits::random().map_err(random_error)?,
+        random: limits::random().map_err(ServerError::Random)?,
         kerberos: milena_kerberos::system(),
         remote_storage: remote.as_ref().map(|remote| remote.storage.clone()),
     };
-    let seed = limits::seed().map_err(random_error)?;
+    let seed = limits::seed().map_err(ServerError::Random)?;
     let mut out = Outbox::default();
     let disk = Arc::new(OsDisk);
-    let parts = start(config.clone(), &bound, disk, seed, clock.now(), &mut out)
-        .map_err(|error| ServerError(error.0))?;
+    let parts = start(config.clone(), &bound, disk, seed, clock.now(), &mut out)?;
     for refresher in parts.broker.view.refreshers() {
-        let checked = milena_http_client::refresh::check(&*refresher);
-        checked.map_err(|error| ServerError(error.to_string()))?;
+        milena_http_client::refresh::check(&*refresher)?;
     }
     if let Some(membership) = &membership {
         let controllers = membership.controllers.clone();
@@ -138,7 +124,10 @@ pub fn run_with(
     let node = Node::new(&config, process, parts, &mut out)?;
     certificate_watch::install_validator(&node.edge);
     let register = |membership| zookeeper::start_registration(node.edge.clone(), membership);
-    let registration = membership.map(register).transpose().map_err(thread_error)?;
+    let registration = membership
+        .map(register)
+        .transpose()
+        .map_err(ServerError::Threads)?;
     if let Some(remote) = &remote {
         remote_storage::watch(remote, &node.edge);
     }
@@ -166,11 +155,13 @@ fn bind(
             let (host, port) = (&endpoint.host, endpoint.port);
             let is_in_use = error.kind() == std::io::ErrorKind::AddrInUse;
             let remedy = membership.filter(|_| is_in_use).map(|it| it.remedy(port));
-            ServerError(format!(
-                "listener {} cannot bind to {host}:{port}: {error}{}",
-                endpoint.listener,
-                remedy.unwrap_or_default()
-            ))
+            ServerError::Bind {
+                listener: endpoint.listener.clone(),
+                host: host.clone(),
+                port,
+                source: error,
+                remedy: remedy.unwrap_or_default(),
+            }
         })
     };
     config.listeners().iter().map(bind).collect()
@@ -188,10 +179,6 @@ struct Node {
     returned_calls: Calls,
     /// `controlled.shutdown.enable`.
     controlled_shutdown: bool,
-}
-
-fn thread_error(error: std::io::Error) -> ServerError {
-    ServerError(format!("cannot start threads: {error}"))
 }
 
 fn limits(config: &NodeConfig) -> Limits {
@@ -221,13 +208,13 @@ impl Node {
         };
         let edge = Edge::new(broker, process, limits(config), senders);
         edge.deliver(out);
-        let mailboxes = stages.first.start(&edge).map_err(thread_error)?;
+        let mailboxes = stages.first.start(&edge).map_err(ServerError::Threads)?;
         Ok(Node {
             returned_calls: edge.senders.calls.clone(),
             node_events: event_receiver,
             mailboxes,
             waiters: threads::waiters(edge.clone(), waiter_wakeups),
-            last_mailboxes: stages.last.start(&edge).map_err(thread_error)?,
+            last_mailboxes: stages.last.start(&edge).map_err(ServerError::Threads)?,
             calls: Some(call_receiver),
             controlled_shutdown: config.boolean("controlled.shutdown.enable"),
             edge,
@@ -241,7 +228,8 @@ impl Node {
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
         let thread_count = self.edge.broker.view.settings.threads.network;
-        let network = Network::start(NETWORK_THREADS, thread_count).map_err(thread_error)?;
+        let network =
+            Network::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
         threads::watch(
             self.edge.clone(),
             network.threads.clone(),
@@ -262,9 +250,7 @@ impl Node {
         if halted {
             self.edge.stop_peers();
             // In-memory state may be corrupt, so nothing more is written to disk.
-            return Err(ServerError(
-                "the node stopped because of a fatal error".into(),
-            ));
+            return Err(ServerError::Halted);
         }
         self.close(peers, &stopping);
         Ok(())
@@ -287,7 +273,7 @@ impl Node {
         }
         let calls = self.calls.take().expect("a node serves once");
         let dispatch = peers::dispatch(self.edge.clone(), calls, self.returned_calls.clone());
-        thread::spawn_runtime("peers", controllers, dispatch).map_err(thread_error)
+        thread::spawn_runtime("peers", controllers, dispatch).map_err(ServerError::Threads)
     }
 
     /// Serves until the node is stopped and has left the cluster. Returns true if it had to halt.
@@ -394,9 +380,8 @@ fn stop_signal(
             "told so"
         }));
     }
-    let signal_error = |error| ServerError(format!("failed to install signal handlers: {error}"));
-    let mut term = signal(SignalKind::terminate()).map_err(signal_error)?;
-    let mut int = signal(SignalKind::interrupt()).map_err(signal_error)?;
+    let mut term = signal(SignalKind::terminate()).map_err(ServerError::Signals)?;
+    let mut int = signal(SignalKind::interrupt()).map_err(ServerError::Signals)?;
     Ok(Box::pin(async move {
         tokio::select! {
             _ = term.recv() => "SIGTERM",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_broker::storage::{BACKUP_INTERVAL, start_backups};
 use milena_config::NodeConfig;
-use milena_object_store::{OpenError, Opened, Settings, environment};
+use milena_object_store::{Opened, Settings, environment};
 use milena_tiered::RemoteStorage;
 use milena_tiered::storage::ReadLimits;
 use tokio::time::{Instant, sleep};
@@ -25,7 +25,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 /// Returns `None` unless this node is a broker with tiered storage. No request is sent yet.
 pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerError> {
     if config.is_broker() && !config.has_remote_storage() && config.long(BACKUP_INTERVAL) >= 0 {
-        return Err(ServerError(format!(
+        return Err(ServerError::InvalidConfig(format!(
             "{BACKUP_INTERVAL} requires remote.storage.url"
         )));
     }
@@ -33,8 +33,7 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
         return Ok(None);
     }
     let opened = Settings::of(config, &environment())
-        .and_then(|settings| Opened::new(settings, move || clock.now(), thread::lower_priority))
-        .map_err(|OpenError(reason)| ServerError(reason))?;
+        .and_then(|settings| Opened::new(settings, move || clock.now(), thread::lower_priority))?;
     for warning in &opened.warnings {
         warn!("{warning}");
     }

@@ -12,6 +12,7 @@ use milena_tls::{Certificate, ClientTls, Error, Keys, ServerTls, Stores};
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tracing::{info, warn};
 
+use crate::tls::error::{ListenerTlsError, TlsConfigError};
 use crate::tls::tls_settings::{Listener, References, Snapshot, read};
 
 /// A key and its certificate may be written one after the other, so a failure is logged only after this many polls.
@@ -109,7 +110,7 @@ struct Update<T> {
 
 /// Why a snapshot cannot be applied completely.
 struct Failure<T> {
-    reason: String,
+    reason: TlsConfigError,
     /// A configuration with one new store and one current store, if that is usable.
     partial: Option<Box<Update<T>>>,
 }
@@ -138,22 +139,23 @@ impl State {
         } else {
             Ok(current.clone())
         };
-        let update =
-            |stores: Result<Stores, String>, snapshot: Snapshot| -> Result<Update<T>, String> {
-                let stores = stores?;
-                let tls = T::build(&|key| listener.key(key), &stores)?;
-                if is_serving {
-                    self.check_replacement(listener, &stores, T::KEEPS_NAMES)?;
-                }
-                Ok(Update {
-                    tls,
-                    stores,
-                    snapshot,
-                })
-            };
+        let update = |stores: Result<Stores, TlsConfigError>,
+                      snapshot: Snapshot|
+         -> Result<Update<T>, TlsConfigError> {
+            let stores = stores?;
+            let tls = T::build(&|key| listener.key(key), &stores)?;
+            if is_serving {
+                self.check_replacement(listener, &stores, T::KEEPS_NAMES)?;
+            }
+            Ok(Update {
+                tls,
+                stores,
+                snapshot,
+            })
+        };
         let merged = key
             .clone()
-            .and_then(|key| Ok(key.with_trust_store_of(trust.as_ref()?)));
+            .and_then(|key| Ok(key.with_trust_store_of(trust.as_ref().map_err(Clone::clone)?)));
         update(merged, snapshot.clone()).map_err(|reason| {
             // One bad store must not hold back the other: removing a compromised CA cannot wait for a key store.
             let (mut old_key, mut old_trust) = (snapshot.clone(), snapshot.clone());
@@ -192,18 +194,21 @@ impl<T: TlsConfig> ReloadableTls<T> {
         config: &NodeConfig,
         references: &Arc<References>,
         name: &str,
-    ) -> Result<ReloadableTls<T>, String> {
+    ) -> Result<ReloadableTls<T>, ListenerTlsError> {
         let listener = Listener {
             config,
             references,
             name,
         };
         let applied = listener.snapshot();
-        let load = || -> Result<(T, Stores), String> {
+        let load = || -> Result<(T, Stores), TlsConfigError> {
             let stores = applied.load_trust_store(&applied.load_key_store(&Stores::default())?)?;
             Ok((T::build(&|key| listener.key(key), &stores)?, stores))
         };
-        let (tls, stores) = load().map_err(|reason| format!("listener {name}: {reason}"))?;
+        let (tls, stores) = load().map_err(|source| ListenerTlsError {
+            listener: name.to_owned(),
+            source: Box::new(source),
+        })?;
         if !tls.unsupported_authorities().is_empty() {
             let all = tls.unsupported_authorities().join(", ");
             warn!(
@@ -246,7 +251,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
     }
 
     /// Checks a dynamic configuration change before it is stored.
-    fn check(&self, config: &NodeConfig) -> Result<(), String> {
+    fn check(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
         let listener = self.settings(config);
         let snapshot = listener.snapshot();
         let mut state = self.state();
@@ -293,7 +298,7 @@ impl<T: TlsConfig> ReloadableTls<T> {
                         warn!(
                             listener = self.listener,
                             "the previous store stays in use, because the new one cannot be used: {}",
-                            reason.escape_debug()
+                            reason.to_string().escape_debug()
                         );
                     }
                 }
@@ -387,13 +392,16 @@ fn for_metrics(
     let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS))?;
     // A failure here does not prevent startup.
     loaded
-        .inspect_err(|reason| warn!("{}", reason.escape_debug()))
+        .inspect_err(|reason| warn!("{}", reason.to_string().escape_debug()))
         .ok()
 }
 
 impl Certificates {
     /// Loads the stores at startup. `unresolved` holds the properties before config providers were applied.
-    pub fn read(config: &NodeConfig, unresolved: Properties) -> Result<Certificates, String> {
+    pub fn read(
+        config: &NodeConfig,
+        unresolved: Properties,
+    ) -> Result<Certificates, ListenerTlsError> {
         let references = &Arc::new(References::new(unresolved, config));
         let has_tls = |name: &str| {
             let protocol = config.security_protocols().get(name);
@@ -423,7 +431,7 @@ impl Certificates {
             loaded => loaded?,
         };
         Ok(Certificates {
-            listeners: listeners.collect::<Result<_, String>>()?,
+            listeners: listeners.collect::<Result<_, ListenerTlsError>>()?,
             to_brokers,
             to_controllers: controllers.map_or(Ok(None), |name| client_tls(name))?,
             metrics: for_metrics(config, references),
@@ -437,7 +445,7 @@ impl Certificates {
         config: &NodeConfig,
         name: &str,
         key: &str,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, TlsConfigError> {
         let listener = Listener {
             config,
             references: &self.references,
@@ -481,7 +489,7 @@ impl Certificates {
 
     /// Checks a dynamic configuration change for the listeners that it affects. A change that sets the current values
     /// again affects none: it requests a reload, so all files are checked.
-    pub fn check(&self, config: &NodeConfig) -> Result<(), String> {
+    pub fn check(&self, config: &NodeConfig) -> Result<(), TlsConfigError> {
         let clients = || self.to_brokers.iter().chain(&self.to_controllers);
         let is_reload = !self.servers().any(|tls| tls.is_affected_by(config))
             && !clients().any(|tls| tls.is_affected_by(config));

@@ -1,6 +1,7 @@
 //! Encrypts and decrypts a TLS connection after its handshake.
 
 pub mod certificates;
+pub mod error;
 pub mod handshake;
 mod tls_settings;
 

@@ -9,6 +9,8 @@ use std::path::Path;
 use milena_config::{NodeConfig, Properties, SecurityProtocol, Sources, TLS_STORES};
 use milena_tls::Stores;
 
+use crate::tls::error::TlsConfigError;
+
 /// The settings other than those of the stores that affect a TLS configuration.
 const OTHER_KEYS: [&str; 6] = [
     "ssl.client.auth",
@@ -40,7 +42,7 @@ impl References {
     }
 
     /// Returns the current contents of the setting `name`, whose configured value is `value`.
-    fn refresh(&self, name: &str, value: String) -> Result<String, String> {
+    fn refresh(&self, name: &str, value: String) -> Result<String, TlsConfigError> {
         let reference = self.unresolved.get(name).filter(|text| text.contains("${"));
         let is_static = self.initial.get(name).map(|text| text.trim()) == Some(value.trim());
         let Some(reference) = reference.filter(|_| is_static) else {
@@ -54,7 +56,7 @@ impl References {
         };
         setting
             .resolve_with(&self.unresolved, sources)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| TlsConfigError::UnresolvedReference(error.to_string()))?;
         // Kafka trims values, and a mounted secret usually ends in a newline.
         Ok(setting.get(name).unwrap_or_default().trim().to_owned())
     }
@@ -106,7 +108,7 @@ impl Listener<'_> {
     }
 
     /// Returns the current contents of `key`, whose configured value is `value`.
-    pub fn refresh(&self, key: &str, value: String) -> Result<String, String> {
+    pub fn refresh(&self, key: &str, value: String) -> Result<String, TlsConfigError> {
         let prefixed = self.prefixed(key);
         let is_prefixed = self.config.originals().contains_key(&prefixed);
         let name = if is_prefixed { &prefixed } else { key };
@@ -116,7 +118,8 @@ impl Listener<'_> {
     fn store_snapshot(&self, keys: &[&'static str], location: &str) -> StoreSnapshot {
         let configured = self.values(keys);
         let refresh = |(key, value): (&'static str, String)| Ok((key, self.refresh(key, value)?));
-        let current: Result<Values, String> = configured.clone().into_iter().map(refresh).collect();
+        let current: Result<Values, TlsConfigError> =
+            configured.clone().into_iter().map(refresh).collect();
         let path = current
             .as_ref()
             .ok()
@@ -145,7 +148,7 @@ pub struct Snapshot {
 pub struct StoreSnapshot {
     configured: Values,
     /// The same values after references were resolved again.
-    current: Result<Values, String>,
+    current: Result<Values, TlsConfigError>,
     file: Option<(u64, u64, i64, i64)>,
 }
 
@@ -158,14 +161,14 @@ impl Snapshot {
     }
 
     /// Returns `stores` with the key store of this snapshot.
-    pub fn load_key_store(&self, stores: &Stores) -> Result<Stores, String> {
-        let values = self.key_store.current.as_ref()?;
+    pub fn load_key_store(&self, stores: &Stores) -> Result<Stores, TlsConfigError> {
+        let values = self.key_store.current.as_ref().map_err(Clone::clone)?;
         Ok(stores.with_key_store(&|key| values.get(key).cloned(), &read)?)
     }
 
     /// Returns `stores` with the trust store of this snapshot.
-    pub fn load_trust_store(&self, stores: &Stores) -> Result<Stores, String> {
-        let values = self.trust_store.current.as_ref()?;
+    pub fn load_trust_store(&self, stores: &Stores) -> Result<Stores, TlsConfigError> {
+        let values = self.trust_store.current.as_ref().map_err(Clone::clone)?;
         Ok(stores.with_trust_store(&|key| values.get(key).cloned(), &read))
     }
 }
