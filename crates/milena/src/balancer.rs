@@ -67,15 +67,15 @@ impl Host for Node {
 
     fn settings(&self) -> Settings {
         self.view.with_config(|config| Settings {
-            mode: match config.text("balancer.mode") {
-                Some("on-join") => Mode::OnJoin,
-                Some("continuous") => Mode::Continuous,
+            mode: match config.get(keys::BALANCER_MODE) {
+                "on-join" => Mode::OnJoin,
+                "continuous" => Mode::Continuous,
                 _ => Mode::Off,
             },
-            settle_time: config.millis("balancer.settle.ms"),
-            broker_lost_time: config.millis("balancer.broker.lost.ms"),
+            settle_time: config.millis(keys::BALANCER_SETTLE_MS),
+            broker_lost_time: config.millis(keys::BALANCER_BROKER_LOST_MS),
             throttle: config
-                .long("balancer.throttle.bytes.per.second")
+                .get(keys::BALANCER_THROTTLE_BYTES_PER_SECOND)
                 .unsigned_abs(),
         })
     }
@@ -112,9 +112,7 @@ impl Host for Node {
 fn inter_broker_properties(config: &NodeConfig) -> BTreeMap<String, String> {
     let listener = config.inter_broker_listener();
     let protocol = config.security_protocols().get(listener).copied();
-    let mechanism = config
-        .text("sasl.mechanism.inter.broker.protocol")
-        .unwrap_or_default();
+    let mechanism = config.get(keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL);
     let is_shared = |key: &&str| {
         let prefixes = ["ssl.", "sasl.oauthbearer.", "sasl.login.", "sasl.kerberos."];
         prefixes.iter().any(|prefix| key.starts_with(prefix))

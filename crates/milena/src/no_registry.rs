@@ -1,6 +1,7 @@
 //! Replaces `registry.rs` in a build without the feature `schema-registry`.
 
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_console::{NodeListener, SchemaSource};
 use milena_node::Ready;
 
@@ -16,7 +17,7 @@ pub fn start(
     _: &[NodeListener],
     _: &Ready,
 ) -> Result<Option<Registry>, String> {
-    match config.text("schema.registry.listener").map(str::trim) {
+    match config.get(keys::SCHEMA_REGISTRY_LISTENER).map(str::trim) {
         None | Some("") => Ok(None),
         Some(_) => Err(OMITTED.into()),
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use milena_client::{ClientConfig, Error};
+use milena_config::{BrokerKey, keys};
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Connector, NodeListener, SchemaSource};
 use milena_node::Ready;
@@ -70,8 +71,8 @@ pub fn start(
     own_listeners: &[NodeListener],
     ready: &Ready,
 ) -> Result<Option<Registry>, String> {
-    let text = |key: &str| config.text(key).unwrap_or_default().trim();
-    if text("schema.registry.listener").is_empty() {
+    let text = |key: BrokerKey<Option<String>>| config.get(key).unwrap_or_default().trim();
+    if text(keys::SCHEMA_REGISTRY_LISTENER).is_empty() {
         return Ok(None);
     }
     let name = config.inter_broker_listener();
@@ -79,14 +80,14 @@ pub fn start(
         .iter()
         .find(|it| config.is_broker() && it.name == name);
     let listener = listener.ok_or("it needs a broker, and this node is a controller")?;
-    let mut properties = match text("schema.registry.client.config") {
+    let mut properties = match text(keys::SCHEMA_REGISTRY_CLIENT_CONFIG) {
         "" => inter_broker_properties(config, name),
         path => settings::load(Path::new(path))?.as_map().clone(),
     };
     let bootstrap = properties.entry("bootstrap.servers".into());
     bootstrap.or_insert_with(|| listener.advertised.to_string());
     let mut client = ClientConfig::new(&properties).map_err(|error| error.to_string())?;
-    if text("schema.registry.client.config").is_empty() {
+    if text(keys::SCHEMA_REGISTRY_CLIENT_CONFIG).is_empty() {
         node_tls::follow_listener(&mut client, properties, ready.broker.clone(), name.into());
     }
     let address_overrides = own_listeners
@@ -107,7 +108,7 @@ pub fn start(
     let settings = Settings::new(config.originals(), &tls, client, &listener.advertised.host)?;
     let (broker, tls_listener) = (ready.broker.clone(), tls_listener.to_owned());
     let settings = settings.with_current_tls(move |key| broker.tls_setting(&tls_listener, key));
-    let has_acls = !text("authorizer.class.name").is_empty();
+    let has_acls = config.has_authorizer();
     Registry::start(
         settings,
         Arc::new(NodeUsers {
@@ -122,8 +123,7 @@ pub fn start(
 
 /// The client properties with which this broker connects to the others.
 fn inter_broker_properties(config: &NodeConfig, listener: &str) -> Keys {
-    let mechanism = config.text("sasl.mechanism.inter.broker.protocol");
-    let mechanism = mechanism.unwrap_or_default();
+    let mechanism = config.get(keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL);
     let listener_prefix = format!("listener.name.{}.", listener.to_lowercase());
     let mechanism_prefix = format!("{listener_prefix}{}.", mechanism.to_lowercase());
     let mut properties = Keys::new();

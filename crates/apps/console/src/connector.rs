@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use milena_auth::{ForwardedClient, LocalBroker, PLAIN, Principal};
 use milena_client::{Address, Client, ClientConfig, Error, Forwarding};
+use milena_config::keys;
 use milena_config::{
     LOGIN_LISTENER, NoLoginListener, NodeConfig, PASSWORD_MECHANISMS, SecurityProtocol, TLS_STORES,
 };
@@ -61,7 +62,7 @@ impl Route {
                 "listener {name} has no password mechanism: the console needs a listener with SCRAM or PLAIN"
             ));
         }
-        let client_auth = config.at_listener(name, "ssl.client.auth");
+        let client_auth = config.get_at_listener(name, keys::SSL_CLIENT_AUTH);
         if protocol == SecurityProtocol::Ssl && client_auth.as_deref() == Some("required") {
             return Err(format!(
                 "listener {name} authenticates with certificates only: the console needs a listener with SCRAM or PLAIN"
@@ -275,7 +276,10 @@ fn candidates<'a>(
     let mut all = listeners
         .iter()
         .filter(|listeners| !is_controller(listeners));
-    let chosen = config.text(LOGIN_LISTENER).unwrap_or_default().trim();
+    let chosen = config
+        .get(keys::CONSOLE_LOGIN_LISTENER)
+        .unwrap_or_default()
+        .trim();
     if !chosen.is_empty() {
         let found = all.find(|listeners| listeners.name.eq_ignore_ascii_case(chosen));
         let missing = || format!("{LOGIN_LISTENER}={chosen} is not a broker listener of this node");
@@ -311,7 +315,7 @@ fn protocol(config: &NodeConfig, node_listener: &NodeListener) -> SecurityProtoc
 }
 
 fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
-    let enabled = config.at_listener(listener, "sasl.enabled.mechanisms");
+    let enabled = config.get_at_listener(listener, keys::SASL_ENABLED_MECHANISMS);
     let enabled = enabled.unwrap_or_default();
     let mut enabled = enabled.split(',');
     enabled.any(|name| PASSWORD_MECHANISMS.contains(&name.trim()))

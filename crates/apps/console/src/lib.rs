@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use milena_auth::LocalBroker;
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_web::{Address, Options, Pairs, Server};
 
 pub use connector::{Connector, NodeListener};
@@ -54,7 +55,7 @@ impl Console {
         broker: Arc<dyn LocalBroker>,
         schemas: Option<SchemaSource>,
     ) -> Option<Result<Console, String>> {
-        let listener = config.text("console.listener")?.trim();
+        let listener = config.get(keys::CONSOLE_LISTENER)?.trim();
         if listener.is_empty() {
             return None;
         }

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use milena_base::acl::AclHost;
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_web::Request;
 
 use crate::page_error::PageError;
@@ -18,7 +19,10 @@ pub struct Proxies {
 
 impl Proxies {
     pub fn from_config(config: &NodeConfig) -> Result<Proxies, String> {
-        Proxies::new(config.list("console.hosts"), config.list("console.proxies"))
+        Proxies::new(
+            config.get(keys::CONSOLE_HOSTS),
+            config.get(keys::CONSOLE_PROXIES),
+        )
     }
 
     fn new(hosts: &[String], proxies: &[String]) -> Result<Proxies, String> {

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use milena_config::{DYNAMIC_ADDRESS, Endpoint, NodeConfig};
+use milena_config::keys;
+use milena_config::{Endpoint, NodeConfig};
 
 use crate::prepare;
 
@@ -38,7 +39,7 @@ pub fn announce(
         "[KafkaServer id={node}] started (kafka.server.KafkaServer)"
     ));
     print(&started_line(node));
-    if !config.boolean(DYNAMIC_ADDRESS) {
+    if !config.get(keys::ADVERTISED_LISTENERS_DYNAMIC) {
         return;
     }
     print(ZOOKEEPER_READY);

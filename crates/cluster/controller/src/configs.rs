@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use milena_base::ErrorCode;
 use milena_config::alter::{self, AlterError, AlterOp, ConfigChanges, ResourceType};
+use milena_config::keys;
 use milena_metadata::ConfigResource;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicConfigs;
@@ -18,8 +19,8 @@ use crate::decision::{Decision, RecordList};
 use crate::refusal::error_fields;
 use crate::{Controller, Refusal, RequestContext};
 
-pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
+pub(crate) const MIN_INSYNC_REPLICAS: &str = keys::MIN_INSYNC_REPLICAS.name();
+const UNCLEAN_LEADER_ELECTION: &str = keys::UNCLEAN_LEADER_ELECTION_ENABLE.name();
 const MARKER_ID: &str = "remote.storage.marker.id";
 /// Brokers, restores and recoveries set these to protect remote storage, so a client may not know that they exist.
 const STORE_GUARDS: [&str; 4] = [
@@ -316,7 +317,7 @@ impl Controller {
 
     /// The value from the properties file, or the default.
     pub(crate) fn min_insync_replicas(&self) -> i32 {
-        self.layers.fixed().int(MIN_INSYNC_REPLICAS)
+        self.layers.fixed().get(keys::MIN_INSYNC_REPLICAS)
     }
 
     pub(crate) fn unclean_enabled(&self, topic: &str) -> bool {
@@ -325,7 +326,9 @@ impl Controller {
             .state
             .dynamic_topic_value(topic, UNCLEAN_LEADER_ELECTION, node);
         set.map_or(
-            self.layers.fixed().boolean(UNCLEAN_LEADER_ELECTION),
+            self.layers
+                .fixed()
+                .get(keys::UNCLEAN_LEADER_ELECTION_ENABLE),
             |value| value.trim().eq_ignore_ascii_case("true"),
         )
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Instant, Now, Offset, Prng};
+use milena_config::keys;
 use milena_config::{Layers, NodeConfig};
 use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
 use milena_protocol::MetadataRecord;
@@ -103,7 +104,7 @@ impl Controller {
     }
 
     pub(crate) fn session_timeout(&self) -> Duration {
-        self.layers.fixed().millis("broker.session.timeout.ms")
+        self.layers.fixed().millis(keys::BROKER_SESSION_TIMEOUT_MS)
     }
 
     /// Applies the dynamic broker configuration. Invalid values are ignored; the broker on this node logs them.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{ErrorCode, Uuid};
 use milena_config::alter;
+use milena_config::keys;
 use milena_metadata::Partition;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicResult;
@@ -61,7 +62,7 @@ impl Controller {
     }
 
     fn default_partitions(&self) -> i32 {
-        self.layers.fixed().int("num.partitions")
+        self.layers.fixed().get(keys::NUM_PARTITIONS)
     }
 
     fn check_partition_count(&self, topics: &[&CreatableTopic]) -> Result<(), Refusal> {
@@ -182,7 +183,7 @@ impl Controller {
             requested => requested,
         };
         let replication_factor = match topic.replication_factor {
-            -1 => self.layers.fixed().int("default.replication.factor") as i16,
+            -1 => self.layers.fixed().get(keys::DEFAULT_REPLICATION_FACTOR) as i16,
             requested => requested,
         };
         let placed = self.place(count as usize, replication_factor);

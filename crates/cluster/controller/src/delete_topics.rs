@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{ErrorCode, Uuid};
+use milena_config::keys;
 use milena_protocol::delete_topics_response::DeletableTopicResult;
 use milena_protocol::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord, Str};
 
@@ -82,7 +83,7 @@ impl Controller {
         request: &DeleteTopicsRequest,
         ctx: &RequestContext,
     ) -> Result<Decision, Refusal> {
-        if !self.layers.fixed().boolean("delete.topic.enable") {
+        if !self.layers.fixed().get(keys::DELETE_TOPIC_ENABLE) {
             if ctx.version < 3 {
                 return Err(invalid("Topic deletion is disabled."));
             }

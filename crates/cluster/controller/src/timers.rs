@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use milena_base::{Instant, Now, Timestamp};
+use milena_config::keys;
 use milena_protocol::NoOpRecord;
 
 use crate::Controller;
@@ -34,9 +35,10 @@ pub(crate) struct Timers(Vec<(Task, Duration, Instant)>);
 impl Timers {
     pub fn start(controller: &Controller, now: Instant) -> Timers {
         let config = controller.layers.fixed();
-        let idle = Duration::from_millis(config.int("metadata.max.idle.interval.ms").max(0) as u64);
+        let idle =
+            Duration::from_millis(config.get(keys::METADATA_MAX_IDLE_INTERVAL_MS).max(0) as u64);
         let balance = config
-            .long("leader.imbalance.check.interval.seconds")
+            .get(keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS)
             .max(0) as u64;
         let balance = Duration::from_secs(balance);
         let intervals = [
@@ -45,19 +47,19 @@ impl Timers {
             (
                 Task::ElectPreferred,
                 config
-                    .boolean("auto.leader.rebalance.enable")
+                    .get(keys::AUTO_LEADER_REBALANCE_ENABLE)
                     .then_some(balance),
             ),
             (
                 Task::ElectUnclean,
-                Some(config.millis("unclean.leader.election.interval.ms")),
+                Some(config.millis(keys::UNCLEAN_LEADER_ELECTION_INTERVAL_MS)),
             ),
             (Task::CompareLogs, Some(Duration::MAX)),
             (
                 Task::RemoveExpiredTokens,
                 config
                     .token_secret()
-                    .map(|_| config.millis("delegation.token.expiry.check.interval.ms")),
+                    .map(|_| config.millis(keys::DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS)),
             ),
             (
                 Task::EnableElr,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Timestamp, TokenSecret, Uuid};
+use milena_config::keys;
 use milena_metadata::Image;
 use milena_protocol::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord,
@@ -122,13 +123,13 @@ impl Controller {
             return Err(Refusal::bare(ErrorCode::InvalidPrincipalType));
         }
         let config = self.layers.fixed();
-        let lifetime_max = config.long("delegation.token.max.lifetime.ms");
+        let lifetime_max = config.get(keys::DELEGATION_TOKEN_MAX_LIFETIME_MS);
         let lifetime = match request.max_lifetime_ms {
             requested if requested > 0 => requested.min(lifetime_max),
             _ => lifetime_max,
         };
         let max_timestamp = now.0.saturating_add(lifetime);
-        let renewed_after = config.long("delegation.token.expiry.time.ms");
+        let renewed_after = config.get(keys::DELEGATION_TOKEN_EXPIRY_TIME_MS);
         let renewers = request.renewers.iter();
         let record = DelegationTokenRecord {
             owner: owner(request, ctx),
@@ -163,7 +164,10 @@ impl Controller {
             return Err(Refusal::bare(ErrorCode::DelegationTokenExpired));
         }
         check_owner(token, ctx)?;
-        let period_max = self.layers.fixed().long("delegation.token.expiry.time.ms");
+        let period_max = self
+            .layers
+            .fixed()
+            .get(keys::DELEGATION_TOKEN_EXPIRY_TIME_MS);
         let period = match request.renew_period_ms {
             requested if requested > 0 => requested.min(period_max),
             _ => period_max,

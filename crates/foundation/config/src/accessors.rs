@@ -1,83 +1,54 @@
-//! Typed values of single keys. A wrong name or type is a bug in the caller, and panics. A test reads all names in the code.
+//! The values of single broker keys. Code that knows its key passes a constant from [`mod@crate::keys`]. The methods
+//! that take a name are for keys that arrive at run time.
 
 use std::time::Duration;
 
 use crate::describe::listener_base;
 use crate::node::{NodeConfig, table};
+use crate::typed_key::{BrokerKey, Millis, ValueType};
 use crate::value::Value;
 
 impl NodeConfig {
-    /// The effective value of a key, `None` where it is null.
-    ///
-    /// # Panics
-    /// If the table has no such broker key.
-    pub fn value(&self, key: &str) -> Option<&Value> {
-        let index = table()
-            .index(key)
-            .unwrap_or_else(|| panic!("no broker key {key}"));
-        self.values[index].as_ref()
+    /// The effective value of a key.
+    pub fn get<T: ValueType>(&self, key: BrokerKey<T>) -> T::Borrowed<'_> {
+        key.read(self.values[key.index].as_ref())
+    }
+
+    /// The duration in a key. It is at least 1 ms, so that a periodic task never spins.
+    pub fn millis<T: Millis>(&self, key: BrokerKey<T>) -> Duration {
+        let millis: i64 = self.get(key).into();
+        Duration::from_millis(millis.max(1) as u64)
+    }
+
+    /// Whether the properties set this key, even to its default.
+    pub fn is_set<T>(&self, key: BrokerKey<T>) -> bool {
+        self.originals.contains_key(key.name())
     }
 
     /// Whether a key has its default value, even if the properties file sets it.
-    ///
-    /// # Panics
-    /// If the table has no such broker key.
-    pub fn has_default(&self, key: &str) -> bool {
-        let row = table().get(key);
-        let row = row.unwrap_or_else(|| panic!("no broker key {key}"));
-        self.value(key) == row.default.as_ref()
+    pub fn has_default<T>(&self, key: BrokerKey<T>) -> bool {
+        let row = table().get(key.name());
+        row.is_some_and(|row| self.values[key.index] == row.default)
     }
 
-    /// A BOOLEAN key's value.
-    pub fn boolean(&self, key: &str) -> bool {
-        match self.value(key) {
-            Some(Value::Boolean(value)) => *value,
-            other => panic!("{key} is not a BOOLEAN: {other:?}"),
-        }
+    /// Like [`NodeConfig::at_listener`]. The result is text, because values with a listener's prefix are not parsed.
+    pub fn get_at_listener<T>(&self, listener: &str, key: BrokerKey<T>) -> Option<String> {
+        self.at_listener(listener, key.name())
     }
 
-    /// An INT or SHORT key's value.
-    pub fn int(&self, key: &str) -> i32 {
-        match self.value(key) {
-            Some(Value::Int(value)) => *value,
-            Some(Value::Short(value)) => i32::from(*value),
-            other => panic!("{key} is not an INT: {other:?}"),
-        }
+    /// The effective value of the key with this name, or `None` if it is null or unknown.
+    pub fn value(&self, name: &str) -> Option<&Value> {
+        self.values[table().index(name)?].as_ref()
     }
 
-    /// An INT, SHORT or LONG key's value.
-    pub fn long(&self, key: &str) -> i64 {
-        let value = self.value(key);
-        value
-            .and_then(Value::integer)
-            .unwrap_or_else(|| panic!("{key} is not a LONG: {value:?}"))
+    /// Like [`NodeConfig::value`], but also `None` unless the key is a STRING or CLASS.
+    pub(crate) fn string_value(&self, name: &str) -> Option<&str> {
+        String::from_value(self.value(name))
     }
 
-    /// The duration in an INT or LONG key. It is at least 1 ms, so that a periodic task never spins.
-    pub fn millis(&self, key: &str) -> Duration {
-        Duration::from_millis(self.long(key).max(1) as u64)
-    }
-
-    /// An INT, SHORT or LONG key's value where the default may be null.
-    pub fn long_option(&self, key: &str) -> Option<i64> {
-        self.value(key)?;
-        Some(self.long(key))
-    }
-
-    /// A DOUBLE key's value.
-    pub fn double(&self, key: &str) -> f64 {
-        match self.value(key) {
-            Some(Value::Double(value)) => *value,
-            other => panic!("{key} is not a DOUBLE: {other:?}"),
-        }
-    }
-
-    /// A key as one listener has it, as text: `listener.name.<name>.<key>` where that is set, else the key itself. `None` where
-    /// it is null. Keys of a SASL mechanism have its name, in lower case, before them: `plain.sasl.jaas.config`.
-    /// A listener without a trust store gets the one of `-Djavax.net.ssl.trustStore`.
-    ///
-    /// # Panics
-    /// If the table has no such broker key.
+    /// A key's text at one listener: `listener.name.<name>.<key>` if that is set, and otherwise the key itself. Returns
+    /// `None` if it is null or unknown. Keys of a SASL mechanism start with its name in lower case:
+    /// `plain.sasl.jaas.config`. A listener without a trust store gets the one of `-Djavax.net.ssl.trustStore`.
     pub fn at_listener(&self, listener: &str, key: &str) -> Option<String> {
         let configured = |key: &str| self.configured_at_listener(listener, key);
         self.system_properties.tls_value(&configured, key)
@@ -89,22 +60,5 @@ impl NodeConfig {
         let set = self.originals.get(&prefixed).or(self.originals.get(base));
         set.cloned()
             .or_else(|| self.value(base).map(Value::to_text))
-    }
-
-    /// A STRING or CLASS key's value.
-    pub fn text(&self, key: &str) -> Option<&str> {
-        match self.value(key)? {
-            Value::String(text) | Value::Class(text) => Some(text),
-            other => panic!("{key} is not a STRING: {other:?}"),
-        }
-    }
-
-    /// A LIST key's value; empty if it is null.
-    pub fn list(&self, key: &str) -> &[String] {
-        match self.value(key) {
-            Some(Value::List(items)) => items,
-            None => &[],
-            other => panic!("{key} is not a LIST: {other:?}"),
-        }
     }
 }

@@ -5,9 +5,10 @@
 
 use crate::NodeConfig;
 use crate::java::split_list;
+use crate::keys;
 
 /// Names the listener that both services use.
-pub const LOGIN_LISTENER: &str = "console.login.listener";
+pub const LOGIN_LISTENER: &str = keys::CONSOLE_LOGIN_LISTENER.name();
 /// The mechanisms that take a user name and a password.
 pub const PASSWORD_MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 
@@ -30,21 +31,21 @@ impl NoLoginListener {
         if !list(None, LOGIN_LISTENER).is_empty() {
             return None;
         }
-        let controllers = list(None, "controller.listener.names");
-        let protocols = list(None, "listener.security.protocol.map");
+        let controllers = list(None, keys::CONTROLLER_LISTENER_NAMES.name());
+        let protocols = list(None, keys::LISTENER_SECURITY_PROTOCOL_MAP.name());
         let mut authenticating = None;
-        for endpoint in list(None, "listeners") {
+        for endpoint in list(None, keys::LISTENERS.name()) {
             let name = endpoint.split(':').next().unwrap_or_default();
             let mut pairs = protocols.iter().filter_map(|pair| pair.split_once(':'));
             let protocol = pairs.find(|pair| pair.0.trim() == name);
             let authenticates = match protocol.map_or(name, |pair| pair.1.trim()) {
                 _ if controllers.iter().any(|controller| controller == name) => false,
                 "PLAINTEXT" => false,
-                "SSL" => list(Some(name), "ssl.client.auth")
+                "SSL" => list(Some(name), keys::SSL_CLIENT_AUTH.name())
                     .iter()
                     .any(|mode| mode != "NONE"),
                 _ => {
-                    let enabled = list(Some(name), "sasl.enabled.mechanisms");
+                    let enabled = list(Some(name), keys::SASL_ENABLED_MECHANISMS.name());
                     if enabled
                         .iter()
                         .any(|it| PASSWORD_MECHANISMS.contains(&it.as_str()))
@@ -70,7 +71,7 @@ impl NoLoginListener {
 }
 
 impl NodeConfig {
-    /// The text of a key in the table, at a listener if one is given.
+    /// The text of a key, at a listener if one is given. Returns `None` if the key is null or unknown.
     pub fn setting(&self, listener: Option<&str>, key: &str) -> Option<String> {
         match listener {
             Some(listener) => self.at_listener(listener, key),

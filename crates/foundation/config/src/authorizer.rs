@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use milena_base::TokenSecret;
 
+use crate::keys;
 use crate::node::{NodeConfig, Problem};
-use crate::value::Value;
+use crate::typed_key::BrokerKey;
 
-const CLASS: &str = "authorizer.class.name";
-const SUPER_USERS: &str = "super.users";
+const CLASS: BrokerKey<String> = keys::AUTHORIZER_CLASS_NAME;
+const SUPER_USERS: BrokerKey<Option<String>> = keys::SUPER_USERS;
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// Kafka's ZooKeeper-era authorizers, which are treated as the standard authorizer.
 const EARLIER: [&str; 2] = [
@@ -18,27 +19,29 @@ const EARLIER: [&str; 2] = [
 
 /// Whether a key belongs to the authorizer's class. Kafka's own table has none of these, and describes them as unknown ones.
 pub(crate) fn reads(key: &str) -> bool {
-    [SUPER_USERS, "allow.everyone.if.no.acl.found"].contains(&key)
+    [
+        SUPER_USERS.name(),
+        keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name(),
+    ]
+    .contains(&key)
 }
 
 impl NodeConfig {
     /// Whether ACLs are enforced. Otherwise, all operations are allowed.
     pub fn has_authorizer(&self) -> bool {
-        self.text(CLASS).is_some_and(|class| !class.is_empty())
+        !self.get(CLASS).is_empty()
     }
 
     /// The principals in `super.users`. They are separated by semicolons because names can contain commas.
     pub fn super_users(&self) -> BTreeSet<String> {
-        let all = self.text(SUPER_USERS).unwrap_or_default().split(';');
+        let all = self.get(SUPER_USERS).unwrap_or_default().split(';');
         let all = all.map(str::trim).filter(|name| !name.is_empty());
         all.map(str::to_owned).collect()
     }
 
     /// `delegation.token.secret.key`; without it there are no delegation tokens.
     pub fn token_secret(&self) -> Option<TokenSecret> {
-        let Some(Value::Password(key)) = self.value("delegation.token.secret.key") else {
-            return None;
-        };
+        let key = self.get(keys::DELEGATION_TOKEN_SECRET_KEY)?;
         (!key.reveal().is_empty()).then(|| TokenSecret::new(key.reveal()))
     }
 }
@@ -46,7 +49,7 @@ impl NodeConfig {
 /// Validates these keys.
 pub(crate) fn check(config: &NodeConfig) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let class = config.text(CLASS).unwrap_or_default();
+    let class = config.get(CLASS);
     if config.has_authorizer() && class != STANDARD && !EARLIER.contains(&class) {
         let message = format!("Java classes cannot be loaded; use {STANDARD}");
         problems.push(config.problem(CLASS, message));

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::NodeConfig;
+use crate::keys;
 
 /// An IPv4 network and its gateway, written as `GATEWAY/PREFIX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ impl ContainerNetwork {
 impl NodeConfig {
     /// Returns `advertised.container.network`, if it is set.
     pub fn container_network(&self) -> Option<ContainerNetwork> {
-        ContainerNetwork::parse(self.text("advertised.container.network")?)
+        ContainerNetwork::parse(self.get(keys::ADVERTISED_CONTAINER_NETWORK)?)
     }
 }
 

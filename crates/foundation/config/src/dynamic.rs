@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use crate::alter::{self, AlterError, AlterOp, ConfigChanges, ConfigValues, ResourceType};
 use crate::describe::{Layers, listener_base, synonym_names};
-use crate::dynamic_address::{ADVERTISED, DYNAMIC_ADDRESS};
+use crate::dynamic_address::ADVERTISED;
 use crate::java;
-use crate::key::{Key, Scope, Support, Type, Update, keys};
+use crate::key::{Key, Scope, Support, Type, Update};
+use crate::keys;
 use crate::node::{ConfigError, NodeConfig, Warning};
 use crate::properties::Properties;
 use crate::startup_only::{self, is_new_value};
+use crate::typed_key::BrokerKey;
 use crate::value::Value;
 
 /// Keys that Kafka can change while it is running, and this node cannot. For the listeners it would have to open and close
@@ -22,12 +24,12 @@ const FIXED_WHILE_RUNNING: [&str; 3] = [
 ];
 
 /// Sizes of thread pools. Kafka changes them by at most a factor of two at a time.
-const THREAD_POOLS: [&str; 5] = [
-    "num.io.threads",
-    "num.network.threads",
-    "num.replica.fetchers",
-    "num.recovery.threads.per.data.dir",
-    "background.threads",
+const THREAD_POOLS: [BrokerKey<i32>; 5] = [
+    keys::NUM_IO_THREADS,
+    keys::NUM_NETWORK_THREADS,
+    keys::NUM_REPLICA_FETCHERS,
+    keys::NUM_RECOVERY_THREADS_PER_DATA_DIR,
+    keys::BACKGROUND_THREADS,
 ];
 
 impl Layers {
@@ -168,7 +170,7 @@ impl Layers {
     /// Thread pools and cleaner threads cannot change too much at a time.
     fn check_steps(&self, new: &NodeConfig) -> Result<(), AlterError> {
         for key in THREAD_POOLS {
-            let (old, new) = (self.current.int(key), new.int(key));
+            let (old, new) = (self.current.get(key), new.get(key));
             let reject = |reason: String| {
                 Err(AlterError::request(format!(
                     "Dynamic thread count update validation failed for {key}={new}: {reason}"
@@ -186,8 +188,8 @@ impl Layers {
             }
         }
         let (old, new) = (
-            self.current.int("log.cleaner.threads"),
-            new.int("log.cleaner.threads"),
+            self.current.get(keys::LOG_CLEANER_THREADS),
+            new.get(keys::LOG_CLEANER_THREADS),
         );
         match new {
             _ if new < 1 => Err(AlterError::request(
@@ -296,10 +298,10 @@ pub(crate) fn is_never_applied(config: &NodeConfig, name: &str) -> bool {
     let is_read_only = keys(Scope::Broker)
         .get(name)
         .is_some_and(|key| !key.is_dynamic());
-    let is_dynamic_address = name == ADVERTISED && config.boolean(DYNAMIC_ADDRESS);
+    let is_dynamic_address = name == ADVERTISED && config.get(keys::ADVERTISED_LISTENERS_DYNAMIC);
     (is_read_only && !is_dynamic_address)
         || FIXED_WHILE_RUNNING.contains(&name)
-        || startup_only::is_startup_only(name, |key| config.text(key))
+        || startup_only::is_startup_only(name, |key| config.string_value(key))
 }
 
 /// The keys of a TLS listener's stores.

@@ -5,15 +5,16 @@
 
 use crate::alter::AlterError;
 use crate::describe::Layers;
+use crate::keys;
 use crate::{Endpoint, NodeConfig};
 
-pub const DYNAMIC_ADDRESS: &str = "advertised.listeners.dynamic";
-pub(crate) const ADVERTISED: &str = "advertised.listeners";
+pub const DYNAMIC_ADDRESS: &str = keys::ADVERTISED_LISTENERS_DYNAMIC.name();
+pub(crate) const ADVERTISED: &str = keys::ADVERTISED_LISTENERS.name();
 
 impl Layers {
     /// Whether `name` is `advertised.listeners`, and this node allows changing it.
     pub(crate) fn is_dynamic_address(&self, name: &str) -> bool {
-        name == ADVERTISED && self.fixed.boolean(DYNAMIC_ADDRESS)
+        name == ADVERTISED && self.fixed.get(keys::ADVERTISED_LISTENERS_DYNAMIC)
     }
 
     /// The address of a listener according to the dynamic value of `advertised.listeners`, if there is one.

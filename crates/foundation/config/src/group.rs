@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::alter::AlterError;
 use crate::java;
-use crate::key::{Scope, keys};
+use crate::key::Scope;
+use crate::keys;
 use crate::node::NodeConfig;
+use crate::typed_key::{BrokerKey, GroupKey, ValueType};
 use crate::value::{Invalid, Value};
 
 /// All settings of a group.
@@ -14,83 +16,122 @@ pub struct GroupSettings {
     values: BTreeMap<&'static str, Option<Value>>,
 }
 
+type Bound = Option<BrokerKey<i32>>;
+
 /// Group keys with bounds: the key, and the broker keys of its lower and its upper bound.
-const BOUNDS: &[(&str, Option<&str>, Option<&str>)] = &[
+const BOUNDS: &[(GroupKey<i32>, Bound, Bound)] = &[
     (
-        "consumer.heartbeat.interval.ms",
-        Some("group.consumer.min.heartbeat.interval.ms"),
-        Some("group.consumer.max.heartbeat.interval.ms"),
+        keys::group::CONSUMER_HEARTBEAT_INTERVAL_MS,
+        Some(keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS),
+        Some(keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS),
     ),
     (
-        "consumer.session.timeout.ms",
-        Some("group.consumer.min.session.timeout.ms"),
-        Some("group.consumer.max.session.timeout.ms"),
+        keys::group::CONSUMER_SESSION_TIMEOUT_MS,
+        Some(keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS),
+        Some(keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS),
     ),
     (
-        "consumer.assignment.interval.ms",
-        Some("group.consumer.min.assignment.interval.ms"),
-        Some("group.consumer.max.assignment.interval.ms"),
+        keys::group::CONSUMER_ASSIGNMENT_INTERVAL_MS,
+        Some(keys::GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS),
+        Some(keys::GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS),
     ),
     (
-        "share.heartbeat.interval.ms",
-        Some("group.share.min.heartbeat.interval.ms"),
-        Some("group.share.max.heartbeat.interval.ms"),
+        keys::group::SHARE_HEARTBEAT_INTERVAL_MS,
+        Some(keys::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS),
+        Some(keys::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS),
     ),
     (
-        "share.session.timeout.ms",
-        Some("group.share.min.session.timeout.ms"),
-        Some("group.share.max.session.timeout.ms"),
+        keys::group::SHARE_SESSION_TIMEOUT_MS,
+        Some(keys::GROUP_SHARE_MIN_SESSION_TIMEOUT_MS),
+        Some(keys::GROUP_SHARE_MAX_SESSION_TIMEOUT_MS),
     ),
     (
-        "share.record.lock.duration.ms",
-        Some("group.share.min.record.lock.duration.ms"),
-        Some("group.share.max.record.lock.duration.ms"),
+        keys::group::SHARE_RECORD_LOCK_DURATION_MS,
+        Some(keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS),
+        Some(keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS),
     ),
     (
-        "share.delivery.count.limit",
-        Some("group.share.min.delivery.count.limit"),
-        Some("group.share.max.delivery.count.limit"),
+        keys::group::SHARE_DELIVERY_COUNT_LIMIT,
+        Some(keys::GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT),
+        Some(keys::GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT),
     ),
     (
-        "share.partition.max.record.locks",
-        Some("group.share.min.partition.max.record.locks"),
-        Some("group.share.max.partition.max.record.locks"),
+        keys::group::SHARE_PARTITION_MAX_RECORD_LOCKS,
+        Some(keys::GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS),
+        Some(keys::GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS),
     ),
     (
-        "share.assignment.interval.ms",
-        Some("group.share.min.assignment.interval.ms"),
-        Some("group.share.max.assignment.interval.ms"),
+        keys::group::SHARE_ASSIGNMENT_INTERVAL_MS,
+        Some(keys::GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS),
+        Some(keys::GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS),
     ),
     (
-        "streams.heartbeat.interval.ms",
-        Some("group.streams.min.heartbeat.interval.ms"),
-        Some("group.streams.max.heartbeat.interval.ms"),
+        keys::group::STREAMS_HEARTBEAT_INTERVAL_MS,
+        Some(keys::GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS),
+        Some(keys::GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS),
     ),
     (
-        "streams.session.timeout.ms",
-        Some("group.streams.min.session.timeout.ms"),
-        Some("group.streams.max.session.timeout.ms"),
+        keys::group::STREAMS_SESSION_TIMEOUT_MS,
+        Some(keys::GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS),
+        Some(keys::GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS),
     ),
     (
-        "streams.num.standby.replicas",
+        keys::group::STREAMS_NUM_STANDBY_REPLICAS,
         None,
-        Some("group.streams.max.standby.replicas"),
+        Some(keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS),
     ),
     (
-        "streams.assignment.interval.ms",
-        Some("group.streams.min.assignment.interval.ms"),
-        Some("group.streams.max.assignment.interval.ms"),
+        keys::group::STREAMS_ASSIGNMENT_INTERVAL_MS,
+        Some(keys::GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS),
+        Some(keys::GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS),
     ),
     (
-        "streams.task.offset.interval.ms",
-        Some("group.streams.min.task.offset.interval.ms"),
+        keys::group::STREAMS_TASK_OFFSET_INTERVAL_MS,
+        Some(keys::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS),
         None,
     ),
     (
-        "streams.num.warmup.replicas",
+        keys::group::STREAMS_NUM_WARMUP_REPLICAS,
         None,
-        Some("group.streams.max.warmup.replicas"),
+        Some(keys::GROUP_STREAMS_MAX_WARMUP_REPLICAS),
     ),
+];
+
+/// A group key, and the broker key that gives its default.
+type Inherited = (GroupKey<i32>, BrokerKey<i32>);
+
+/// The session timeout and heartbeat interval of each group type.
+const SESSIONS: [[Inherited; 2]; 3] = [
+    [
+        (
+            keys::group::CONSUMER_SESSION_TIMEOUT_MS,
+            keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+        ),
+        (
+            keys::group::CONSUMER_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
+        ),
+    ],
+    [
+        (
+            keys::group::SHARE_SESSION_TIMEOUT_MS,
+            keys::GROUP_SHARE_SESSION_TIMEOUT_MS,
+        ),
+        (
+            keys::group::SHARE_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
+        ),
+    ],
+    [
+        (
+            keys::group::STREAMS_SESSION_TIMEOUT_MS,
+            keys::GROUP_STREAMS_SESSION_TIMEOUT_MS,
+        ),
+        (
+            keys::group::STREAMS_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS,
+        ),
+    ],
 ];
 
 impl GroupSettings {
@@ -112,20 +153,8 @@ impl GroupSettings {
         Ok(GroupSettings { values })
     }
 
-    /// A key's value, `None` where it is null or unknown.
-    pub fn value(&self, key: &str) -> Option<&Value> {
-        self.values.get(key)?.as_ref()
-    }
-
-    /// A numeric key's value.
-    ///
-    /// # Panics
-    /// If the key is not a numeric group key.
-    pub fn number(&self, key: &str) -> i64 {
-        let value = self.value(key);
-        value
-            .and_then(Value::integer)
-            .unwrap_or_else(|| panic!("{key} is not a number: {value:?}"))
+    pub fn get<T: ValueType>(&self, key: GroupKey<T>) -> T::Borrowed<'_> {
+        key.read(self.values.get(key.name()).and_then(Option::as_ref))
     }
 
     pub(crate) fn into_values(self) -> BTreeMap<&'static str, Option<Value>> {
@@ -137,8 +166,8 @@ impl GroupSettings {
 fn broker_values(config: &NodeConfig) -> BTreeMap<&'static str, Option<Value>> {
     let value = |key: &crate::key::Key| match key.synonyms.first() {
         // The broker has a list of assignors. A group uses the first one.
-        Some(synonym) if key.name == "streams.assignor.name" => config
-            .list(synonym.name)
+        Some(_) if key.name == keys::group::STREAMS_ASSIGNOR_NAME.name() => config
+            .get(keys::GROUP_STREAMS_ASSIGNORS)
             .first()
             .map(|name| Value::String(name.clone())),
         Some(synonym) => config.value(synonym.name).cloned(),
@@ -151,10 +180,12 @@ fn broker_values(config: &NodeConfig) -> BTreeMap<&'static str, Option<Value>> {
 }
 
 fn bounds(config: &NodeConfig, key: &str) -> Option<(Option<i64>, Option<i64>)> {
-    let (_, min, max) = BOUNDS.iter().find(|(name, _, _)| *name == key)?;
+    let (_, min, max) = BOUNDS
+        .iter()
+        .find(|(bounded, _, _)| bounded.name() == key)?;
     Some((
-        min.map(|key| config.long(key)),
-        max.map(|key| config.long(key)),
+        min.map(|key| config.get(key).into()),
+        max.map(|key| config.get(key).into()),
     ))
 }
 
@@ -189,17 +220,17 @@ pub(crate) fn check(config: &NodeConfig, new: &BTreeMap<String, String>) -> Resu
         }
     }
     for (key, _, _) in BOUNDS {
-        if let Some(number) = parsed.get(key).and_then(Value::integer) {
-            check_bounds(config, key, number)?;
+        if let Some(number) = parsed.get(key.name()).and_then(Value::integer) {
+            check_bounds(config, key.name(), number)?;
         }
     }
-    if let Some(Value::String(name)) = parsed.get("streams.assignor.name") {
+    if let Some(Value::String(name)) = parsed.get(keys::group::STREAMS_ASSIGNOR_NAME.name()) {
         check_assignor(config, name)?;
     }
-    for kind in ["consumer", "share", "streams"] {
-        check_session(config, &parsed, kind)?;
+    for [session, heartbeat] in SESSIONS {
+        check_session(config, &parsed, session, heartbeat)?;
     }
-    match parsed.get("errors.deadletterqueue.topic.name") {
+    match parsed.get(keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name()) {
         Some(Value::String(topic)) if topic.starts_with("__") => Err(AlterError::config(
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'",
         )),
@@ -209,7 +240,7 @@ pub(crate) fn check(config: &NodeConfig, new: &BTreeMap<String, String>) -> Resu
 
 fn check_tags(new: &BTreeMap<String, String>) -> Result<(), AlterError> {
     let tags = java::split_list(
-        new.get("streams.rack.aware.assignment.tags")
+        new.get(keys::group::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name())
             .map_or("", |v| v),
     );
     if tags.iter().collect::<BTreeSet<_>>().len() < tags.len() {
@@ -237,7 +268,7 @@ fn check_bounds(config: &NodeConfig, key: &str, number: i64) -> Result<(), Alter
 }
 
 fn check_assignor(config: &NodeConfig, name: &str) -> Result<(), AlterError> {
-    let known = config.list("group.streams.assignors");
+    let known = config.get(keys::GROUP_STREAMS_ASSIGNORS);
     if known.iter().any(|known| known == name) {
         return Ok(());
     }
@@ -253,19 +284,17 @@ fn check_assignor(config: &NodeConfig, name: &str) -> Result<(), AlterError> {
 fn check_session(
     config: &NodeConfig,
     parsed: &BTreeMap<&str, Value>,
-    kind: &str,
+    (session_key, session_default): Inherited,
+    (heartbeat_key, heartbeat_default): Inherited,
 ) -> Result<(), AlterError> {
-    let session_key = format!("{kind}.session.timeout.ms");
-    let heartbeat_key = format!("{kind}.heartbeat.interval.ms");
-    let group_value = |key: &str| parsed.get(key).and_then(Value::integer);
-    let (session, heartbeat) = (group_value(&session_key), group_value(&heartbeat_key));
+    let group_value = |key: GroupKey<i32>| parsed.get(key.name()).and_then(Value::integer);
+    let (session, heartbeat) = (group_value(session_key), group_value(heartbeat_key));
     if session.is_none() && heartbeat.is_none() {
         return Ok(());
     }
-    let effective = |group_value: Option<i64>, key: &str| {
-        group_value.unwrap_or_else(|| config.long(&format!("group.{key}")))
-    };
-    if effective(session, &session_key) <= effective(heartbeat, &heartbeat_key) {
+    let session = session.unwrap_or(config.get(session_default).into());
+    let heartbeat = heartbeat.unwrap_or(config.get(heartbeat_default).into());
+    if session <= heartbeat {
         return Err(AlterError::config(format!(
             "{session_key} must be greater than {heartbeat_key}"
         )));

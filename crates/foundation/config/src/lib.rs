@@ -6,7 +6,7 @@
 //! from metadata records, and returns typed settings.
 //!
 //! Start at [`Key`] for a row of the table, [`NodeConfig`] for a node, [`TopicSettings`] for a topic, and [`alter`] for
-//! a change.
+//! a change. [`NodeConfig::get`] reads a single key, given by its constant in [`mod@keys`].
 
 #![forbid(unsafe_code)]
 
@@ -25,6 +25,7 @@ mod extension_keys;
 mod group;
 mod java;
 mod key;
+pub mod keys;
 mod node;
 mod offset_reset;
 mod persister;
@@ -39,6 +40,7 @@ mod startup_only;
 mod system_properties;
 mod text;
 mod topic;
+mod typed_key;
 mod url;
 mod value;
 mod zookeeper_security;
@@ -66,6 +68,7 @@ pub use startup_only::is_startup_only;
 pub use system_properties::{IgnoredProperty, SystemProperties, TrustStore};
 pub use text::{EncodingError, settings_text};
 pub use topic::{CleanupPolicy, CompressionType, TimestampType, TopicSettings};
+pub use typed_key::{BrokerKey, GroupKey, Millis, TopicKey, TypedKey, ValueType};
 pub use url::{Url, UrlError};
 pub use value::{Invalid, Secret, Value};
 pub use zookeeper_security::{

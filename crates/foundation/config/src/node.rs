@@ -12,10 +12,12 @@ use crate::endpoint::{
     Endpoint, Listener, SecurityProtocol, Voter, check_distinct, parse_endpoint, parse_voters,
     split_address,
 };
-use crate::key::{Key, Keys, Scope, Support, Update, keys};
+use crate::key::{Key, Keys, Scope, Support, Update};
+use crate::keys;
 use crate::properties::Properties;
 use crate::rules;
 use crate::system_properties::SystemProperties;
+use crate::typed_key::BrokerKey;
 use crate::value::Value;
 
 /// A role of a process in the cluster (`process.roles`).
@@ -177,36 +179,33 @@ impl NodeConfig {
             "broker" => Role::Broker,
             _ => Role::Controller,
         };
-        self.roles = self.list("process.roles").iter().map(role).collect();
-        let names = self.list("controller.listener.names");
+        self.roles = self.get(keys::PROCESS_ROLES).iter().map(role).collect();
+        let names = self.get(keys::CONTROLLER_LISTENER_NAMES);
         self.controller_listener_names = names.iter().map(|name| name.to_uppercase()).collect();
         self.protocols = self.parse_protocols()?;
         self.listeners = self
-            .parse_endpoints("listeners", true)?
+            .parse_endpoints(keys::LISTENERS.name(), self.get(keys::LISTENERS), true)?
             .into_iter()
             .map(|endpoint| Listener {
                 controller: self.controller_listener_names.contains(&endpoint.listener),
                 endpoint,
             })
             .collect();
-        if self.value("advertised.listeners").is_some() {
-            self.advertised = Some(self.parse_endpoints("advertised.listeners", false)?);
+        if let Some(advertised) = self.get(keys::ADVERTISED_LISTENERS) {
+            let key = keys::ADVERTISED_LISTENERS.name();
+            self.advertised = Some(self.parse_endpoints(key, advertised, false)?);
         }
         self.inter_broker_listener = self.parse_inter_broker_listener()?;
-        self.voters = parse_voters(self.list("controller.quorum.voters"))
-            .map_err(|error| self.problem("controller.quorum.voters", error.to_string()))?;
-        let servers = self.list("controller.quorum.bootstrap.servers");
+        self.voters = parse_voters(self.get(keys::CONTROLLER_QUORUM_VOTERS))
+            .map_err(|error| self.problem(keys::CONTROLLER_QUORUM_VOTERS, error.to_string()))?;
+        let servers = self.get(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS);
         self.bootstrap_servers = servers
             .iter()
             .filter_map(|text| split_address(text))
             .collect();
-        let dirs_key = if self.value("log.dirs").is_some() {
-            "log.dirs"
-        } else {
-            "log.dir"
-        };
-        self.log_dirs = self.list(dirs_key).iter().map(PathBuf::from).collect();
-        self.metadata_log_dir = match self.text("metadata.log.dir") {
+        let dirs = self.get(keys::LOG_DIRS).unwrap_or(self.get(keys::LOG_DIR));
+        self.log_dirs = dirs.iter().map(PathBuf::from).collect();
+        self.metadata_log_dir = match self.get(keys::METADATA_LOG_DIR) {
             Some(dir) => PathBuf::from(dir),
             None => self.log_dirs.first().cloned().unwrap_or_default(),
         };
@@ -216,9 +215,9 @@ impl NodeConfig {
     /// The protocol of each listener. Without an explicit map, the controller listeners use PLAINTEXT, except if
     /// another protocol is in use.
     fn parse_protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, Problem> {
-        const KEY: &str = "listener.security.protocol.map";
+        const KEY: BrokerKey<String> = keys::LISTENER_SECURITY_PROTOCOL_MAP;
         let mut map = BTreeMap::new();
-        for entry in crate::java::split_list(self.text(KEY).unwrap_or_default()) {
+        for entry in crate::java::split_list(self.get(KEY)) {
             let (name, protocol) = entry.split_once(':').ok_or_else(|| {
                 self.problem(KEY, "expected NAME:PROTOCOL, separated by commas".into())
             })?;
@@ -245,7 +244,7 @@ impl NodeConfig {
     /// Whether a listener has the name of a protocol other than PLAINTEXT.
     fn names_secure_listener(&self) -> bool {
         let listeners = self
-            .list("listeners")
+            .get(keys::LISTENERS)
             .iter()
             .filter_map(|text| text.split(':').next());
         let controllers = self.controller_listener_names.iter().map(String::as_str);
@@ -255,23 +254,25 @@ impl NodeConfig {
             .any(|protocol| protocol != SecurityProtocol::Plaintext)
     }
 
-    fn parse_endpoints(&self, key: &str, ports: bool) -> Result<Vec<Endpoint>, Problem> {
+    fn parse_endpoints(
+        &self,
+        key: &str,
+        texts: &[String],
+        ports: bool,
+    ) -> Result<Vec<Endpoint>, Problem> {
         let parse = |text: &String| parse_endpoint(text, &self.protocols);
-        let endpoints: Result<Vec<Endpoint>, _> = self.list(key).iter().map(parse).collect();
+        let endpoints: Result<Vec<Endpoint>, _> = texts.iter().map(parse).collect();
         let endpoints = endpoints.map_err(|error| self.problem(key, error.to_string()))?;
         check_distinct(&endpoints, ports).map_err(|error| self.problem(key, error.to_string()))?;
         Ok(endpoints)
     }
 
     fn parse_inter_broker_listener(&self) -> Result<String, Problem> {
-        const NAME: &str = "inter.broker.listener.name";
-        let Some(name) = self.text(NAME) else {
-            return Ok(self
-                .text("security.inter.broker.protocol")
-                .unwrap_or("PLAINTEXT")
-                .into());
+        const NAME: BrokerKey<Option<String>> = keys::INTER_BROKER_LISTENER_NAME;
+        let Some(name) = self.get(NAME) else {
+            return Ok(self.get(keys::SECURITY_INTER_BROKER_PROTOCOL).into());
         };
-        if self.is_set("security.inter.broker.protocol") {
+        if self.is_set(keys::SECURITY_INTER_BROKER_PROTOCOL) {
             let reason = "set either this or security.inter.broker.protocol, not both";
             return Err(self.problem(NAME, reason.into()));
         }
@@ -286,7 +287,8 @@ impl NodeConfig {
     }
 
     /// An error for this key, with its current value.
-    pub(crate) fn problem(&self, key: &str, message: String) -> Problem {
+    pub(crate) fn problem(&self, key: impl AsRef<str>, message: String) -> Problem {
+        let key = key.as_ref();
         let value = match self.originals.get(key) {
             Some(_) if table().get(key).is_some_and(Key::is_sensitive) => Some("[hidden]".into()),
             Some(text) => Some(text.clone()),
@@ -297,11 +299,6 @@ impl NodeConfig {
             value,
             message,
         }
-    }
-
-    /// Whether the properties set this key, even to its default.
-    pub fn is_set(&self, key: &str) -> bool {
-        self.originals.contains_key(key)
     }
 
     /// The values of the properties file, without dynamic ones. `node.id` and `broker.id` replace each other.
@@ -328,8 +325,8 @@ impl NodeConfig {
 
     /// Whether tiered storage is enabled, by Kafka's key or by `remote.storage.url`.
     pub fn has_remote_storage(&self) -> bool {
-        self.boolean("remote.log.storage.system.enable")
-            || self.text("remote.storage.url").is_some()
+        self.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
+            || self.get(keys::REMOTE_STORAGE_URL).is_some()
     }
 
     pub fn is_broker(&self) -> bool {
@@ -342,7 +339,7 @@ impl NodeConfig {
 
     /// `node.id`.
     pub fn node_id(&self) -> BrokerId {
-        BrokerId(self.int("node.id"))
+        BrokerId(self.get(keys::NODE_ID))
     }
 
     /// The listeners of this node.

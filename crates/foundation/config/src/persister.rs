@@ -1,8 +1,10 @@
 //! Whether the state of share groups is stored: `group.share.persister.class.name`.
 
+use crate::keys;
 use crate::node::{NodeConfig, Problem, Warning};
+use crate::typed_key::BrokerKey;
 
-const CLASS: &str = "group.share.persister.class.name";
+const CLASS: BrokerKey<String> = keys::GROUP_SHARE_PERSISTER_CLASS_NAME;
 const STORES_NOTHING: [&str; 2] = [
     "",
     "org.apache.kafka.server.share.persister.NoOpStatePersister",
@@ -11,9 +13,7 @@ const STORES_NOTHING: [&str; 2] = [
 impl NodeConfig {
     /// If false, the state exists only in the memory of the partition leaders. Kafka uses this for tests.
     pub fn stores_share_state(&self) -> bool {
-        !self
-            .text(CLASS)
-            .is_some_and(|class| STORES_NOTHING.contains(&class))
+        !STORES_NOTHING.contains(&self.get(CLASS))
     }
 }
 

@@ -1,8 +1,10 @@
 //! Java metrics reporters. They cannot be loaded, so they are accepted with a warning that suggests an alternative.
 
+use crate::keys;
 use crate::node::{NodeConfig, Warning};
+use crate::typed_key::BrokerKey;
 
-const KEYS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
+const KEYS: [BrokerKey<Vec<String>>; 2] = [keys::METRIC_REPORTERS, keys::KAFKA_METRICS_REPORTERS];
 
 /// The alternative for a reporter whose class name contains this text. The first match applies.
 const ALTERNATIVES: &[(&str, &str)] = &[
@@ -26,12 +28,12 @@ const DEFAULT_ALTERNATIVE: &str = "metrics.listener serves metrics for Prometheu
 
 /// One warning for each reporter, except Kafka's default JMX reporter.
 pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
-    let named = KEYS.iter().flat_map(|key| {
-        let classes = config.list(key).iter();
+    let named = KEYS.into_iter().flat_map(|key| {
+        let classes = config.get(key).iter();
         classes.map(move |class| (key, class))
     });
     let others = named.filter(|(_, class)| !class.ends_with(".JmxReporter"));
-    let warning = |(key, class): (&&str, &String)| {
+    let warning = |(key, class): (BrokerKey<Vec<String>>, &String)| {
         let known = ALTERNATIVES.iter().find(|(part, _)| class.contains(part));
         let alternative = known.map_or(DEFAULT_ALTERNATIVE, |(_, alternative)| alternative);
         Warning(format!(

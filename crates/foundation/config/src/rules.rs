@@ -7,9 +7,87 @@ use std::net::IpAddr;
 
 use crate::authorizer;
 use crate::java::split_list;
+use crate::keys;
 use crate::node::{NodeConfig, Problem, Role, Warning};
 use crate::persister;
+use crate::typed_key::BrokerKey;
 use crate::{reporters, sasl, topic};
+
+/// The keys of a lower bound, a value and an upper bound.
+type Bounded = [BrokerKey<i32>; 3];
+
+/// The heartbeat interval, session timeout and assignment interval of each group type.
+const GROUP_TIMINGS: [[Bounded; 3]; 3] = [
+    [
+        [
+            keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS,
+        ],
+        [
+            keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+            keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS,
+        ],
+        [
+            keys::GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
+        ],
+    ],
+    [
+        [
+            keys::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS,
+        ],
+        [
+            keys::GROUP_SHARE_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_SHARE_SESSION_TIMEOUT_MS,
+            keys::GROUP_SHARE_MAX_SESSION_TIMEOUT_MS,
+        ],
+        [
+            keys::GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS,
+        ],
+    ],
+    [
+        [
+            keys::GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_STREAMS_HEARTBEAT_INTERVAL_MS,
+            keys::GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS,
+        ],
+        [
+            keys::GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS,
+            keys::GROUP_STREAMS_SESSION_TIMEOUT_MS,
+            keys::GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS,
+        ],
+        [
+            keys::GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
+            keys::GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS,
+        ],
+    ],
+];
+
+const SHARE_LIMITS: [Bounded; 3] = [
+    [
+        keys::GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT,
+        keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT,
+        keys::GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT,
+    ],
+    [
+        keys::GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS,
+        keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS,
+        keys::GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS,
+    ],
+    [
+        keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS,
+        keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS,
+        keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS,
+    ],
+];
 
 /// Checks a configuration whose single values are valid.
 pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: &mut Vec<Problem>) {
@@ -48,7 +126,7 @@ struct RuleCheck<'a> {
 }
 
 impl RuleCheck<'_> {
-    fn require(&mut self, condition: bool, key: &str, message: impl Into<String>) {
+    fn require<T>(&mut self, condition: bool, key: BrokerKey<T>, message: impl Into<String>) {
         if !condition {
             self.problems.push(self.config.problem(key, message.into()));
         }
@@ -59,43 +137,34 @@ impl RuleCheck<'_> {
     }
 
     fn identity(&mut self) {
-        let same = self.config.int("node.id") == self.config.int("broker.id");
+        let same = self.config.get(keys::NODE_ID) == self.config.get(keys::BROKER_ID);
         self.require(
             same,
-            "broker.id",
+            keys::BROKER_ID,
             "is the old name of node.id and must have the same value",
         );
     }
 
     fn log(&mut self) {
         let config = self.config;
-        let positive = |key: &str| config.long_option(key).is_none_or(|value| value >= 1);
-        self.require(positive("log.roll.ms"), "log.roll.ms", "must be at least 1");
+        let is_positive = config.get(keys::LOG_ROLL_MS).is_none_or(|value| value >= 1);
+        self.require(is_positive, keys::LOG_ROLL_MS, "must be at least 1");
         let jitter = config
-            .long_option("log.roll.jitter.ms")
+            .get(keys::LOG_ROLL_JITTER_MS)
             .is_none_or(|value| value >= 0);
-        self.require(jitter, "log.roll.jitter.ms", "must be at least 0");
-        for key in [
-            "log.retention.ms",
-            "log.retention.minutes",
-            "log.retention.hours",
-        ] {
-            if let Some(value) = config.long_option(key) {
-                self.require(value != 0, key, "must be -1 (unlimited) or at least 1");
-                break;
-            }
-        }
-        let threads = config.long("log.cleaner.threads").max(1);
-        let buffer = config.long("log.cleaner.dedupe.buffer.size") / threads;
+        self.require(jitter, keys::LOG_ROLL_JITTER_MS, "must be at least 0");
+        self.retention();
+        let threads = i64::from(config.get(keys::LOG_CLEANER_THREADS)).max(1);
+        let buffer = config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE) / threads;
         self.require(
             buffer > 1024 * 1024,
-            "log.cleaner.dedupe.buffer.size",
+            keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE,
             format!("must be more than 1048576 for each of log.cleaner.threads={threads}"),
         );
         let lag = topic::TopicSettings::defaults(config);
         self.require(
             lag.min_compaction_lag_ms <= lag.max_compaction_lag_ms,
-            "log.cleaner.min.compaction.lag.ms",
+            keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS,
             format!(
                 "must be at most log.cleaner.max.compaction.lag.ms={}",
                 lag.max_compaction_lag_ms
@@ -103,19 +172,38 @@ impl RuleCheck<'_> {
         );
     }
 
+    /// Only the key that takes precedence is checked.
+    fn retention(&mut self) {
+        const MESSAGE: &str = "must be -1 (unlimited) or at least 1";
+        if let Some(ms) = self.config.get(keys::LOG_RETENTION_MS) {
+            self.require(ms != 0, keys::LOG_RETENTION_MS, MESSAGE);
+        } else if let Some(minutes) = self.config.get(keys::LOG_RETENTION_MINUTES) {
+            self.require(minutes != 0, keys::LOG_RETENTION_MINUTES, MESSAGE);
+        } else {
+            let hours = self.config.get(keys::LOG_RETENTION_HOURS);
+            self.require(hours != 0, keys::LOG_RETENTION_HOURS, MESSAGE);
+        }
+    }
+
     fn replication(&mut self) {
         let config = self.config;
-        let wait = config.long("replica.fetch.wait.max.ms");
-        for key in ["replica.socket.timeout.ms", "replica.lag.time.max.ms"] {
-            let limit = config.long(key);
+        let wait = i64::from(config.get(keys::REPLICA_FETCH_WAIT_MAX_MS));
+        let (timeout, lag) = (
+            keys::REPLICA_SOCKET_TIMEOUT_MS,
+            keys::REPLICA_LAG_TIME_MAX_MS,
+        );
+        for (key, limit) in [
+            (timeout.name(), config.get(timeout).into()),
+            (lag.name(), config.get(lag)),
+        ] {
             self.require(
                 wait <= limit,
-                "replica.fetch.wait.max.ms",
+                keys::REPLICA_FETCH_WAIT_MAX_MS,
                 format!("must be at most {key}={limit}"),
             );
         }
-        let session = config.long("broker.session.timeout.ms");
-        let heartbeat = config.long("broker.heartbeat.interval.ms");
+        let session = i64::from(config.get(keys::BROKER_SESSION_TIMEOUT_MS));
+        let heartbeat = i64::from(config.get(keys::BROKER_HEARTBEAT_INTERVAL_MS));
         if heartbeat * 2 > session {
             self.warn(format!(
                 "broker.heartbeat.interval.ms={heartbeat} should be at most half of \
@@ -128,7 +216,7 @@ impl RuleCheck<'_> {
         let config = self.config;
         self.require(
             !config.voters().is_empty() || !config.bootstrap_servers().is_empty(),
-            "controller.quorum.bootstrap.servers",
+            keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS,
             "with process.roles, set this to the controllers' host:port, or controller.quorum.voters \
              to their id@host:port",
         );
@@ -157,23 +245,23 @@ impl RuleCheck<'_> {
             "a broker-only node must not be in controller.quorum.voters={}",
             self.voter_list()
         );
-        self.require(!self.is_voter(), "node.id", message);
+        self.require(!self.is_voter(), keys::NODE_ID, message);
         let listeners: BTreeSet<&str> = config.listener_names();
         for name in config.controller_listener_names() {
             self.require(
                 !listeners.contains(name.as_str()),
-                "controller.listener.names",
+                keys::CONTROLLER_LISTENER_NAMES,
                 format!("{name} must not be among listeners when process.roles is broker only"),
             );
             self.require(
                 config.security_protocols().contains_key(name),
-                "controller.listener.names",
+                keys::CONTROLLER_LISTENER_NAMES,
                 format!("{name} needs a protocol in listener.security.protocol.map"),
             );
         }
         self.require(
-            !config.boolean("controller.quorum.auto.join.enable"),
-            "controller.quorum.auto.join.enable",
+            !config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE),
+            keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE,
             "needs the controller role in process.roles",
         );
         if config.controller_listener_names().len() > 1 {
@@ -186,7 +274,7 @@ impl RuleCheck<'_> {
     }
 
     fn ignored_by_brokers(&mut self) {
-        for key in ["num.partitions", "default.replication.factor"] {
+        for key in [keys::NUM_PARTITIONS, keys::DEFAULT_REPLICATION_FACTOR] {
             if self.config.is_set(key) {
                 self.warn(format!(
                     "{key} is set on a broker; from Kafka 5.0 only controllers read it"
@@ -203,16 +291,16 @@ impl RuleCheck<'_> {
             .all(|name| is_in(config.controller_listener_names(), name));
         self.require(
             has_only_controllers,
-            "listeners",
+            keys::LISTENERS,
             "a controller-only node may have only the listeners in controller.listener.names",
         );
-        if config.is_set("inter.broker.listener.name") {
+        if config.is_set(keys::INTER_BROKER_LISTENER_NAME) {
             self.require(
                 !is_in(
                     config.controller_listener_names(),
                     config.inter_broker_listener(),
                 ),
-                "inter.broker.listener.name",
+                keys::INTER_BROKER_LISTENER_NAME,
                 "must not be one of controller.listener.names",
             );
         }
@@ -227,7 +315,7 @@ impl RuleCheck<'_> {
         );
         self.require(
             config.voters().is_empty() || self.is_voter(),
-            "node.id",
+            keys::NODE_ID,
             message,
         );
         let listeners = config.listener_names();
@@ -235,7 +323,7 @@ impl RuleCheck<'_> {
             let message = format!("{name} is not among listeners, and this node is a controller");
             self.require(
                 listeners.contains(name.as_str()),
-                "controller.listener.names",
+                keys::CONTROLLER_LISTENER_NAMES,
                 message,
             );
         }
@@ -247,12 +335,12 @@ impl RuleCheck<'_> {
         let names: Vec<&str> = advertised.iter().map(|e| e.listener.as_str()).collect();
         self.require(
             !names.is_empty(),
-            "advertised.listeners",
+            keys::ADVERTISED_LISTENERS,
             "a broker needs a listener that is not among controller.listener.names",
         );
         self.require(
             names.is_empty() || names.contains(&config.inter_broker_listener()),
-            "inter.broker.listener.name",
+            keys::INTER_BROKER_LISTENER_NAME,
             format!(
                 "the inter-broker listener {} is not advertised; the advertised listeners are {}",
                 config.inter_broker_listener(),
@@ -264,7 +352,7 @@ impl RuleCheck<'_> {
             let known: Vec<&str> = listeners.iter().copied().collect();
             self.require(
                 listeners.contains(name),
-                "advertised.listeners",
+                keys::ADVERTISED_LISTENERS,
                 format!(
                     "{name} is not among listeners, which has {}",
                     known.join(", ")
@@ -276,10 +364,10 @@ impl RuleCheck<'_> {
     fn early_start(&mut self) {
         let config = self.config;
         let known = config.listener_names();
-        for name in config.list("early.start.listeners") {
+        for name in config.get(keys::EARLY_START_LISTENERS).unwrap_or_default() {
             self.require(
                 known.contains(name.as_str()),
-                "early.start.listeners",
+                keys::EARLY_START_LISTENERS,
                 format!("{name} is not among listeners"),
             );
         }
@@ -287,12 +375,12 @@ impl RuleCheck<'_> {
 
     fn cordoned(&mut self) {
         let config = self.config;
-        let cordoned = config.list("cordoned.log.dirs");
+        let cordoned = config.get(keys::CORDONED_LOG_DIRS);
         if cordoned.iter().any(|dir| dir == "*") {
             let is_only_entry = cordoned.len() == 1;
             self.require(
                 is_only_entry,
-                "cordoned.log.dirs",
+                keys::CORDONED_LOG_DIRS,
                 "* means all directories and cannot be combined with other entries",
             );
             return;
@@ -304,7 +392,7 @@ impl RuleCheck<'_> {
                 .any(|known| known.as_os_str() == dir.as_str());
             self.require(
                 known,
-                "cordoned.log.dirs",
+                keys::CORDONED_LOG_DIRS,
                 format!("{dir} is not among log.dirs"),
             );
         }
@@ -312,15 +400,15 @@ impl RuleCheck<'_> {
 
     fn advertised(&mut self) {
         let config = self.config;
-        let network = config.text("advertised.container.network");
+        let network = config.get(keys::ADVERTISED_CONTAINER_NETWORK);
         self.require(
             network.is_none_or(str::is_empty) || config.container_network().is_some(),
-            "advertised.container.network",
+            keys::ADVERTISED_CONTAINER_NETWORK,
             "must be an IPv4 gateway and a prefix length, such as 172.18.0.1/16",
         );
         self.require(
-            !config.boolean(crate::DYNAMIC_ADDRESS) || config.is_single_node(),
-            crate::DYNAMIC_ADDRESS,
+            !config.get(keys::ADVERTISED_LISTENERS_DYNAMIC) || config.is_single_node(),
+            keys::ADVERTISED_LISTENERS_DYNAMIC,
             "requires a single node that is both broker and controller",
         );
         let brokers = config.advertised_broker_listeners();
@@ -329,7 +417,7 @@ impl RuleCheck<'_> {
             let is_good = endpoint.host != "0.0.0.0" || config.advertises_local_address(endpoint);
             self.require(
                 is_good,
-                "advertised.listeners",
+                keys::ADVERTISED_LISTENERS,
                 format!("clients cannot connect to {endpoint}; use a routable address"),
             );
         }
@@ -337,35 +425,31 @@ impl RuleCheck<'_> {
 
     fn connections(&mut self) {
         let config = self.config;
-        let queued = config.long("queued.max.request.bytes");
-        let request = i64::from(config.int("socket.request.max.bytes"));
+        let queued = config.get(keys::QUEUED_MAX_REQUEST_BYTES);
+        let request = i64::from(config.get(keys::SOCKET_REQUEST_MAX_BYTES));
         self.require(
             queued <= 0 || queued >= request,
-            "queued.max.request.bytes",
+            keys::QUEUED_MAX_REQUEST_BYTES,
             format!("must be 0 or less (no limit) or at least socket.request.max.bytes={request}"),
         );
-        let overrides = split_list(
-            config
-                .text("max.connections.per.ip.overrides")
-                .unwrap_or(""),
-        );
+        let overrides = split_list(config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES));
         self.require(
-            config.int("max.connections.per.ip") != 0 || !overrides.is_empty(),
-            "max.connections.per.ip",
+            config.get(keys::MAX_CONNECTIONS_PER_IP) != 0 || !overrides.is_empty(),
+            keys::MAX_CONNECTIONS_PER_IP,
             "may be 0 only with max.connections.per.ip.overrides",
         );
         for entry in &overrides {
             self.require(
                 is_override(entry),
-                "max.connections.per.ip.overrides",
+                keys::MAX_CONNECTIONS_PER_IP_OVERRIDES,
                 format!("{entry} is not address:number"),
             );
         }
-        let idle = config.long("connections.max.idle.ms");
-        let delay = config.long("connection.failed.authentication.delay.ms");
+        let idle = config.get(keys::CONNECTIONS_MAX_IDLE_MS);
+        let delay = i64::from(config.get(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
         self.require(
             idle < 0 || delay < idle,
-            "connection.failed.authentication.delay.ms",
+            keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS,
             format!("must be less than connections.max.idle.ms={idle}"),
         );
     }
@@ -374,73 +458,64 @@ impl RuleCheck<'_> {
     fn groups(&mut self) {
         let config = self.config;
         self.require(
-            (0..=4).contains(&config.int("offsets.topic.compression.codec")),
-            "offsets.topic.compression.codec",
+            (0..=4).contains(&config.get(keys::OFFSETS_TOPIC_COMPRESSION_CODEC)),
+            keys::OFFSETS_TOPIC_COMPRESSION_CODEC,
             "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)",
         );
-        let state = config.int("share.coordinator.state.topic.compression.codec");
+        let state = config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC);
         self.require(
             (0..=4).contains(&state),
-            "share.coordinator.state.topic.compression.codec",
+            keys::SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC,
             "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)",
         );
-        for kind in ["consumer", "share", "streams"] {
-            for suffix in [
-                "heartbeat.interval.ms",
-                "session.timeout.ms",
-                "assignment.interval.ms",
-            ] {
-                let key = |bound: &str| format!("group.{kind}.{bound}{suffix}");
-                self.bounded(&key("min."), &key(""), &key("max."));
+        for [heartbeat, session, assignment] in GROUP_TIMINGS {
+            for bounded in [heartbeat, session, assignment] {
+                self.bounded(bounded);
             }
-            let heartbeat = format!("group.{kind}.heartbeat.interval.ms");
-            let session = format!("group.{kind}.session.timeout.ms");
-            let value = config.long(&session);
-            let less = config.long(&heartbeat) < value;
+            let ([_, heartbeat, _], [_, session, _]) = (heartbeat, session);
+            let value = config.get(session);
             self.require(
-                less,
-                &heartbeat,
+                config.get(heartbeat) < value,
+                heartbeat,
                 format!("must be less than {session}={value}"),
             );
         }
-        for suffix in [
-            "delivery.count.limit",
-            "partition.max.record.locks",
-            "record.lock.duration.ms",
-        ] {
-            let key = |bound: &str| format!("group.share.{bound}{suffix}");
-            self.bounded(&key("min."), &key(""), &key("max."));
+        for bounded in SHARE_LIMITS {
+            self.bounded(bounded);
         }
-        self.at_most("group.share.max.size", "group.share.max.share.sessions");
         self.at_most(
-            "group.streams.num.standby.replicas",
-            "group.streams.max.standby.replicas",
+            keys::GROUP_SHARE_MAX_SIZE,
+            keys::GROUP_SHARE_MAX_SHARE_SESSIONS,
         );
         self.at_most(
-            "group.streams.num.warmup.replicas",
-            "group.streams.max.warmup.replicas",
+            keys::GROUP_STREAMS_NUM_STANDBY_REPLICAS,
+            keys::GROUP_STREAMS_MAX_STANDBY_REPLICAS,
         );
         self.at_most(
-            "group.streams.min.task.offset.interval.ms",
-            "group.streams.task.offset.interval.ms",
+            keys::GROUP_STREAMS_NUM_WARMUP_REPLICAS,
+            keys::GROUP_STREAMS_MAX_WARMUP_REPLICAS,
+        );
+        self.at_most(
+            keys::GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS,
+            keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS,
         );
         self.assignors();
-        let protocols = config.list("group.coordinator.rebalance.protocols");
+        let protocols = config.get(keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS);
         self.require(
             is_in(protocols, "classic"),
-            "group.coordinator.rebalance.protocols",
+            keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS,
             "must include classic",
         );
     }
 
-    fn bounded(&mut self, low: &str, value: &str, high: &str) {
+    fn bounded(&mut self, [low, value, high]: Bounded) {
         self.at_most(low, high);
         self.at_most(low, value);
         self.at_most(value, high);
     }
 
-    fn at_most(&mut self, low: &str, high: &str) {
-        let (low_value, high_value) = (self.config.long(low), self.config.long(high));
+    fn at_most(&mut self, low: BrokerKey<i32>, high: BrokerKey<i32>) {
+        let (low_value, high_value) = (self.config.get(low), self.config.get(high));
         self.require(
             low_value <= high_value,
             low,
@@ -451,18 +526,18 @@ impl RuleCheck<'_> {
     /// Refuses assignors that are Java classes, since they cannot be loaded.
     fn assignors(&mut self) {
         let config = self.config;
-        let share = config.list("group.share.assignors").len();
+        let share = config.get(keys::GROUP_SHARE_ASSIGNORS).len();
         self.require(
             share == 1,
-            "group.share.assignors",
+            keys::GROUP_SHARE_ASSIGNORS,
             "must name one assignor",
         );
         for (key, known) in [
-            ("group.consumer.assignors", &["uniform", "range"][..]),
-            ("group.share.assignors", &["simple"]),
-            ("group.streams.assignors", &["sticky"]),
+            (keys::GROUP_CONSUMER_ASSIGNORS, &["uniform", "range"][..]),
+            (keys::GROUP_SHARE_ASSIGNORS, &["simple"]),
+            (keys::GROUP_STREAMS_ASSIGNORS, &["sticky"]),
         ] {
-            for name in config.list(key) {
+            for name in config.get(key) {
                 let message = format!("{name} is not one of {}", known.join(", "));
                 self.require(known.contains(&&*assignor_name(name)), key, message);
             }
@@ -499,7 +574,7 @@ fn is_override(entry: &str) -> bool {
 impl NodeConfig {
     /// The names of `group.consumer.assignors`, even if the list has classes.
     pub fn consumer_assignors(&self) -> Vec<Cow<'_, str>> {
-        let names = self.list("group.consumer.assignors").iter();
+        let names = self.get(keys::GROUP_CONSUMER_ASSIGNORS).iter();
         names.map(|name| assignor_name(name)).collect()
     }
 

@@ -1,30 +1,32 @@
 //! Rules between the SASL keys. JAAS configurations are validated by the authentication code, not here.
 
 use crate::java::split_list;
-use crate::node::{NodeConfig, Problem, Warning};
+use crate::keys;
+use crate::node::{NodeConfig, Problem, Warning, table};
+use crate::typed_key::BrokerKey;
 
-const INTER_BROKER: &str = "sasl.mechanism.inter.broker.protocol";
-const CONTROLLER: &str = "sasl.mechanism.controller.protocol";
+const INTER_BROKER: BrokerKey<String> = keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL;
+const CONTROLLER: BrokerKey<String> = keys::SASL_MECHANISM_CONTROLLER_PROTOCOL;
 
 /// The keys of Java authentication classes, each with the alternative to suggest.
 const CLASSES: [(&str, &str); 5] = [
     (
-        "principal.builder.class",
+        keys::PRINCIPAL_BUILDER_CLASS.name(),
         "the principal is the authenticated username, or the certificate's subject mapped by \
          ssl.principal.mapping.rules",
     ),
     (
-        "sasl.client.callback.handler.class",
+        keys::SASL_CLIENT_CALLBACK_HANDLER_CLASS.name(),
         "set the username and password in the listener's sasl.jaas.config",
     ),
     (
-        "sasl.login.callback.handler.class",
+        keys::SASL_LOGIN_CALLBACK_HANDLER_CLASS.name(),
         "to fetch tokens, set listener.name.NAME.oauthbearer.sasl.login.callback.handler.class to Kafka's \
          OAuthBearerLoginCallbackHandler",
     ),
-    ("sasl.login.class", "remove it"),
+    (keys::SASL_LOGIN_CLASS.name(), "remove it"),
     (
-        "sasl.server.callback.handler.class",
+        keys::SASL_SERVER_CALLBACK_HANDLER_CLASS.name(),
         "set it for one mechanism, as listener.name.NAME.oauthbearer.sasl.server.callback.handler.class",
     ),
 ];
@@ -78,8 +80,9 @@ fn foreign_at_listeners<'a>(config: &'a NodeConfig, key: &str) -> Vec<&'a str> {
 
 pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: &mut Vec<Problem>) {
     for (key, alternative) in CLASSES {
-        let is_set =
-            !config.has_default(key) && !config.text(key).is_some_and(is_default_login_class);
+        let default = table().get(key).and_then(|row| row.default.as_ref());
+        let is_set = config.value(key) != default
+            && !config.string_value(key).is_some_and(is_default_login_class);
         for key in is_set
             .then_some(key)
             .into_iter()
@@ -89,7 +92,7 @@ pub(crate) fn check(config: &NodeConfig, warnings: &mut Vec<Warning>, problems: 
             problems.push(config.problem(key, message));
         }
     }
-    if config.is_set("sasl.jaas.config") {
+    if config.is_set(keys::SASL_JAAS_CONFIG) {
         let key = "listener.name.NAME.MECHANISM.sasl.jaas.config";
         warnings.push(Warning(format!(
             "servers ignore sasl.jaas.config, as in Apache Kafka: set {key} for each listener"
@@ -112,16 +115,19 @@ fn between_nodes(config: &NodeConfig) -> Vec<Problem> {
         let Some(listener) = listener.filter(|name| config.uses_sasl(name)) else {
             continue;
         };
-        let enabled = config.at_listener(listener, "sasl.enabled.mechanisms");
+        let enabled = config.get_at_listener(listener, keys::SASL_ENABLED_MECHANISMS);
         let enabled = split_list(enabled.as_deref().unwrap_or_default());
-        let mechanism = config.text(key).unwrap_or_default();
+        let mechanism = config.get(key);
         if !enabled.iter().any(|known| known == mechanism) {
             let enabled = enabled.join(",");
             let message =
                 format!("must be among the sasl.enabled.mechanisms of {listener}: {enabled}");
             problems.push(config.problem(key, message));
         }
-        if key == CONTROLLER && mechanism.starts_with("SCRAM-") && config.voters().len() > 1 {
+        if key.name() == CONTROLLER.name()
+            && mechanism.starts_with("SCRAM-")
+            && config.voters().len() > 1
+        {
             let message = "controllers cannot authenticate to each other with SCRAM, because its credentials are stored in the \
              metadata log, which needs their quorum; use PLAIN";
             problems.push(config.problem(key, message.into()));

@@ -2,7 +2,8 @@
 //! such a value would report a change that never happens.
 
 use crate::alter::{AlterError, ConfigValues};
-use crate::key::{Scope, keys};
+use crate::key::Scope;
+use crate::keys;
 use crate::node::NodeConfig;
 
 const PREFIXES: [&str; 5] = [
@@ -14,8 +15,8 @@ const PREFIXES: [&str; 5] = [
 ];
 /// The keys that replace the last two prefixes.
 const PREFIX_KEYS: [&str; 2] = [
-    "remote.log.metadata.manager.impl.prefix",
-    "remote.log.storage.manager.impl.prefix",
+    keys::REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX.name(),
+    keys::REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX.name(),
 ];
 /// A listener keeps its OAUTHBEARER and GSSAPI validators until the node stops.
 const VALIDATOR_KEYS: [&str; 9] = [
@@ -66,7 +67,7 @@ fn is_per_listener(key: &str) -> bool {
 impl NodeConfig {
     /// Like [`is_startup_only`], for this node's listeners.
     pub(crate) fn reads_only_at_startup(&self, name: &str) -> bool {
-        is_startup_only(name, |key| self.text(key)) || self.is_validator_login(name)
+        is_startup_only(name, |key| self.string_value(key)) || self.is_validator_login(name)
     }
 
     /// These logins apply at run time only to the node's own connections to other nodes.

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::alter::AlterError;
-use crate::key::{Key, Scope, keys};
+use crate::key::{Key, Scope};
+use crate::keys;
 use crate::node::NodeConfig;
+use crate::typed_key::{TopicKey, ValueType};
 use crate::value::{Invalid, Value};
 
 /// `cleanup.policy`. Without both, records stay for ever.
@@ -151,54 +153,57 @@ impl TopicSettings {
         TopicSettings {
             cleanup_policy: CleanupPolicy {
                 delete: reader
-                    .list("cleanup.policy")
+                    .get(keys::topic::CLEANUP_POLICY)
                     .iter()
                     .any(|policy| policy == "delete"),
                 compact: reader
-                    .list("cleanup.policy")
+                    .get(keys::topic::CLEANUP_POLICY)
                     .iter()
                     .any(|policy| policy == "compact"),
             },
             compression_type: reader.compression(),
-            delete_retention_ms: reader.long("delete.retention.ms"),
-            file_delete_delay_ms: reader.long("file.delete.delay.ms"),
-            flush_messages: reader.long("flush.messages"),
-            flush_ms: reader.long("flush.ms"),
+            delete_retention_ms: reader.get(keys::topic::DELETE_RETENTION_MS),
+            file_delete_delay_ms: reader.get(keys::topic::FILE_DELETE_DELAY_MS),
+            flush_messages: reader.get(keys::topic::FLUSH_MESSAGES),
+            flush_ms: reader.get(keys::topic::FLUSH_MS),
             follower_replication_throttled_replicas: reader
-                .list("follower.replication.throttled.replicas"),
+                .get(keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS)
+                .to_vec(),
             leader_replication_throttled_replicas: reader
-                .list("leader.replication.throttled.replicas"),
-            index_interval_bytes: reader.int("index.interval.bytes"),
-            internal_segment_bytes: reader.int_option("internal.segment.bytes"),
-            local_retention_bytes: reader.long("local.retention.bytes"),
-            local_retention_ms: reader.long("local.retention.ms"),
-            max_compaction_lag_ms: reader.long("max.compaction.lag.ms"),
-            max_message_bytes: reader.int("max.message.bytes"),
-            max_decompressed_message_bytes: reader.int("max.decompressed.message.bytes"),
-            message_timestamp_after_max_ms: reader.long("message.timestamp.after.max.ms"),
-            message_timestamp_before_max_ms: reader.long("message.timestamp.before.max.ms"),
-            message_timestamp_type: match reader.text("message.timestamp.type") {
+                .get(keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS)
+                .to_vec(),
+            index_interval_bytes: reader.get(keys::topic::INDEX_INTERVAL_BYTES),
+            internal_segment_bytes: reader.get(keys::topic::INTERNAL_SEGMENT_BYTES),
+            local_retention_bytes: reader.get(keys::topic::LOCAL_RETENTION_BYTES),
+            local_retention_ms: reader.get(keys::topic::LOCAL_RETENTION_MS),
+            max_compaction_lag_ms: reader.get(keys::topic::MAX_COMPACTION_LAG_MS),
+            max_message_bytes: reader.get(keys::topic::MAX_MESSAGE_BYTES),
+            max_decompressed_message_bytes: reader.get(keys::topic::MAX_DECOMPRESSED_MESSAGE_BYTES),
+            message_timestamp_after_max_ms: reader.get(keys::topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS),
+            message_timestamp_before_max_ms: reader
+                .get(keys::topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
+            message_timestamp_type: match reader.get(keys::topic::MESSAGE_TIMESTAMP_TYPE) {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
-            min_cleanable_dirty_ratio: reader.double("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: reader.long("min.compaction.lag.ms"),
-            min_insync_replicas: reader.int("min.insync.replicas"),
-            preallocate: reader.boolean("preallocate"),
-            remote_log_copy_disable: reader.boolean("remote.log.copy.disable"),
-            remote_log_delete_on_disable: reader.boolean("remote.log.delete.on.disable"),
-            remote_storage_enable: reader.boolean("remote.storage.enable"),
-            retention_bytes: reader.limit("retention.bytes"),
-            retention_ms: reader.limit("retention.ms"),
-            segment_bytes: reader.int("segment.bytes"),
-            segment_index_bytes: reader.int("segment.index.bytes"),
-            segment_jitter_ms: reader.long("segment.jitter.ms"),
-            segment_ms: reader.long("segment.ms"),
-            unclean_leader_election_enable: reader.boolean("unclean.leader.election.enable"),
+            min_cleanable_dirty_ratio: reader.get(keys::topic::MIN_CLEANABLE_DIRTY_RATIO),
+            min_compaction_lag_ms: reader.get(keys::topic::MIN_COMPACTION_LAG_MS),
+            min_insync_replicas: reader.get(keys::topic::MIN_INSYNC_REPLICAS),
+            preallocate: reader.get(keys::topic::PREALLOCATE),
+            remote_log_copy_disable: reader.get(keys::topic::REMOTE_LOG_COPY_DISABLE),
+            remote_log_delete_on_disable: reader.get(keys::topic::REMOTE_LOG_DELETE_ON_DISABLE),
+            remote_storage_enable: reader.get(keys::topic::REMOTE_STORAGE_ENABLE),
+            retention_bytes: reader.limit(keys::topic::RETENTION_BYTES),
+            retention_ms: reader.limit(keys::topic::RETENTION_MS),
+            segment_bytes: reader.get(keys::topic::SEGMENT_BYTES),
+            segment_index_bytes: reader.get(keys::topic::SEGMENT_INDEX_BYTES),
+            segment_jitter_ms: reader.get(keys::topic::SEGMENT_JITTER_MS),
+            segment_ms: reader.get(keys::topic::SEGMENT_MS),
+            unclean_leader_election_enable: reader.get(keys::topic::UNCLEAN_LEADER_ELECTION_ENABLE),
             errors_deadletterqueue_group_enable: reader
-                .boolean("errors.deadletterqueue.group.enable"),
-            remote_copy_lag_bytes: reader.long("remote.copy.lag.bytes"),
-            remote_copy_lag_ms: reader.long("remote.copy.lag.ms"),
+                .get(keys::topic::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE),
+            remote_copy_lag_bytes: reader.get(keys::topic::REMOTE_COPY_LAG_BYTES),
+            remote_copy_lag_ms: reader.get(keys::topic::REMOTE_COPY_LAG_MS),
         }
     }
 }
@@ -207,77 +212,27 @@ impl TopicSettings {
 struct Reader<'a>(&'a TopicValues);
 
 impl Reader<'_> {
-    fn value(&self, key: &str) -> Option<&Value> {
-        self.0
-            .get(key)
-            .unwrap_or_else(|| panic!("no topic key {key}"))
-            .as_ref()
-    }
-
-    fn long(&self, key: &str) -> i64 {
-        let value = self.value(key);
-        value
-            .and_then(Value::integer)
-            .unwrap_or_else(|| panic!("{key} is not a number: {value:?}"))
-    }
-
-    fn int_option(&self, key: &str) -> Option<i32> {
-        match self.value(key)? {
-            Value::Int(value) => Some(*value),
-            other => panic!("{key} is not an INT: {other:?}"),
-        }
-    }
-
-    fn int(&self, key: &str) -> i32 {
-        self.int_option(key)
-            .unwrap_or_else(|| panic!("{key} is null"))
+    fn get<T: ValueType>(&self, key: TopicKey<T>) -> T::Borrowed<'_> {
+        key.read(self.0.get(key.name()).and_then(Option::as_ref))
     }
 
     /// A number, or `None` for a negative one, which means that there is no limit.
-    fn limit(&self, key: &str) -> Option<i64> {
-        Some(self.long(key)).filter(|limit| *limit >= 0)
-    }
-
-    fn double(&self, key: &str) -> f64 {
-        match self.value(key) {
-            Some(Value::Double(value)) => *value,
-            other => panic!("{key} is not a DOUBLE: {other:?}"),
-        }
-    }
-
-    fn boolean(&self, key: &str) -> bool {
-        match self.value(key) {
-            Some(Value::Boolean(value)) => *value,
-            other => panic!("{key} is not a BOOLEAN: {other:?}"),
-        }
-    }
-
-    fn text(&self, key: &str) -> &str {
-        match self.value(key) {
-            Some(Value::String(text)) => text,
-            other => panic!("{key} is not a STRING: {other:?}"),
-        }
-    }
-
-    fn list(&self, key: &str) -> Vec<String> {
-        match self.value(key) {
-            Some(Value::List(items)) => items.clone(),
-            other => panic!("{key} is not a LIST: {other:?}"),
-        }
+    fn limit(&self, key: TopicKey<i64>) -> Option<i64> {
+        Some(self.get(key)).filter(|limit| *limit >= 0)
     }
 
     fn compression(&self) -> CompressionType {
-        match self.text("compression.type") {
+        match self.get(keys::topic::COMPRESSION_TYPE) {
             "uncompressed" => CompressionType::Uncompressed,
             "gzip" => CompressionType::Gzip {
-                level: self.int("compression.gzip.level"),
+                level: self.get(keys::topic::COMPRESSION_GZIP_LEVEL),
             },
             "snappy" => CompressionType::Snappy,
             "lz4" => CompressionType::Lz4 {
-                level: self.int("compression.lz4.level"),
+                level: self.get(keys::topic::COMPRESSION_LZ4_LEVEL),
             },
             "zstd" => CompressionType::Zstd {
-                level: self.int("compression.zstd.level"),
+                level: self.get(keys::topic::COMPRESSION_ZSTD_LEVEL),
             },
             _ => CompressionType::Producer,
         }

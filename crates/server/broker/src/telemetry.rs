@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use milena_auth::Session;
 use milena_base::{LogLimit, Prng, WhenFull};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_metadata::{ConfigResource, Configs, Image};
 use milena_telemetry::{Client, ClientMetrics};
 use tracing::warn;
@@ -33,7 +34,7 @@ type Resources = BTreeMap<String, BTreeMap<String, String>>;
 
 impl Telemetry {
     pub(crate) fn new(config: &NodeConfig, prng: Prng) -> Telemetry {
-        let bytes_max = config.int("telemetry.max.bytes").max(0) as usize;
+        let bytes_max = config.get(keys::TELEMETRY_MAX_BYTES).max(0) as usize;
         Telemetry {
             clients: ClientMetrics::new(bytes_max, prng),
             subscribed: Mutex::default(),

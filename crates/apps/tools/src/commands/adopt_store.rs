@@ -10,6 +10,7 @@ use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartitio
 use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, Consumer, Error, Producer, now_millis};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_object_store::Opened;
 use milena_protocol::Str;
 use milena_tiered::catalog::{MetadataRecord, Shard, TOPIC};
@@ -117,7 +118,7 @@ fn open_store(path: &str) -> Result<Opened, Stop> {
     if !config.has_remote_storage() {
         return Err(format!("{path} configures no remote storage.").into());
     }
-    if config.boolean("remote.storage.read.only") {
+    if config.get(keys::REMOTE_STORAGE_READ_ONLY) {
         return Err(
             format!("{path} sets remote.storage.read.only, so the store is not changed.").into(),
         );

@@ -10,6 +10,7 @@ use milena_backup::restore::{
 };
 use milena_base::{Timestamp, TopicIdPartition};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_disk::OsDisk;
 use milena_metadata::Topic;
 use milena_object_store::Opened;
@@ -20,7 +21,7 @@ use crate::shared::ownership::OwnershipGuard;
 use crate::shared::settings;
 
 const URL: &str = "remote.storage.url";
-const READ_ONLY: &str = "remote.storage.read.only";
+const READ_ONLY: &str = keys::REMOTE_STORAGE_READ_ONLY.name();
 /// The restore rebuilds the first of these, and aborts the transactions of the second.
 const NOT_LISTED: [&str; 2] = ["__remote_log_metadata", "__transaction_state"];
 
@@ -108,7 +109,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         backups.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
         list(&backups);
     } else if let Some(id) = options.value("remove-generation")? {
-        if config.boolean(READ_ONLY) {
+        if config.get(keys::REMOTE_STORAGE_READ_ONLY) {
             return Err(format!("{path} sets {READ_ONLY}, so the store is not changed.").into());
         }
         remove_generation(&remote, &backups, cluster_id, id)?;
@@ -148,7 +149,7 @@ fn restore_plan(
         is_repeated: options.has("again"),
         ..Target::new(plan, config, brokers, options.has("read-only")).map_err(failed)?
     };
-    if !target.is_read_only && !config.boolean(READ_ONLY) {
+    if !target.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY) {
         remote.storage.gate().open_for_command();
     }
     let _owners = OwnershipGuard::new(config);

@@ -21,12 +21,11 @@ use std::sync::Arc;
 
 use milena_base::{Prng, Uuid};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_disk::Disk;
 use milena_log::LogDir;
 use milena_log::meta_properties::MetaProperties;
-use milena_node_dirs::recovery::{
-    Generation, Origin, REMOTE_READ_ONLY, RestoredQuorum, StoreAccess,
-};
+use milena_node_dirs::recovery::{Generation, Origin, RestoredQuorum, StoreAccess};
 use milena_tiered::RemoteStorage;
 
 pub use generations::{Backup, choose};
@@ -136,7 +135,7 @@ pub async fn restore(
             "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
         );
     }
-    let is_writable = !target.is_read_only && !config.boolean(REMOTE_READ_ONLY);
+    let is_writable = !target.is_read_only && !config.get(keys::REMOTE_STORAGE_READ_ONLY);
     let takeover = Takeover::new(storage, &plan.backup, config, target.is_repeated);
     if is_writable {
         takeover.check().await?;

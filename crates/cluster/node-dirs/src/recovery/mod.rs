@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use milena_base::{Digest, Timestamp, Uuid};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_disk::{DirLock, Disk, OpenMode, open_empty};
 use milena_metadata::{Image, MetadataVersion, VersionedRecord};
 use milena_raft::{
@@ -123,7 +124,7 @@ impl Recovery {
             directory_id,
             _lock: lock,
             contents,
-            is_read_only: config.boolean(REMOTE_READ_ONLY),
+            is_read_only: config.get(keys::REMOTE_STORAGE_READ_ONLY),
         })
     }
 

@@ -3,6 +3,7 @@
 
 use milena_base::{Prng, Timestamp, Uuid};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_metadata::{ConfigResource, Image};
 use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord, Str, TopicRecord};
 use milena_raft::Fault;
@@ -17,11 +18,11 @@ pub(super) struct SchemaTopic {
 
 impl SchemaTopic {
     pub fn from_config(config: &NodeConfig) -> Option<SchemaTopic> {
-        let listener = config.text("schema.registry.listener");
+        let listener = config.get(keys::SCHEMA_REGISTRY_LISTENER);
         listener.filter(|listener| !listener.trim().is_empty())?;
         Some(SchemaTopic {
-            name: Str::copy(config.text("schema.registry.topic")?),
-            replication_factor: config.int("schema.registry.topic.replication.factor") as usize,
+            name: Str::copy(config.get(keys::SCHEMA_REGISTRY_TOPIC)),
+            replication_factor: config.get(keys::SCHEMA_REGISTRY_TOPIC_REPLICATION_FACTOR) as usize,
         })
     }
 

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_base::Timestamp;
+use milena_config::keys;
 use milena_config::{NodeConfig, Secret};
 use milena_metadata::{FEATURES, KRAFT_VERSION};
 use milena_node_dirs::format::OldMetadata;
@@ -50,7 +51,7 @@ impl Options {
         Options {
             password_secrets,
             has_token_key: config.token_secret().is_some(),
-            deletes_topics: config.boolean("delete.topic.enable"),
+            deletes_topics: config.get(keys::DELETE_TOPIC_ENABLE),
             supports_remote_storage: false,
             now,
         }

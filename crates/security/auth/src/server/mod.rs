@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{ScramMechanism, TokenSecret};
+use milena_config::keys;
 use milena_config::{NodeConfig, is_default_login_class};
 
 use crate::jaas::{Entry, JaasError, parse_line, reject_disallowed};
@@ -91,7 +92,7 @@ impl ServerLogins {
         let mechanisms = mechanisms.map(|name| mechanism(config, listener, name, kerberos));
         let mechanisms = mechanisms.collect::<Result<Vec<_>, _>>();
         let mechanisms = mechanisms.map_err(at_listener)?;
-        let delay = config.long("connection.failed.authentication.delay.ms");
+        let delay = i64::from(config.get(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
         Ok(ServerLogins {
             listener: listener.to_owned(),
             mechanisms,
@@ -150,10 +151,10 @@ impl ServerLogins {
 }
 
 fn message_bytes_max(config: &NodeConfig, listener: &str) -> Result<usize, SaslConfigError> {
-    const KEY: &str = "sasl.server.max.receive.size";
-    let text = config.at_listener(listener, KEY).unwrap_or_default();
+    let key = keys::SASL_SERVER_MAX_RECEIVE_SIZE;
+    let text = config.get_at_listener(listener, key).unwrap_or_default();
     let bytes = text.trim().parse().map(|bytes: i32| bytes.max(0) as usize);
-    bytes.map_err(|_| SaslConfigError::invalid(KEY, &text, "is not an integer"))
+    bytes.map_err(|_| SaslConfigError::invalid(key.name(), &text, "is not an integer"))
 }
 
 /// `sasl.enabled.mechanisms` of a listener.
@@ -223,7 +224,7 @@ fn session_max(
     listener: &str,
     name: &str,
 ) -> Result<Option<Duration>, SaslConfigError> {
-    const KEY: &str = "connections.max.reauth.ms";
+    const KEY: &str = keys::CONNECTIONS_MAX_REAUTH_MS.name();
     let text = at_mechanism(config, listener, name, KEY).unwrap_or_default();
     let millis: i64 = text.trim().parse().map_err(|_| {
         let key = listener_key(listener, name, KEY);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Now, Offset};
+use milena_config::keys;
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -160,7 +161,7 @@ fn park(
             .view
             .layers()
             .current()
-            .long("remote.list.offsets.request.timeout.ms")
+            .get(keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS)
     };
     let deadline = caller.now.mono + Duration::from_millis(timeout_ms.min(i32::MAX.into()) as u64);
     let delayed = Arc::new(DelayedRemoteListOffsets {

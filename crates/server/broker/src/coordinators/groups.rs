@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now, Prng, Uuid};
-use milena_config::{GroupSettings, Value};
+use milena_config::GroupSettings;
+use milena_config::{BrokerKey, GroupKey, keys};
 use milena_coordinator::{Effect, Owner, Producer, Request, RequestContext, Response, owner_of};
 use milena_group::{
     ConsumerGroupSettings, DeletedTopic, GroupConfig, GroupCoordinator, GroupShared,
@@ -103,7 +104,7 @@ impl Topics for ImageTopics {
     }
 
     fn consumer_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {
-        self.settings("consumer", group_id)
+        self.settings(&CONSUMER_KEYS, group_id)
     }
 
     fn share_groups_enabled(&self) -> bool {
@@ -111,7 +112,7 @@ impl Topics for ImageTopics {
     }
 
     fn share_settings(&self, group_id: &str) -> Option<ConsumerGroupSettings> {
-        self.settings("share", group_id)
+        self.settings(&SHARE_KEYS, group_id)
     }
 
     fn streams_groups_enabled(&self) -> bool {
@@ -125,27 +126,61 @@ impl Topics for ImageTopics {
     }
 }
 
+/// A group key, and the broker key that gives its default.
+type InheritedKey = (GroupKey<i32>, BrokerKey<i32>);
+
+struct TimingKeys {
+    session_timeout_ms: InheritedKey,
+    heartbeat_interval_ms: InheritedKey,
+    assignment_interval_ms: InheritedKey,
+}
+
+const CONSUMER_KEYS: TimingKeys = TimingKeys {
+    session_timeout_ms: (
+        keys::group::CONSUMER_SESSION_TIMEOUT_MS,
+        keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+    ),
+    heartbeat_interval_ms: (
+        keys::group::CONSUMER_HEARTBEAT_INTERVAL_MS,
+        keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
+    ),
+    assignment_interval_ms: (
+        keys::group::CONSUMER_ASSIGNMENT_INTERVAL_MS,
+        keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
+    ),
+};
+
+const SHARE_KEYS: TimingKeys = TimingKeys {
+    session_timeout_ms: (
+        keys::group::SHARE_SESSION_TIMEOUT_MS,
+        keys::GROUP_SHARE_SESSION_TIMEOUT_MS,
+    ),
+    heartbeat_interval_ms: (
+        keys::group::SHARE_HEARTBEAT_INTERVAL_MS,
+        keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
+    ),
+    assignment_interval_ms: (
+        keys::group::SHARE_ASSIGNMENT_INTERVAL_MS,
+        keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
+    ),
+};
+
 impl ImageTopics {
     fn resolve_streams_settings(&self, group_id: &str) -> Option<StreamsGroupSettings> {
         let settings = self.group_settings(group_id)?;
-        let long = |key: &str| settings.number(&format!("streams.{key}"));
-        let number = |key| i32::try_from(long(key)).unwrap_or(i32::MAX);
-        let tags = match settings.value("streams.rack.aware.assignment.tags") {
-            Some(Value::List(tags)) => tags.iter().map(|tag| Str::copy(tag)).collect(),
-            _ => Vec::new(),
-        };
-        let assignor = settings.value("streams.assignor.name");
-        let assignor = assignor.map_or("sticky".into(), Value::to_text);
+        let tags = settings.get(keys::group::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS);
+        let assignor = settings.get(keys::group::STREAMS_ASSIGNOR_NAME);
         Some(StreamsGroupSettings {
-            session_timeout_ms: number("session.timeout.ms"),
-            heartbeat_interval_ms: number("heartbeat.interval.ms"),
-            assignment_interval_ms: number("assignment.interval.ms"),
-            initial_rebalance_delay_ms: number("initial.rebalance.delay.ms"),
-            standby_replicas: number("num.standby.replicas"),
-            task_offset_interval_ms: number("task.offset.interval.ms"),
-            acceptable_recovery_lag: long("acceptable.recovery.lag"),
-            rack_tags: tags,
-            assignor: assignor.into(),
+            session_timeout_ms: settings.get(keys::group::STREAMS_SESSION_TIMEOUT_MS),
+            heartbeat_interval_ms: settings.get(keys::group::STREAMS_HEARTBEAT_INTERVAL_MS),
+            assignment_interval_ms: settings.get(keys::group::STREAMS_ASSIGNMENT_INTERVAL_MS),
+            initial_rebalance_delay_ms: settings
+                .get(keys::group::STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            standby_replicas: settings.get(keys::group::STREAMS_NUM_STANDBY_REPLICAS),
+            task_offset_interval_ms: settings.get(keys::group::STREAMS_TASK_OFFSET_INTERVAL_MS),
+            acceptable_recovery_lag: settings.get(keys::group::STREAMS_ACCEPTABLE_RECOVERY_LAG),
+            rack_tags: tags.iter().map(|tag| Str::copy(tag)).collect(),
+            assignor: Str::copy(assignor.unwrap_or("sticky")),
         })
     }
 
@@ -154,13 +189,13 @@ impl ImageTopics {
         let layers = self.view.layers();
         let protocols = layers
             .current()
-            .list("group.coordinator.rebalance.protocols");
+            .get(keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS);
         let level = self.view.image().features.level(feature);
         level > 0 && protocols.iter().any(|name| name == protocol)
     }
 
     /// Read on every call, because group and broker configs can change.
-    fn settings(&self, kind: &str, group_id: &str) -> Option<ConsumerGroupSettings> {
+    fn settings(&self, timing: &TimingKeys, group_id: &str) -> Option<ConsumerGroupSettings> {
         let overrides = self
             .view
             .image()
@@ -168,23 +203,20 @@ impl ImageTopics {
             .get(&ConfigResource::group(group_id));
         let layers = self.view.layers();
         let broker = layers.current();
-        if overrides.is_empty() {
-            let broker_default = |key| broker.int(&format!("group.{kind}.{key}"));
-            return Some(ConsumerGroupSettings {
-                session_timeout_ms: broker_default("session.timeout.ms"),
-                heartbeat_interval_ms: broker_default("heartbeat.interval.ms"),
-                assignment_interval_ms: broker_default("assignment.interval.ms"),
-            });
-        }
-        let settings = self.group_settings(group_id)?;
-        let number = |key| {
-            let number = settings.number(&format!("{kind}.{key}"));
-            i32::try_from(number).unwrap_or(i32::MAX)
+        // Resolving all of a group's settings is too expensive for each heartbeat of a group that has none.
+        let settings = if overrides.is_empty() {
+            None
+        } else {
+            Some(self.group_settings(group_id)?)
+        };
+        let get = |(group_key, broker_key): InheritedKey| match &settings {
+            Some(settings) => settings.get(group_key),
+            None => broker.get(broker_key),
         };
         Some(ConsumerGroupSettings {
-            session_timeout_ms: number("session.timeout.ms"),
-            heartbeat_interval_ms: number("heartbeat.interval.ms"),
-            assignment_interval_ms: number("assignment.interval.ms"),
+            session_timeout_ms: get(timing.session_timeout_ms),
+            heartbeat_interval_ms: get(timing.heartbeat_interval_ms),
+            assignment_interval_ms: get(timing.assignment_interval_ms),
         })
     }
 
@@ -218,7 +250,7 @@ impl Groups {
     ) -> Sharded<Groups> {
         let settings = &broker.view.settings;
         let layers = broker.view.layers();
-        let initialize_timeout = "group.share.initialize.retry.interval.ms";
+        let initialize_timeout = keys::GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS;
         let initialize_timeout = layers.current().millis(initialize_timeout);
         let config = Arc::new(config);
         let partitions = OffsetsPartitions::new(settings.offsets_topic_partitions);

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_base::{Instant, Now, Offset, Prng, TopicIdPartition};
+use milena_config::keys;
 use milena_coordinator::Owner;
 use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fault, Log};
 use milena_replica::AppendFailure;
@@ -87,11 +88,11 @@ impl Cleaner {
 
     fn new(broker: Broker, owner: Owner, pool: Arc<Pool>, prng: Prng, now: Now) -> Cleaner {
         let layers = broker.view.layers();
-        let is_enabled = layers.current().boolean("log.cleaner.enable")
-            && layers.current().int("log.cleaner.threads") > 0;
+        let is_enabled = layers.current().get(keys::LOG_CLEANER_ENABLE)
+            && layers.current().get(keys::LOG_CLEANER_THREADS) > 0;
         Cleaner {
             next_scan: if is_enabled {
-                now.mono + layers.current().millis("log.cleaner.backoff.ms")
+                now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS)
             } else {
                 Instant::NEVER
             },
@@ -116,7 +117,7 @@ impl Cleaner {
     fn scan(&mut self, now: Now, out: &mut Outbox) {
         let jobs_max = self.jobs_max();
         let layers = self.broker.view.layers();
-        self.next_scan = now.mono + layers.current().millis("log.cleaner.backoff.ms");
+        self.next_scan = now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS);
         let shard_capacity = jobs_max
             .div_ceil(self.owner.count)
             .saturating_sub(self.jobs.len());
@@ -250,9 +251,10 @@ impl Cleaner {
         let mut secret = [0; 16];
         self.prng.fill(&mut secret);
         CleanerOptions {
-            dedupe_buffer_bytes: config.long("log.cleaner.dedupe.buffer.size").max(0) as u64 / jobs,
-            dedupe_buffer_load_factor: config.double("log.cleaner.io.buffer.load.factor"),
-            io_buffer_bytes: config.int("log.cleaner.io.buffer.size").max(0) as usize
+            dedupe_buffer_bytes: config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE).max(0) as u64
+                / jobs,
+            dedupe_buffer_load_factor: config.get(keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
+            io_buffer_bytes: config.get(keys::LOG_CLEANER_IO_BUFFER_SIZE).max(0) as usize
                 / jobs_max
                 / 2,
             secret,
@@ -291,7 +293,7 @@ impl Cleaner {
         let layers = self.broker.view.layers();
         let config = layers.current();
         let rate = config
-            .double("log.cleaner.io.max.bytes.per.second")
+            .get(keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND)
             .max(1.0)
             * self.rate_share();
         let elapsed = now.mono.since(self.excess_at).as_secs_f64();
@@ -435,7 +437,7 @@ impl Mailbox for Cleaner {
                     let layers = self.broker.view.layers();
                     self.next_scan = self
                         .next_scan
-                        .min(now.mono + layers.current().millis("log.cleaner.backoff.ms"));
+                        .min(now.mono + layers.current().millis(keys::LOG_CLEANER_BACKOFF_MS));
                 }
             }
             CleanerEvent::Stop => {

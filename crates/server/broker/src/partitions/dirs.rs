@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use milena_base::{
     ErrorCode, Now, Offset, Plant, TopicIdPartition, TopicPartition, Uuid, planted, reached,
 };
+use milena_config::keys;
 use milena_disk::{Disk, DiskError, Op};
 use milena_log::names::DirectoryKind;
 use milena_log::{Fault, Log, LogDir, LogOptions};
@@ -392,7 +393,7 @@ impl Partitions {
     /// Applies `cordoned.log.dirs`.
     pub(crate) fn set_cordoned_dirs(&self) {
         let layers = self.view.layers();
-        let cordoned = layers.current().list("cordoned.log.dirs");
+        let cordoned = layers.current().get(keys::CORDONED_LOG_DIRS);
         for dir in self.dirs.all() {
             let path = dir.log_dir.path().as_os_str();
             let is_cordoned = cordoned

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use milena_base::{BrokerId, Now};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_quota::{Rate, Windows};
 
 use super::hosted::Hosted;
@@ -90,14 +91,14 @@ impl Throttles {
     /// Applies the dynamically configured rates.
     pub(crate) fn set_rates(&self, config: &NodeConfig) {
         for (throttle, key) in [
-            (&self.leader, "leader.replication.throttled.rate"),
-            (&self.follower, "follower.replication.throttled.rate"),
+            (&self.leader, keys::LEADER_REPLICATION_THROTTLED_RATE),
+            (&self.follower, keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
             (
                 &self.moves,
-                "replica.alter.log.dirs.io.max.bytes.per.second",
+                keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
             ),
         ] {
-            throttle.set_rate(config.long(key));
+            throttle.set_rate(config.get(key));
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use milena_config::keys;
+
 use super::Partitions;
 
 /// A thread pool for work on many logs, provided by the I/O layer. Without one, the work runs sequentially.
@@ -32,7 +34,7 @@ impl Partitions {
         let layers = self.view.layers();
         let per_dir = layers
             .current()
-            .int("num.recovery.threads.per.data.dir")
+            .get(keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)
             .max(1) as usize;
         let parallelism = per_dir * self.dirs.all().len();
         workers.run(parallelism, slots.len(), &|index| slots[index].work(&work));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
+use milena_config::{BrokerKey, keys};
 use milena_disk::FileSlice;
 use milena_log::{LogReader, ReadError};
 use milena_metrics::WindowedStat;
@@ -88,11 +89,7 @@ impl RemoteReads {
     pub(crate) fn new(remote: Arc<Remote>, waiting: &Arc<Waiting>) -> RemoteReads {
         let view = waiting.partitions.view.clone();
         let layers = view.layers();
-        let window = |key: &str| {
-            layers
-                .current()
-                .int(&format!("remote.log.manager.fetch.quota.window.{key}"))
-        };
+        let window = |key: BrokerKey<i32>| layers.current().get(key);
         RemoteReads {
             remote,
             waiting: Arc::downgrade(waiting),
@@ -100,8 +97,10 @@ impl RemoteReads {
             rate: Mutex::default(),
             throttle_time_ms: WindowedStat::default(),
             windows: Windows {
-                count: window("num").max(1) as usize,
-                size: Duration::from_secs(window("size.seconds").max(1) as u64),
+                count: window(keys::REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_NUM).max(1) as usize,
+                size: Duration::from_secs(
+                    window(keys::REMOTE_LOG_MANAGER_FETCH_QUOTA_WINDOW_SIZE_SECONDS).max(1) as u64,
+                ),
             },
             quiet_until: Mutex::new(Instant::ZERO),
             view,
@@ -131,7 +130,11 @@ impl RemoteReads {
 
     /// How long a fetch waits for a remote read.
     pub(crate) fn wait_max(&self) -> Duration {
-        let ms = self.view.layers().current().int("remote.fetch.max.wait.ms");
+        let ms = self
+            .view
+            .layers()
+            .current()
+            .get(keys::REMOTE_FETCH_MAX_WAIT_MS);
         Duration::from_millis(ms.max(1) as u64)
     }
 
@@ -377,7 +380,7 @@ impl RemoteReads {
             .view
             .layers()
             .current()
-            .long("remote.log.manager.fetch.max.bytes.per.second");
+            .get(keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND);
         if quota == i64::MAX {
             return false;
         }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_base::{Instant, Offset, Uuid};
+use milena_config::keys;
 use milena_controller::ControllerResponse;
 use milena_metadata::ConfigResource;
 use milena_protocol::IncrementalAlterConfigsRequest;
@@ -60,7 +61,7 @@ impl RemoteLogManager {
     pub(super) fn start_adoption(&mut self, now: Instant, out: &mut Outbox) -> Option<Instant> {
         let layers = self.broker.view.layers();
         let config = layers.current();
-        let has_backups = config.long("remote.storage.backup.interval.ms") >= 0;
+        let has_backups = config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0;
         if Access::of(config) == Access::ReadOnly || (self.tracked.is_empty() && !has_backups) {
             self.store.adoption.needed_since = None;
             return Some(Instant::ZERO);

@@ -6,10 +6,9 @@ use std::time::Duration;
 use milena_backup::Error;
 use milena_backup::writer::{self, Host, Identity, LeaderPartition, Settings, Status};
 use milena_base::TopicIdPartition;
+use milena_config::keys;
 use milena_metadata::{ConfigResource, Image};
-use milena_node_dirs::recovery::{
-    GENERATION, Generation, Origin, REMOTE_DELETION, REMOTE_READ_ONLY,
-};
+use milena_node_dirs::recovery::{GENERATION, Generation, Origin, REMOTE_DELETION};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::RemoteStorage;
@@ -21,7 +20,7 @@ use crate::events::mailbox::Action;
 use crate::events::metadata::ToControllerEvent;
 use crate::monitoring::counters::backup::BackupState;
 
-pub const BACKUP_INTERVAL: &str = "remote.storage.backup.interval.ms";
+pub const BACKUP_INTERVAL: &str = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS.name();
 
 /// Starts the backup writer of a broker with remote storage, before its mailboxes run. `post` delivers an effect from
 /// any thread.
@@ -56,16 +55,16 @@ impl Host for BrokerHost {
     fn settings(&self) -> Option<Settings> {
         let layers = self.broker.view.layers();
         let config = layers.current();
-        let interval = u64::try_from(config.long(BACKUP_INTERVAL)).ok()?;
-        (!config.boolean(REMOTE_READ_ONLY)).then(|| Settings {
+        let interval = u64::try_from(config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS)).ok()?;
+        (!config.get(keys::REMOTE_STORAGE_READ_ONLY)).then(|| Settings {
             interval: Duration::from_millis(interval),
-            may_delete: config.boolean(REMOTE_DELETION),
+            may_delete: config.get(keys::REMOTE_STORAGE_DELETION_ENABLE),
         })
     }
 
     fn is_read_only(&self) -> bool {
         let layers = self.broker.view.layers();
-        layers.current().boolean(REMOTE_READ_ONLY)
+        layers.current().get(keys::REMOTE_STORAGE_READ_ONLY)
     }
 
     fn image(&self) -> Option<Arc<Image>> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use milena_base::{Instant, Prng};
 use milena_config::NodeConfig;
+use milena_config::{BrokerKey, keys};
 use milena_metadata::Image;
 use milena_quota::Windows;
 use tracing::warn;
@@ -23,8 +24,8 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
     if !config.has_remote_storage() || !config.is_broker() {
         return Ok(());
     }
-    let class = config.text("remote.log.metadata.manager.class.name");
-    if let Some(class) = class.filter(|class| *class != MANAGER) {
+    let class = config.get(keys::REMOTE_LOG_METADATA_MANAGER_CLASS_NAME);
+    if class != MANAGER {
         return Err(format!(
             "remote.log.metadata.manager.class.name is {class}, but only {MANAGER} is supported"
         ));
@@ -34,7 +35,7 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
     let is_unused = |key: &str| key.strip_prefix(prefix).is_some_and(|k| !used.contains(&k));
     let mut ignored: Vec<&str> = config.originals().keys().map(String::as_str).collect();
     ignored.retain(|key| is_unused(key));
-    let listener = config.text("remote.log.metadata.manager.listener.name");
+    let listener = config.get(keys::REMOTE_LOG_METADATA_MANAGER_LISTENER_NAME);
     if listener.is_some_and(|name| !name.eq_ignore_ascii_case(config.inter_broker_listener())) {
         ignored.push("remote.log.metadata.manager.listener.name");
     }
@@ -49,8 +50,7 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), String> {
 }
 
 fn prefix(config: &NodeConfig) -> &str {
-    let prefix = config.text("remote.log.metadata.manager.impl.prefix");
-    prefix.unwrap_or_default()
+    config.get(keys::REMOTE_LOG_METADATA_MANAGER_IMPL_PREFIX)
 }
 
 /// The `rlmm.config.` keys.
@@ -91,7 +91,7 @@ impl TopicOptions {
 
     /// The replication factor and `min.insync.replicas` of a new metadata topic.
     pub fn replicas(&self, config: &NodeConfig, image: &Image) -> (i16, i16) {
-        let default = || match config.text("remote.storage.url") {
+        let default = || match config.get(keys::REMOTE_STORAGE_URL) {
             Some(_) => planned_brokers(config, image).min(REPLICATION_DEFAULT as usize) as i16,
             None => REPLICATION_DEFAULT,
         };
@@ -104,12 +104,12 @@ impl TopicOptions {
 /// The number of brokers that the cluster is meant to have. The registered ones are only a lower bound, because others
 /// may not have started yet.
 fn planned_brokers(config: &NodeConfig, image: &Image) -> usize {
-    const OFFSETS: &str = "offsets.topic.replication.factor";
-    let may_grow = config.boolean("controller.quorum.auto.join.enable");
+    const OFFSETS: BrokerKey<i16> = keys::OFFSETS_TOPIC_REPLICATION_FACTOR;
+    let may_grow = config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
     let configured = if config.is_set(OFFSETS) {
-        config.int(OFFSETS)
+        config.get(OFFSETS).into()
     } else if config.is_controller() && !may_grow {
-        config.int("default.replication.factor")
+        config.get(keys::DEFAULT_REPLICATION_FACTOR)
     } else {
         REPLICATION_DEFAULT.into()
     };
@@ -140,25 +140,26 @@ pub(super) struct Options {
 
 impl Options {
     pub fn from_config(config: &NodeConfig) -> Options {
-        let count = |key| config.int(key).max(0) as usize;
-        let window_seconds = count("remote.log.manager.copy.quota.window.size.seconds");
-        let upload_age_ms = config.long("remote.storage.upload.max.age.ms");
+        let count = |key: BrokerKey<i32>| config.get(key).max(0) as usize;
+        let window_seconds = count(keys::REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_SIZE_SECONDS);
+        let upload_age_ms = config.get(keys::REMOTE_STORAGE_UPLOAD_MAX_AGE_MS);
         Options {
-            interval: config.millis("remote.log.manager.task.interval.ms"),
-            uploads_max: count("remote.log.manager.copier.thread.pool.size"),
-            deletions_max: count("remote.log.manager.expiration.thread.pool.size"),
-            copy_bytes_per_second_max: config.long("remote.log.manager.copy.max.bytes.per.second"),
+            interval: config.millis(keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
+            uploads_max: count(keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE),
+            deletions_max: count(keys::REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE),
+            copy_bytes_per_second_max: config
+                .get(keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND),
             copy_windows: Windows {
-                count: count("remote.log.manager.copy.quota.window.num"),
+                count: count(keys::REMOTE_LOG_MANAGER_COPY_QUOTA_WINDOW_NUM),
                 size: Duration::from_secs(window_seconds as u64),
             },
-            custom_metadata_bytes_max: count("remote.log.metadata.custom.metadata.max.bytes"),
+            custom_metadata_bytes_max: count(keys::REMOTE_LOG_METADATA_CUSTOM_METADATA_MAX_BYTES),
             upload_age_ms_max: (upload_age_ms >= 0).then_some(upload_age_ms),
-            may_upload: !config.boolean("remote.storage.read.only"),
+            may_upload: !config.get(keys::REMOTE_STORAGE_READ_ONLY),
             retry: Retry {
-                first: config.millis("remote.log.manager.task.retry.backoff.ms"),
-                longest: config.millis("remote.log.manager.task.retry.backoff.max.ms"),
-                jitter: config.double("remote.log.manager.task.retry.jitter"),
+                first: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MS),
+                longest: config.millis(keys::REMOTE_LOG_MANAGER_TASK_RETRY_BACKOFF_MAX_MS),
+                jitter: config.get(keys::REMOTE_LOG_MANAGER_TASK_RETRY_JITTER),
             },
         }
     }

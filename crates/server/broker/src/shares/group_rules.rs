@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_config::{GroupSettings, OffsetReset, Value};
+use milena_config::keys;
+use milena_config::{GroupSettings, OffsetReset};
 use milena_metadata::ConfigResource;
 use milena_protocol::Str;
 use milena_replica::{Isolation, ReadFrom};
@@ -59,31 +60,30 @@ impl GroupRules {
         let settings =
             settings.or_else(|_| GroupSettings::resolve(config, &configs::Overrides::new()));
         let settings = settings.expect("the broker's own values are good");
-        let text = |key| match settings.value(key) {
-            Some(Value::String(text)) => text.clone(),
-            _ => String::new(),
-        };
-        let is_on = |key| matches!(settings.value(key), Some(Value::Boolean(true)));
         let supports_dead_letters = image.features.level("share.version") >= DEAD_LETTERS_FROM;
-        let dead_letters = text("errors.deadletterqueue.topic.name");
-        let lock_ms = settings.number("share.record.lock.duration.ms");
+        let dead_letters = settings
+            .get(keys::group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME)
+            .to_owned();
+        let lock_ms = settings.get(keys::group::SHARE_RECORD_LOCK_DURATION_MS);
         GroupRules {
             deliveries: DeliveryRules {
                 lock_duration: Duration::from_millis(lock_ms.max(0) as u64),
-                deliveries_max: settings.number("share.delivery.count.limit") as i16,
-                locks_max: settings.number("share.partition.max.record.locks"),
-                allows_renew: is_on("share.renew.acknowledge.enable"),
+                deliveries_max: settings.get(keys::group::SHARE_DELIVERY_COUNT_LIMIT) as i16,
+                locks_max: settings
+                    .get(keys::group::SHARE_PARTITION_MAX_RECORD_LOCKS)
+                    .into(),
+                allows_renew: settings.get(keys::group::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
                 has_dead_letters: supports_dead_letters && !dead_letters.is_empty(),
                 delays: view.release_delays(group),
                 state_bytes_max: state_bytes_max(view.share_state_bytes_max(), group) as i64,
             },
-            isolation: match text("share.isolation.level").as_str() {
+            isolation: match settings.get(keys::group::SHARE_ISOLATION_LEVEL) {
                 "read_committed" => Isolation::ReadCommitted,
                 _ => Isolation::ReadUncommitted,
             },
-            reset: OffsetReset::parse(&text("share.auto.offset.reset")),
+            reset: OffsetReset::parse(settings.get(keys::group::SHARE_AUTO_OFFSET_RESET)),
             dead_letters,
-            copies_records: is_on("errors.deadletterqueue.copy.record.enable"),
+            copies_records: settings.get(keys::group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
         }
     }
 

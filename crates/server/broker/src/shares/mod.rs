@@ -14,6 +14,7 @@ pub(crate) mod waiting_fetch;
 use std::sync::{Arc, Mutex};
 
 use milena_base::{ErrorCode, Now, TopicIdPartition, reached};
+use milena_config::keys;
 use milena_protocol::Str;
 use milena_share::{Acknowledgement, SharePartition};
 
@@ -44,7 +45,7 @@ pub(crate) struct PartitionAcks<'a> {
 impl Shares {
     pub(crate) fn new(waiting: Arc<Waiting>, remote: Arc<RemoteReads>) -> Shares {
         let layers = waiting.partitions.view.layers();
-        let sessions_max = layers.current().int("group.share.max.share.sessions");
+        let sessions_max = layers.current().get(keys::GROUP_SHARE_MAX_SHARE_SESSIONS);
         Shares {
             registry: Arc::new(Registry {
                 leaders: Mutex::default(),

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use milena_auth::{ForwardingKey, Kerberos};
 use milena_base::{Now, Prng, Uuid};
+use milena_config::{BrokerKey, keys};
 use milena_config::{NodeConfig, Voter as ConfiguredVoter};
 use milena_controller::{Controller, Options};
 use milena_disk::Disk;
@@ -240,8 +241,8 @@ fn lock_dirs_with_reserves(
     let mut paths = config.log_dirs().to_vec();
     paths.push(config.metadata_log_dir().to_path_buf());
     let size = ReserveSize {
-        bytes: config.long("log.dir.reserve.bytes").max(0) as u64,
-        grows: !config.is_set("log.dir.reserve.bytes"),
+        bytes: config.get(keys::LOG_DIR_RESERVE_BYTES).max(0) as u64,
+        grows: !config.is_set(keys::LOG_DIR_RESERVE_BYTES),
     };
     let reserving = Arc::new(ReservingDisk::new(disk, &paths, size));
     let disk: Arc<dyn Disk> = reserving.clone();
@@ -257,21 +258,21 @@ fn lock_dirs_with_reserves(
 }
 
 fn snapshot_policy(config: &NodeConfig, now: Now) -> SnapshotPolicy {
-    let bytes = config.long("metadata.log.max.record.bytes.between.snapshots");
-    let interval = positive_ms(config.long("metadata.log.max.snapshot.interval.ms"));
+    let bytes = config.get(keys::METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS);
+    let interval = positive_ms(config.get(keys::METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS));
     SnapshotPolicy::new(bytes.max(1) as u64, interval, now.mono)
 }
 
 fn metadata_retention(config: &NodeConfig) -> Retention {
     Retention {
-        bytes_max: config.long("metadata.max.retention.bytes"),
-        age_ms_max: config.long("metadata.max.retention.ms"),
+        bytes_max: config.get(keys::METADATA_MAX_RETENTION_BYTES),
+        age_ms_max: config.get(keys::METADATA_MAX_RETENTION_MS),
     }
 }
 
 /// Only Kafka's built-in selectors are supported, because Java classes cannot be loaded.
 fn check_selector(config: &NodeConfig) -> Result<(), StartError> {
-    match config.text("replica.selector.class") {
+    match config.get(keys::REPLICA_SELECTOR_CLASS) {
         None | Some(RACK_SELECTOR | LEADER_SELECTOR) => Ok(()),
         Some(other) => fail(format!(
             "replica.selector.class={other}: the supported selectors are {RACK_SELECTOR} and {LEADER_SELECTOR}"
@@ -297,63 +298,78 @@ fn settings(
         peer_logins: Arc::new(peer_logins),
         forwarding: Arc::new(ForwardingKey::new(derive_key(&host.random, FORWARDING_KEY))),
         remote_storage: host.remote_storage.clone(),
-        broker_session_timeout: config.millis("broker.session.timeout.ms"),
-        replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
-        replica_socket_timeout: config.millis("replica.socket.timeout.ms"),
-        replica_fetch_bytes_max: config.int("replica.fetch.max.bytes"),
-        replica_fetch_response_bytes_max: config.int("replica.fetch.response.max.bytes"),
-        replica_fetch_min_bytes: config.int("replica.fetch.min.bytes"),
-        replica_fetch_wait_max_ms: config.int("replica.fetch.wait.max.ms"),
-        replica_lag_time_max: config.millis("replica.lag.time.max.ms"),
-        client_windows: windows(config, "quota"),
-        mutation_windows: windows(config, "controller.quota"),
-        replication_windows: windows(config, "replication.quota"),
-        moves_windows: windows(config, "alter.log.dirs.replication.quota"),
+        broker_session_timeout: config.millis(keys::BROKER_SESSION_TIMEOUT_MS),
+        replica_fetch_backoff: config.millis(keys::REPLICA_FETCH_BACKOFF_MS),
+        replica_socket_timeout: config.millis(keys::REPLICA_SOCKET_TIMEOUT_MS),
+        replica_fetch_bytes_max: config.get(keys::REPLICA_FETCH_MAX_BYTES),
+        replica_fetch_response_bytes_max: config.get(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+        replica_fetch_min_bytes: config.get(keys::REPLICA_FETCH_MIN_BYTES),
+        replica_fetch_wait_max_ms: config.get(keys::REPLICA_FETCH_WAIT_MAX_MS),
+        replica_lag_time_max: config.millis(keys::REPLICA_LAG_TIME_MAX_MS),
+        client_windows: windows(config, CLIENT_WINDOWS),
+        mutation_windows: windows(config, MUTATION_WINDOWS),
+        replication_windows: windows(config, REPLICATION_WINDOWS),
+        moves_windows: windows(config, MOVES_WINDOWS),
         concurrent_moves: concurrent_moves(config),
-        reads_by_rack: config.text("replica.selector.class") == Some(RACK_SELECTOR),
-        fetch_bytes_max: config.int("fetch.max.bytes").max(0) as usize,
+        reads_by_rack: config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_SELECTOR),
+        fetch_bytes_max: config.get(keys::FETCH_MAX_BYTES).max(0) as usize,
         fetch_sessions_max: config
-            .int("max.incremental.fetch.session.cache.slots")
+            .get(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS)
             .max(0) as usize,
-        partitions_per_page_max: config.int("max.request.partition.size.limit").max(1),
-        unstable_apis: config.boolean("unstable.api.versions.enable"),
-        auto_create_topics: config.boolean("auto.create.topics.enable"),
-        auto_create_partitions: explicit_int(config, "num.partitions"),
-        auto_create_replication: explicit_int(config, "default.replication.factor")
+        partitions_per_page_max: config.get(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT).max(1),
+        unstable_apis: config.get(keys::UNSTABLE_API_VERSIONS_ENABLE),
+        auto_create_topics: config.get(keys::AUTO_CREATE_TOPICS_ENABLE),
+        auto_create_partitions: explicit_int(config, keys::NUM_PARTITIONS),
+        auto_create_replication: explicit_int(config, keys::DEFAULT_REPLICATION_FACTOR)
             .map(|n| n as i16),
-        offsets_topic_partitions: config.int("offsets.topic.num.partitions"),
-        offsets_topic_replication: config.int("offsets.topic.replication.factor") as i16,
-        offsets_topic_segment_bytes: config.int("offsets.topic.segment.bytes"),
-        transaction_topic_partitions: config.int("transaction.state.log.num.partitions"),
-        transaction_topic_replication: config.int("transaction.state.log.replication.factor")
-            as i16,
-        transaction_topic_segment_bytes: config.int("transaction.state.log.segment.bytes"),
-        transaction_topic_min_isr: config.int("transaction.state.log.min.isr"),
-        share_topic_partitions: config.int("share.coordinator.state.topic.num.partitions"),
-        share_topic_replication: config.int("share.coordinator.state.topic.replication.factor")
-            as i16,
-        share_topic_segment_bytes: config.int("share.coordinator.state.topic.segment.bytes"),
-        share_topic_min_isr: config.int("share.coordinator.state.topic.min.isr"),
+        offsets_topic_partitions: config.get(keys::OFFSETS_TOPIC_NUM_PARTITIONS),
+        offsets_topic_replication: config.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR),
+        offsets_topic_segment_bytes: config.get(keys::OFFSETS_TOPIC_SEGMENT_BYTES),
+        transaction_topic_partitions: config.get(keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+        transaction_topic_replication: config.get(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+        transaction_topic_segment_bytes: config.get(keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES),
+        transaction_topic_min_isr: config.get(keys::TRANSACTION_STATE_LOG_MIN_ISR),
+        share_topic_partitions: config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
+        share_topic_replication: config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+        share_topic_segment_bytes: config.get(keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES),
+        share_topic_min_isr: config
+            .get(keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR)
+            .into(),
         metadata_dir: metadata_log::metadata_partition_dir(config.metadata_log_dir()),
-        retention_check_interval: config.millis("log.retention.check.interval.ms"),
-        initial_task_delay: config.millis("log.initial.task.delay.ms"),
+        retention_check_interval: config.millis(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
+        initial_task_delay: config.millis(keys::LOG_INITIAL_TASK_DELAY_MS),
         high_watermark_checkpoint_interval: config
-            .millis("replica.high.watermark.checkpoint.interval.ms"),
+            .millis(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
         recovery_point_checkpoint_interval: config
-            .millis("log.flush.offset.checkpoint.interval.ms"),
+            .millis(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
         log_start_checkpoint_interval: config
-            .millis("log.flush.start.offset.checkpoint.interval.ms"),
-        producer_expiry_interval: config.millis("producer.id.expiration.check.interval.ms"),
+            .millis(keys::LOG_FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS),
+        producer_expiry_interval: config.millis(keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS),
         flush_check_interval: config
-            .millis("log.flush.scheduler.interval.ms")
+            .millis(keys::LOG_FLUSH_SCHEDULER_INTERVAL_MS)
             .min(FLUSH_CHECK_INTERVAL_MAX),
     }
 }
 
-/// Reads `PREFIX.window.num` and `PREFIX.window.size.seconds`.
-fn windows(config: &NodeConfig, prefix: &str) -> Windows {
-    let count = config.int(&format!("{prefix}.window.num"));
-    let seconds = config.int(&format!("{prefix}.window.size.seconds"));
+/// The keys of the number of a quota's windows, and of their size in seconds.
+type WindowKeys = [BrokerKey<i32>; 2];
+
+const CLIENT_WINDOWS: WindowKeys = [keys::QUOTA_WINDOW_NUM, keys::QUOTA_WINDOW_SIZE_SECONDS];
+const MUTATION_WINDOWS: WindowKeys = [
+    keys::CONTROLLER_QUOTA_WINDOW_NUM,
+    keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS,
+];
+const REPLICATION_WINDOWS: WindowKeys = [
+    keys::REPLICATION_QUOTA_WINDOW_NUM,
+    keys::REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
+];
+const MOVES_WINDOWS: WindowKeys = [
+    keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_NUM,
+    keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
+];
+
+fn windows(config: &NodeConfig, [count, seconds]: WindowKeys) -> Windows {
+    let (count, seconds) = (config.get(count), config.get(seconds));
     Windows {
         count: count.max(1) as usize,
         size: Duration::from_secs(seconds.max(1) as u64),
@@ -361,9 +377,8 @@ fn windows(config: &NodeConfig, prefix: &str) -> Windows {
 }
 
 fn concurrent_moves(config: &NodeConfig) -> usize {
-    let set = config.value("num.replica.alter.log.dirs.threads");
-    let set = set.map(|_| config.int("num.replica.alter.log.dirs.threads").max(1) as usize);
-    set.unwrap_or(config.log_dirs().len())
+    let threads = config.get(keys::NUM_REPLICA_ALTER_LOG_DIRS_THREADS);
+    threads.map_or(config.log_dirs().len(), |threads| threads.max(1) as usize)
 }
 
 fn listeners(config: &NodeConfig, host: &HostInfo) -> Vec<ListenerSettings> {
@@ -428,13 +443,13 @@ fn registration(
         incarnation: settings.forwarding.incarnation(Uuid::random(prng)),
         listeners: brokers.map(listener).collect(),
         features: features(),
-        rack: config.text("broker.rack").map(str::to_owned),
+        rack: config.get(keys::BROKER_RACK).map(str::to_owned),
         log_dirs,
         previous_broker_epoch,
-        heartbeat_interval: config.millis("broker.heartbeat.interval.ms"),
-        registration_timeout: config.millis("initial.broker.registration.timeout.ms"),
-        startup_time_max: config.millis("server.max.startup.time.ms"),
-        dir_failure_timeout: config.millis("log.dir.failure.timeout.ms"),
+        heartbeat_interval: config.millis(keys::BROKER_HEARTBEAT_INTERVAL_MS),
+        registration_timeout: config.millis(keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
+        startup_time_max: config.millis(keys::SERVER_MAX_STARTUP_TIME_MS),
+        dir_failure_timeout: config.millis(keys::LOG_DIR_FAILURE_TIMEOUT_MS),
     }
 }
 
@@ -515,29 +530,30 @@ fn raft_config(config: &NodeConfig, settings: &Settings, locked: &LockedDirs) ->
     }
     raft.static_voters = static_voters(config.voters(), &raft.listener);
     raft.bootstrap = bootstrap(config);
-    raft.auto_join = config.boolean("controller.quorum.auto.join.enable");
-    raft.auto_join_voters_max =
-        config.int("controller.quorum.auto.join.voters.max").max(1) as usize;
-    raft.auto_join_voters_odd = config.boolean("controller.quorum.auto.join.voters.odd");
+    raft.auto_join = config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
+    raft.auto_join_voters_max = config
+        .get(keys::CONTROLLER_QUORUM_AUTO_JOIN_VOTERS_MAX)
+        .max(1) as usize;
+    raft.auto_join_voters_odd = config.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_VOTERS_ODD);
     raft.is_broker = config.is_broker();
-    raft.election_timeout = config.millis("controller.quorum.election.timeout.ms");
-    raft.fetch_timeout = config.millis("controller.quorum.fetch.timeout.ms");
-    raft.election_backoff_max = config.millis("controller.quorum.election.backoff.max.ms");
-    raft.request_timeout = config.millis("controller.quorum.request.timeout.ms");
-    raft.retry_backoff = config.millis("controller.quorum.retry.backoff.ms");
+    raft.election_timeout = config.millis(keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS);
+    raft.fetch_timeout = config.millis(keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
+    raft.election_backoff_max = config.millis(keys::CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS);
+    raft.request_timeout = config.millis(keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS);
+    raft.retry_backoff = config.millis(keys::CONTROLLER_QUORUM_RETRY_BACKOFF_MS);
     raft.append_linger = append_linger(config);
-    raft.fetch_bytes_max = config.int("controller.quorum.fetch.max.bytes");
-    raft.snapshot_bytes_max = config.int("controller.quorum.fetch.snapshot.max.bytes");
+    raft.fetch_bytes_max = config.get(keys::CONTROLLER_QUORUM_FETCH_MAX_BYTES);
+    raft.snapshot_bytes_max = config.get(keys::CONTROLLER_QUORUM_FETCH_SNAPSHOT_MAX_BYTES);
     raft
 }
 
 /// Kafka's default linger is skipped. Records that arrive during a flush are batched anyway, and a single topic
 /// creation then waits only for the disk.
 fn append_linger(config: &NodeConfig) -> Duration {
-    if config.has_default("controller.quorum.append.linger.ms") {
+    if config.has_default(keys::CONTROLLER_QUORUM_APPEND_LINGER_MS) {
         Duration::ZERO
     } else {
-        Duration::from_millis(config.int("controller.quorum.append.linger.ms").max(0) as u64)
+        Duration::from_millis(config.get(keys::CONTROLLER_QUORUM_APPEND_LINGER_MS).max(0) as u64)
     }
 }
 
@@ -582,34 +598,34 @@ fn controller(
 
 fn groups(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Sharded<Groups> {
     let group_config = GroupConfig {
-        session_timeout_ms_min: config.int("group.min.session.timeout.ms"),
-        session_timeout_ms_max: config.int("group.max.session.timeout.ms"),
-        members_max: config.int("group.max.size"),
-        initial_rebalance_delay_ms: config.int("group.initial.rebalance.delay.ms"),
-        offset_metadata_max: config.int("offset.metadata.max.bytes").max(0) as usize,
-        offsets_retention_ms: i64::from(config.int("offsets.retention.minutes")) * 60_000,
+        session_timeout_ms_min: config.get(keys::GROUP_MIN_SESSION_TIMEOUT_MS),
+        session_timeout_ms_max: config.get(keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+        members_max: config.get(keys::GROUP_MAX_SIZE),
+        initial_rebalance_delay_ms: config.get(keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+        offset_metadata_max: config.get(keys::OFFSET_METADATA_MAX_BYTES).max(0) as usize,
+        offsets_retention_ms: i64::from(config.get(keys::OFFSETS_RETENTION_MINUTES)) * 60_000,
         offsets_retention_check_interval_ms: config
-            .long("offsets.retention.check.interval.ms")
+            .get(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS)
             .max(1) as u64,
-        offsets_commit_timeout_ms: config.int("offsets.commit.timeout.ms").max(1) as u64,
+        offsets_commit_timeout_ms: config.get(keys::OFFSETS_COMMIT_TIMEOUT_MS).max(1) as u64,
         consumer: consumer_groups(config),
         share: ShareGroupConfig {
-            members_max: config.int("group.share.max.size"),
+            members_max: config.get(keys::GROUP_SHARE_MAX_SIZE),
             ..ShareGroupConfig::default()
         },
         streams: StreamsGroupConfig {
-            members_max: config.int("group.streams.max.size"),
+            members_max: config.get(keys::GROUP_STREAMS_MAX_SIZE),
             ..StreamsGroupConfig::default()
         },
         ..GroupConfig::default()
     };
-    let load_bytes = config.int("offsets.load.buffer.size").max(1) as u32;
-    let codec = codec(config, "offsets.topic.compression.codec");
+    let load_bytes = config.get(keys::OFFSETS_LOAD_BUFFER_SIZE).max(1) as u32;
+    let codec = codec(config, keys::OFFSETS_TOPIC_COMPRESSION_CODEC);
     Groups::sharded(broker, group_config, load_bytes, codec, prng.fork())
 }
 
-fn codec(config: &NodeConfig, key: &str) -> Codec {
-    Codec::of(match config.int(key) {
+fn codec(config: &NodeConfig, key: BrokerKey<i32>) -> Codec {
+    Codec::of(match config.get(key) {
         1 => Compression::Gzip,
         2 => Compression::Snappy,
         3 => Compression::Lz4,
@@ -621,38 +637,38 @@ fn codec(config: &NodeConfig, key: &str) -> Codec {
 fn consumer_groups(config: &NodeConfig) -> ConsumerGroupConfig {
     let assignors = config.consumer_assignors();
     ConsumerGroupConfig {
-        members_max: config.int("group.consumer.max.size"),
+        members_max: config.get(keys::GROUP_CONSUMER_MAX_SIZE),
         assignors: assignors
             .iter()
             .filter_map(|name| Assignor::from_name(name))
             .collect(),
-        migration: config
-            .text("group.consumer.migration.policy")
-            .and_then(MigrationPolicy::from_name)
+        migration: MigrationPolicy::from_name(config.get(keys::GROUP_CONSUMER_MIGRATION_POLICY))
             .unwrap_or(MigrationPolicy::Bidirectional),
-        regex_refresh_interval_ms: config.int("group.consumer.regex.refresh.interval.ms"),
+        regex_refresh_interval_ms: config.get(keys::GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
         ..ConsumerGroupConfig::default()
     }
 }
 
 fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transactions {
     let txn = TxnConfig {
-        timeout_ms_max: config.int("transaction.max.timeout.ms"),
-        id_expiration_ms: i64::from(config.int("transactional.id.expiration.ms")),
+        timeout_ms_max: config.get(keys::TRANSACTION_MAX_TIMEOUT_MS),
+        id_expiration_ms: i64::from(config.get(keys::TRANSACTIONAL_ID_EXPIRATION_MS)),
         abort_interval_ms: config
-            .int("transaction.abort.timed.out.transaction.cleanup.interval.ms")
+            .get(keys::TRANSACTION_ABORT_TIMED_OUT_TRANSACTION_CLEANUP_INTERVAL_MS)
             .max(1) as u64,
         expire_interval_ms: config
-            .int("transaction.remove.expired.transaction.cleanup.interval.ms")
+            .get(keys::TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS)
             .max(1) as u64,
-        commit_timeout_ms: config.int("request.timeout.ms").max(1) as u64,
-        two_phase_commit: config.boolean("transaction.two.phase.commit.enable"),
+        commit_timeout_ms: config.get(keys::REQUEST_TIMEOUT_MS).max(1) as u64,
+        two_phase_commit: config.get(keys::TRANSACTION_TWO_PHASE_COMMIT_ENABLE),
         ..TxnConfig::default()
     };
     let options = TransactionsOptions {
-        load_bytes: config.int("transaction.state.log.load.buffer.size").max(1) as u32,
-        verification_backoff: config.millis("add.partitions.to.txn.retry.backoff.ms"),
-        verification_timeout: config.millis("add.partitions.to.txn.retry.backoff.max.ms"),
+        load_bytes: config
+            .get(keys::TRANSACTION_STATE_LOG_LOAD_BUFFER_SIZE)
+            .max(1) as u32,
+        verification_backoff: config.millis(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS),
+        verification_timeout: config.millis(keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS),
         marker_backoff: MARKER_RETRY,
     };
     Transactions::new(broker.clone(), txn, options, prng.fork())
@@ -660,14 +676,18 @@ fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transa
 
 fn share_states(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareStates {
     let share = ShareConfig {
-        updates_per_snapshot: config.int("share.coordinator.snapshot.update.records.per.snapshot"),
-        write_timeout: config.millis("share.coordinator.write.timeout.ms"),
-        prune_interval: config.millis("share.coordinator.state.topic.prune.interval.ms"),
+        updates_per_snapshot: config
+            .get(keys::SHARE_COORDINATOR_SNAPSHOT_UPDATE_RECORDS_PER_SNAPSHOT),
+        write_timeout: config.millis(keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS),
+        prune_interval: config.millis(keys::SHARE_COORDINATOR_STATE_TOPIC_PRUNE_INTERVAL_MS),
         cold_snapshot_interval: config
-            .millis("share.coordinator.cold.partition.snapshot.interval.ms"),
+            .millis(keys::SHARE_COORDINATOR_COLD_PARTITION_SNAPSHOT_INTERVAL_MS),
     };
-    let load_bytes = config.int("share.coordinator.load.buffer.size").max(1) as u32;
-    let codec = codec(config, "share.coordinator.state.topic.compression.codec");
+    let load_bytes = config.get(keys::SHARE_COORDINATOR_LOAD_BUFFER_SIZE).max(1) as u32;
+    let codec = codec(
+        config,
+        keys::SHARE_COORDINATOR_STATE_TOPIC_COMPRESSION_CODEC,
+    );
     ShareStates::new(broker.clone(), share, load_bytes, codec, prng.fork())
 }
 
@@ -685,24 +705,22 @@ fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VersionedRec
 /// Whether controllers authenticate with SCRAM. Other mechanisms do not depend on cluster metadata.
 fn controllers_use_scram(config: &NodeConfig) -> bool {
     let names = config.controller_listener_names();
-    let mechanism = config.text("sasl.mechanism.controller.protocol");
+    let mechanism = config.get(keys::SASL_MECHANISM_CONTROLLER_PROTOCOL);
     config.is_controller()
         && names.iter().any(|name| config.uses_sasl(name))
-        && mechanism.is_some_and(|mechanism| mechanism.starts_with("SCRAM-"))
+        && mechanism.starts_with("SCRAM-")
 }
 
 fn metadata_log_options(config: &NodeConfig) -> MetadataLogOptions {
-    let internal_bytes = config.long_option("internal.metadata.log.segment.bytes");
-    let segment_bytes = config.int("metadata.log.segment.bytes");
+    let internal_bytes = config.get(keys::INTERNAL_METADATA_LOG_SEGMENT_BYTES);
+    let segment_bytes = config.get(keys::METADATA_LOG_SEGMENT_BYTES);
     MetadataLogOptions {
-        segment_bytes: internal_bytes
-            .unwrap_or(segment_bytes.into())
-            .clamp(1, i32::MAX.into()) as u32,
-        segment_ms: config.long("metadata.log.segment.ms"),
+        segment_bytes: internal_bytes.unwrap_or(segment_bytes).max(1) as u32,
+        segment_ms: config.get(keys::METADATA_LOG_SEGMENT_MS),
     }
 }
 
 /// The value of a key, unless it is left at its default.
-fn explicit_int(config: &NodeConfig, key: &str) -> Option<i32> {
-    config.is_set(key).then(|| config.int(key))
+fn explicit_int(config: &NodeConfig, key: BrokerKey<i32>) -> Option<i32> {
+    config.is_set(key).then(|| config.get(key))
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use milena_auth::{AuthorizerOptions, Principal, StandardAuthorizer, jaas, listener_key};
+use milena_config::{BrokerKey, keys};
 use milena_config::{NodeConfig, SecurityProtocol};
 use milena_metadata::Image;
 use tracing::{info, warn};
@@ -16,7 +17,7 @@ pub(super) fn authorizer(config: &NodeConfig) -> Option<Arc<StandardAuthorizer>>
     }
     let authorizer = StandardAuthorizer::new(AuthorizerOptions {
         super_users: config.super_users(),
-        allow_if_no_acl: config.boolean("allow.everyone.if.no.acl.found"),
+        allow_if_no_acl: config.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
     });
     warn_if_not_super_user(config, &authorizer);
     Some(Arc::new(authorizer))
@@ -28,10 +29,10 @@ fn warn_if_not_super_user(config: &NodeConfig, authorizer: &StandardAuthorizer) 
     let between_brokers = config.is_broker().then_some(config.inter_broker_listener());
     let to_controllers = config.controller_listener_names().first();
     let listeners = [
-        (between_brokers, "sasl.mechanism.inter.broker.protocol"),
+        (between_brokers, keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL),
         (
             to_controllers.map(String::as_str),
-            "sasl.mechanism.controller.protocol",
+            keys::SASL_MECHANISM_CONTROLLER_PROTOCOL,
         ),
     ];
     for (listener, mechanism) in listeners {
@@ -48,13 +49,17 @@ fn warn_if_not_super_user(config: &NodeConfig, authorizer: &StandardAuthorizer) 
 }
 
 /// This node's principal toward other nodes, or `None` if it comes from a certificate, ticket or token.
-fn node_principal(config: &NodeConfig, listener: &str, mechanism_key: &str) -> Option<Principal> {
+fn node_principal(
+    config: &NodeConfig,
+    listener: &str,
+    mechanism_key: BrokerKey<String>,
+) -> Option<Principal> {
     match config.security_protocols().get(listener) {
         None | Some(SecurityProtocol::Plaintext) => return Some(Principal::ANONYMOUS),
         Some(SecurityProtocol::Ssl) => return None,
         Some(SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) => {}
     }
-    let mechanism = config.text(mechanism_key)?;
+    let mechanism = config.get(mechanism_key);
     let key = listener_key(listener, mechanism, "sasl.jaas.config");
     let modules = jaas::parse_line(config.originals().get(&key)?).ok()?;
     let name = modules.first()?.option("username")?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{TopicIdPartition, Uuid};
+use milena_config::keys;
 use milena_config::{
     ExtensionKey, Layers, NodeConfig, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings,
     switch,
@@ -53,7 +54,7 @@ fn limit_tiering(settings: &mut TopicSettings, topic: &str, config: &NodeConfig)
         );
     }
     settings.remote_log_copy_disable |=
-        !config.has_remote_storage() || config.boolean("remote.storage.read.only");
+        !config.has_remote_storage() || config.get(keys::REMOTE_STORAGE_READ_ONLY);
 }
 
 /// Without uploads, retention would raise the log start offset of a tiered log and delete records that were never
@@ -145,7 +146,7 @@ impl View {
     /// The options of one partition's log.
     pub(crate) fn log_options(&self, settings: &TopicSettings, id: TopicIdPartition) -> LogOptions {
         let layers = self.layers.load();
-        let expiration = layers.current().int("producer.id.expiration.ms");
+        let expiration = layers.current().get(keys::PRODUCER_ID_EXPIRATION_MS);
         let mut options = topic_rules::log_options(settings, id, i64::from(expiration));
         options.may_be_tiered = layers.current().has_remote_storage();
         match LocalRetention::prove(settings, Access::of(layers.current())) {

@@ -25,6 +25,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, Guard};
 use milena_auth::{Authorizer, Principal, Session, StandardAuthorizer};
 use milena_base::{BrokerId, ErrorCode, Offset, Plant, TopicIdPartition, Uuid, planted};
+use milena_config::keys;
 use milena_config::{Layers, NodeConfig};
 use milena_metadata::{Image, Security};
 use milena_protocol::Str;
@@ -284,7 +285,7 @@ impl View {
                 .layers
                 .load()
                 .current()
-                .boolean("transaction.partition.verification.enable")
+                .get(keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE)
                 && !planted(Plant::Kafka14402)
     }
 }

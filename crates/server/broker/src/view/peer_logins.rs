@@ -8,10 +8,11 @@ use arc_swap::ArcSwap;
 use milena_auth::{Kerberos, Logins, ServerLogins, listener_key};
 use milena_base::ScramMechanism;
 use milena_config::NodeConfig;
+use milena_config::{BrokerKey, keys};
 use tracing::{info, warn};
 
-const TO_BROKERS: &str = "sasl.mechanism.inter.broker.protocol";
-const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
+const TO_BROKERS: BrokerKey<String> = keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL;
+const TO_CONTROLLERS: BrokerKey<String> = keys::SASL_MECHANISM_CONTROLLER_PROTOCOL;
 
 /// The logins for brokers and controllers. Each is `None` if its listener has no SASL.
 pub struct PeerLogins {
@@ -87,7 +88,7 @@ impl PeerLogins {
             .into_iter()
             .filter_map(|(name, key, cell)| Some((name?, key, cell)));
         let changed = targets.filter(|(listener, key, cell)| {
-            let is_same = before.text(key) == after.text(key)
+            let is_same = before.get(*key) == after.get(*key)
                 && ServerLogins::is_same_at(listener, before, after);
             cell.load().is_some() && !is_same
         });
@@ -120,11 +121,11 @@ impl PeerLogins {
 fn logins(
     config: &NodeConfig,
     listener: &str,
-    mechanism_key: &str,
+    mechanism_key: BrokerKey<String>,
     random: &[u8; 32],
     kerberos: &Arc<dyn Kerberos>,
 ) -> Result<Option<Arc<Logins>>, String> {
-    let mechanism = config.text(mechanism_key).unwrap_or_default();
+    let mechanism = config.get(mechanism_key);
     let protocol = config.security_protocols().get(listener);
     let keys = &|key: &str| match key {
         "security.protocol" => protocol.map(|protocol| protocol.name().to_owned()),
@@ -135,7 +136,7 @@ fn logins(
             specific.or_else(|| is_shared(key).then(|| config.at_listener(listener, key))?)
         }
     };
-    let random = derive_key(random, mechanism_key);
+    let random = derive_key(random, mechanism_key.name());
     let logins = Logins::new(keys, random, kerberos).and_then(|mut logins| {
         if let Some(logins) = &mut logins {
             logins.fetch_tokens(keys, config.system_properties(), random)?;

@@ -5,13 +5,14 @@
 //! concurrent cleanings that those threads share.
 
 use milena_config::NodeConfig;
+use milena_config::{BrokerKey, keys};
 use tracing::{info, warn};
 
-const FETCHERS: &str = "num.replica.fetchers";
-const CLEANERS: &str = "log.cleaner.threads";
-const GROUPS: &str = "group.coordinator.threads";
-const NETWORK: &str = "num.network.threads";
-const IO: &str = "num.io.threads";
+const FETCHERS: BrokerKey<i32> = keys::NUM_REPLICA_FETCHERS;
+const CLEANERS: BrokerKey<i32> = keys::LOG_CLEANER_THREADS;
+const GROUPS: BrokerKey<i32> = keys::GROUP_COORDINATOR_THREADS;
+const NETWORK: BrokerKey<i32> = keys::NUM_NETWORK_THREADS;
+const IO: BrokerKey<i32> = keys::NUM_IO_THREADS;
 
 /// The maximum number of threads of one mailbox.
 const SHARDS_MAX: usize = 64;
@@ -33,8 +34,8 @@ pub struct Threads {
     pub network: usize,
 }
 
-fn explicit(config: &NodeConfig, key: &str) -> Option<usize> {
-    config.is_set(key).then(|| config.int(key).max(1) as usize)
+fn explicit(config: &NodeConfig, key: BrokerKey<i32>) -> Option<usize> {
+    config.is_set(key).then(|| config.get(key).max(1) as usize)
 }
 
 fn fetchers(config: &NodeConfig, cores: usize) -> usize {
@@ -42,13 +43,13 @@ fn fetchers(config: &NodeConfig, cores: usize) -> usize {
 }
 
 fn cleanings(config: &NodeConfig, cores: usize) -> usize {
-    let buffers = config.long("log.cleaner.dedupe.buffer.size") / DEDUPE_BYTES_MIN;
+    let buffers = config.get(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE) / DEDUPE_BYTES_MIN;
     explicit(config, CLEANERS).unwrap_or((cores / 8).clamp(1, buffers.clamp(1, 4) as usize))
 }
 
 /// The network threads do the work of both of Apache Kafka's pools. If either key is set, this is their sum.
 fn explicit_network(config: &NodeConfig) -> Option<usize> {
-    let size = |key| config.int(key).max(1) as usize;
+    let size = |key: BrokerKey<i32>| config.get(key).max(1) as usize;
     (config.is_set(NETWORK) || config.is_set(IO)).then(|| size(NETWORK) + size(IO))
 }
 
@@ -66,9 +67,9 @@ fn limited(key: &str, requested: usize, max: usize) -> usize {
 
 impl Threads {
     pub(crate) fn new(config: &NodeConfig, cores: usize) -> Threads {
-        let shards = |key, requested| {
+        let shards = |key: BrokerKey<i32>, requested| {
             if config.is_broker() {
-                limited(key, requested, SHARDS_MAX)
+                limited(key.name(), requested, SHARDS_MAX)
             } else {
                 1
             }
@@ -84,7 +85,7 @@ impl Threads {
         };
         if config.is_broker() {
             threads.warn_of_network(config);
-            if config.int(CLEANERS) == 0 {
+            if config.get(CLEANERS) == 0 {
                 warn!("{CLEANERS}=0 disables compaction, so compacted topics grow without limit");
             }
         }
@@ -113,8 +114,8 @@ impl Threads {
             warn!(
                 "{NETWORK}={} and {IO}={} limit requests to {threads} of {cores} cores: remove both keys to use all \
                  cores",
-                config.int(NETWORK),
-                config.int(IO)
+                config.get(NETWORK),
+                config.get(IO)
             );
         }
         for key in listener_keys(config) {
@@ -162,7 +163,7 @@ impl Threads {
 /// The keys that set the network threads of one listener.
 fn listener_keys(config: &NodeConfig) -> impl Iterator<Item = &String> {
     let keys = config.originals().keys();
-    keys.filter(|key| key.starts_with("listener.name.") && key.ends_with(NETWORK))
+    keys.filter(|key| key.starts_with("listener.name.") && key.ends_with(NETWORK.name()))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use milena_broker::mailbox::Outbox;
 use milena_broker::monitoring::RequestKind;
 use milena_broker::requests::{ClientConnection, Reply, serves};
 use milena_broker::settings::ListenerKind;
+use milena_config::keys;
 use milena_connection::{Connection, ExpectedFrame, Frame, Incoming, Next, ProtocolError};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -254,7 +255,7 @@ impl ConnectionTask {
     /// `connections.max.idle.ms`, or `None` if it is negative.
     fn idle_timeout(&self) -> Option<Duration> {
         let layers = self.edge.broker.view.layers();
-        let millis = layers.current().long("connections.max.idle.ms");
+        let millis = layers.current().get(keys::CONNECTIONS_MAX_IDLE_MS);
         u64::try_from(millis).ok().map(Duration::from_millis)
     }
 

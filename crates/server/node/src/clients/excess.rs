@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_broker::settings::ListenerKind;
+use milena_config::keys;
 use tokio::time::sleep;
 use tracing::info;
 
@@ -15,7 +16,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 pub async fn watch(edge: Arc<Edge>) {
     loop {
         sleep(CHECK_INTERVAL).await;
-        let max_connections = edge.broker.view.layers().current().int("max.connections");
+        let max_connections = edge
+            .broker
+            .view
+            .layers()
+            .current()
+            .get(keys::MAX_CONNECTIONS);
         let allowed = max_connections.max(0) as usize;
         // Admission still counts the connections closed last time, until their tasks exit.
         let open = edge.connections.count().saturating_sub(allowed);

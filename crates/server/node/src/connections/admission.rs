@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_config::NodeConfig;
+use milena_config::keys;
 
 use crate::connections::host_names::HostNames;
 use crate::os::limits::OpenFiles;
@@ -31,8 +32,8 @@ impl Limits {
         listener: &str,
         is_protected: bool,
     ) -> Limits {
-        let total = config.int("max.connections").max(0) as usize;
-        let listener_value = config.at_listener(listener, "max.connections");
+        let total = config.get(keys::MAX_CONNECTIONS).max(0) as usize;
+        let listener_value = config.get_at_listener(listener, keys::MAX_CONNECTIONS);
         let per_listener = listener_value.and_then(|text| text.trim().parse().ok());
         let address_override = overrides(config).find_map(|(host, count)| {
             let is_match = match host.parse::<IpAddr>() {
@@ -42,7 +43,7 @@ impl Limits {
             is_match.then(|| count.parse().ok())?
         });
         let per_address =
-            address_override.unwrap_or(config.int("max.connections.per.ip").max(0) as usize);
+            address_override.unwrap_or(config.get(keys::MAX_CONNECTIONS_PER_IP).max(0) as usize);
         Limits {
             total: (!is_protected).then_some(total),
             per_listener: per_listener.unwrap_or(total),
@@ -53,8 +54,8 @@ impl Limits {
 
 /// The hosts and limits in `max.connections.per.ip.overrides`.
 fn overrides(config: &NodeConfig) -> impl Iterator<Item = (&str, &str)> {
-    let text = config.text("max.connections.per.ip.overrides");
-    let entries = text.unwrap_or("").split(',');
+    let text = config.get(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES);
+    let entries = text.split(',');
     entries.filter_map(|entry| {
         let (host, count) = entry.rsplit_once(':')?;
         Some((host.trim().trim_matches(['[', ']']), count.trim()))

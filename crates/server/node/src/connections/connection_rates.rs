@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_config::NodeConfig;
+use milena_config::{BrokerKey, keys};
 use milena_quota::{ExpiringMap, Rate, Windows};
 
 /// The maximum number of addresses tracked.
@@ -30,11 +31,11 @@ impl Rates {
         is_protected: bool,
         per_address: Option<f64>,
     ) -> Rates {
-        const KEY: &str = "max.connection.creation.rate";
+        const KEY: BrokerKey<i32> = keys::MAX_CONNECTION_CREATION_RATE;
         let limited = |rate: i32| (rate != i32::MAX).then_some(f64::from(rate));
-        let listener_value = config.at_listener(listener, KEY);
+        let listener_value = config.get_at_listener(listener, KEY);
         Rates {
-            total: limited(config.int(KEY)).filter(|_| !is_protected),
+            total: limited(config.get(KEY)).filter(|_| !is_protected),
             per_listener: listener_value
                 .and_then(|text| text.trim().parse().ok())
                 .and_then(limited),

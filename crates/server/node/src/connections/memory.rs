@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_connection::{Input, READ_AHEAD_BYTES};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -13,7 +14,7 @@ pub struct RequestMemory(Option<Arc<Semaphore>>, usize);
 
 impl RequestMemory {
     pub fn from_config(config: &NodeConfig) -> RequestMemory {
-        let bytes = usize::try_from(config.long("queued.max.request.bytes")).unwrap_or(0);
+        let bytes = usize::try_from(config.get(keys::QUEUED_MAX_REQUEST_BYTES)).unwrap_or(0);
         let bytes = bytes.min(Semaphore::MAX_PERMITS);
         RequestMemory((bytes > 0).then(|| Arc::new(Semaphore::new(bytes))), bytes)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_broker::mailbox::SurveyEvent;
 use milena_broker::monitoring::{SystemStats, metrics};
-use milena_config::{NodeConfig, Value};
+use milena_config::{NodeConfig, Secret, keys};
 use milena_metrics::{AnonymousSink, BeanQuery, Beans, FamilyFilter, FilteredSink, Sink, Text};
 use milena_web::{Address, Body, Login, Options, Request, Response, ResponseFuture, Server};
 use tokio::sync::Semaphore;
@@ -31,7 +31,7 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub fn start(edge: &Arc<Edge>) -> Option<Server> {
     let layers = edge.broker.view.layers();
     let config = layers.current();
-    let listener = config.text("metrics.listener")?.trim();
+    let listener = config.get(keys::METRICS_LISTENER)?.trim();
     if listener.is_empty() {
         return None;
     }
@@ -60,10 +60,7 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
         }));
     }
     let socket = address.bind().map_err(|error| error.to_string())?;
-    let password = match config.value("metrics.password") {
-        Some(Value::Password(password)) => Some(password.reveal()),
-        _ => None,
-    };
+    let password = config.get(keys::METRICS_PASSWORD).map(Secret::reveal);
     let password = password.filter(|password| !password.is_empty());
     // A web page can reach a loopback port through DNS rebinding. Other listeners are open to the network or need a
     // password, and are scraped under names that this node cannot know.
@@ -73,7 +70,7 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
     } else {
         |_| false
     };
-    let hides_names = config.boolean("metrics.hide.names") && password.is_none();
+    let hides_names = config.get(keys::METRICS_HIDE_NAMES) && password.is_none();
     if hides_names {
         warn!(
             "metrics that name topics, groups or users are omitted until metrics.password is set"
@@ -179,7 +176,7 @@ pub fn export_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
     let layers = edge.broker.view.layers();
     let filter = FamilyFilter {
         only,
-        except: layers.current().list("metrics.exclude").to_vec(),
+        except: layers.current().get(keys::METRICS_EXCLUDE).to_vec(),
     };
     if metrics::needs_survey(|name| filter.includes(name)) {
         sample_group_lag(edge);

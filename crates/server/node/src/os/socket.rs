@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_broker::peers::PeerChannel;
 use milena_config::NodeConfig;
+use milena_config::{BrokerKey, keys};
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -28,21 +29,21 @@ pub struct SocketOptions {
 
 impl SocketOptions {
     pub fn from_config(config: &NodeConfig) -> SocketOptions {
-        let changed = |key| (!config.has_default(key)).then(|| config.int(key));
+        let changed = |key: BrokerKey<i32>| (!config.has_default(key)).then(|| config.get(key));
         let bytes = |key| changed(key).and_then(|value| usize::try_from(value).ok());
         SocketOptions {
-            backlog: changed("socket.listen.backlog.size"),
-            send_bytes: bytes("socket.send.buffer.bytes"),
-            receive_bytes: bytes("socket.receive.buffer.bytes"),
+            backlog: changed(keys::SOCKET_LISTEN_BACKLOG_SIZE),
+            send_bytes: bytes(keys::SOCKET_SEND_BUFFER_BYTES),
+            receive_bytes: bytes(keys::SOCKET_RECEIVE_BUFFER_BYTES),
         }
     }
 
     /// The options of an outgoing connection. Fetchers use `replica.socket.receive.buffer.bytes`.
     pub fn for_peer(config: &NodeConfig, lane: PeerChannel) -> SocketOptions {
-        let key = "replica.socket.receive.buffer.bytes";
+        let key = keys::REPLICA_SOCKET_RECEIVE_BUFFER_BYTES;
         let is_set = matches!(lane, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_))
             && !config.has_default(key);
-        let bytes = is_set.then(|| usize::try_from(config.int(key)).ok());
+        let bytes = is_set.then(|| usize::try_from(config.get(key)).ok());
         SocketOptions {
             receive_bytes: bytes.flatten(),
             ..SocketOptions::default()

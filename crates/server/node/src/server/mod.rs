@@ -18,6 +18,7 @@ use milena_broker::mailbox::{LifecycleEvent, Outbox};
 use milena_broker::peers::PeerCall;
 use milena_broker::settings::{ListenerKind, Loggers};
 use milena_broker::start::{HostInfo, Parts, start};
+use milena_config::keys;
 use milena_config::{NodeConfig, Properties};
 use milena_connection::Limits;
 use milena_disk::OsDisk;
@@ -183,7 +184,7 @@ struct Node {
 
 fn limits(config: &NodeConfig) -> Limits {
     Limits {
-        frame_bytes_max: config.int("socket.request.max.bytes").max(0) as usize,
+        frame_bytes_max: config.get(keys::SOCKET_REQUEST_MAX_BYTES).max(0) as usize,
         ..Limits::default()
     }
 }
@@ -216,7 +217,7 @@ impl Node {
             waiters: threads::waiters(edge.clone(), waiter_wakeups),
             last_mailboxes: stages.last.start(&edge).map_err(ServerError::Threads)?,
             calls: Some(call_receiver),
-            controlled_shutdown: config.boolean("controlled.shutdown.enable"),
+            controlled_shutdown: config.get(keys::CONTROLLED_SHUTDOWN_ENABLE),
             edge,
         })
     }

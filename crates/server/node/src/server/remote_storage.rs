@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use milena_broker::storage::{BACKUP_INTERVAL, start_backups};
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_object_store::{Opened, Settings, environment};
 use milena_tiered::RemoteStorage;
 use milena_tiered::storage::ReadLimits;
@@ -24,7 +25,10 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Returns `None` unless this node is a broker with tiered storage. No request is sent yet.
 pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerError> {
-    if config.is_broker() && !config.has_remote_storage() && config.long(BACKUP_INTERVAL) >= 0 {
+    if config.is_broker()
+        && !config.has_remote_storage()
+        && config.get(keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS) >= 0
+    {
         return Err(ServerError::InvalidConfig(format!(
             "{BACKUP_INTERVAL} requires remote.storage.url"
         )));
@@ -72,7 +76,7 @@ async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
             .view
             .layers()
             .current()
-            .boolean("remote.storage.read.only");
+            .get(keys::REMOTE_STORAGE_READ_ONLY);
         match storage.probe(&name, !is_read_only).await {
             Ok(()) if is_first || reported_at.is_some() => {
                 info!("remote storage at {location} is available");

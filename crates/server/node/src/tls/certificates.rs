@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use arc_swap::ArcSwap;
 use milena_broker::monitoring::ListenerCertificate;
 use milena_broker::peers::PeerChannel;
+use milena_config::keys;
 use milena_config::{NodeConfig, Properties, SecurityProtocol};
 use milena_tls::{Certificate, ClientTls, Error, Keys, ServerTls, Stores};
 use tokio_rustls::rustls::pki_types::UnixTime;
@@ -387,7 +388,7 @@ fn for_metrics(
     config: &NodeConfig,
     references: &Arc<References>,
 ) -> Option<ReloadableTls<ServerTls>> {
-    let listener = config.text("metrics.listener")?.trim();
+    let listener = config.get(keys::METRICS_LISTENER)?.trim();
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
     let loaded = has_tls.then(|| ReloadableTls::new(config, references, METRICS))?;
     // A failure here does not prevent startup.

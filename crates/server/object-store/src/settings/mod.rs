@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use milena_config::{BrokerKey, keys as config_keys};
 use milena_config::{NodeConfig, SystemProperties};
 use milena_tiered::StorageSettings;
 use milena_tiered::storage::{CompressionMode, ReadLimits};
@@ -15,9 +16,9 @@ use milena_tiered::storage::{CompressionMode, ReadLimits};
 use crate::OpenError;
 use keys::Keys;
 
-const URL: &str = "remote.storage.url";
+const URL: BrokerKey<Option<String>> = config_keys::REMOTE_STORAGE_URL;
 pub(crate) const OPTION_PREFIX: &str = "remote.storage.option.";
-const MANAGER_CLASS: &str = "remote.log.storage.manager.class.name";
+const MANAGER_CLASS: BrokerKey<Option<String>> = config_keys::REMOTE_LOG_STORAGE_MANAGER_CLASS_NAME;
 const PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 const CONNECTION_STRING: &str = "AZURE_STORAGE_CONNECTION_STRING";
 /// The ends of the keys that set the size of a part.
@@ -79,25 +80,25 @@ impl Settings {
         environment: &BTreeMap<String, String>,
     ) -> Result<Settings, OpenError> {
         if let Some(class) = config
-            .text(MANAGER_CLASS)
+            .get(MANAGER_CLASS)
             .filter(|class| *class != PLUGIN_CLASS)
         {
             return Err(OpenError(format!(
                 "{MANAGER_CLASS}: Milena cannot load {class}; it implements only {PLUGIN_CLASS}"
             )));
         }
-        let prefix = config.text("remote.log.storage.manager.impl.prefix");
-        let mut keys = Keys::with_prefix(config, prefix.unwrap_or("rsm.config."));
+        let prefix = config.get(config_keys::REMOTE_LOG_STORAGE_MANAGER_IMPL_PREFIX);
+        let mut keys = Keys::with_prefix(config, prefix);
         let mut storage = plugin::storage_settings(&mut keys)?;
-        storage.cache_bytes = config.long("remote.storage.cache.bytes") as usize;
+        storage.cache_bytes = config.get(config_keys::REMOTE_STORAGE_CACHE_BYTES) as usize;
         storage.custom_metadata_bytes_max =
-            config.int("remote.log.metadata.custom.metadata.max.bytes") as usize;
-        let request_bytes_max = config.int("socket.request.max.bytes") as usize;
+            config.get(config_keys::REMOTE_LOG_METADATA_CUSTOM_METADATA_MAX_BYTES) as usize;
+        let request_bytes_max = config.get(config_keys::SOCKET_REQUEST_MAX_BYTES) as usize;
         storage.batch_bytes_max = storage.batch_bytes_max.max(request_bytes_max);
         storage.limits = ReadLimits::of(config);
         let new_cloud =
             |provider, bucket| CloudSettings::new(provider, bucket, config, environment);
-        let mut backend = match config.text(URL) {
+        let mut backend = match config.get(URL) {
             Some(_) if keys.take("storage.backend.class").is_some() => {
                 return Err(keys.error(
                     "storage.backend.class",

@@ -7,13 +7,14 @@ use std::sync::Mutex;
 
 use milena_base::{Plant, Uuid, planted};
 use milena_config::NodeConfig;
+use milena_config::keys;
 
 use super::{RemoteStorage, Shared};
 use crate::StoreError;
 use crate::store::{ObjectInfo, Store, lock};
 
 /// The broker key with the id of the cluster's marker.
-pub const MARKER_ID: &str = "remote.storage.marker.id";
+pub const MARKER_ID: &str = keys::REMOTE_STORAGE_MARKER_ID.name();
 /// The directory of markers, below the key prefix.
 pub const MARKER_DIRECTORY: &str = "milena-store/";
 const MARKER_BYTES_MAX: u64 = 4096;
@@ -34,9 +35,9 @@ pub enum Access {
 
 impl Access {
     pub fn of(config: &NodeConfig) -> Access {
-        if config.boolean("remote.storage.read.only") {
+        if config.get(keys::REMOTE_STORAGE_READ_ONLY) {
             Access::ReadOnly
-        } else if config.boolean("remote.storage.deletion.enable") {
+        } else if config.get(keys::REMOTE_STORAGE_DELETION_ENABLE) {
             Access::Full
         } else {
             Access::NoDeletions
@@ -75,7 +76,7 @@ impl Gate {
         self.set_access(Access::of(config));
         // No store has a marker for an invalid id, so it is reported like a missing one.
         let id = config
-            .text(MARKER_ID)
+            .get(keys::REMOTE_STORAGE_MARKER_ID)
             .map(|id| id.parse().unwrap_or_default());
         self.set_identity(id.map_or(Identity::Unknown, Identity::Marker));
     }

@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use milena_config::NodeConfig;
+use milena_config::{BrokerKey, keys};
 
 use crate::objects::{CustomField, KeyRing};
 
@@ -71,12 +72,13 @@ pub struct ReadLimits {
 
 impl ReadLimits {
     pub fn of(config: &NodeConfig) -> ReadLimits {
-        let downloads = |key| config.int(key).max(1) as usize * DOWNLOADS_PER_TASK;
-        let ttl = u64::try_from(config.long("remote.log.index.file.cache.ttl.ms"));
+        let downloads = |key: BrokerKey<i32>| config.get(key).max(1) as usize * DOWNLOADS_PER_TASK;
+        let ttl = u64::try_from(config.get(keys::REMOTE_LOG_INDEX_FILE_CACHE_TTL_MS));
         ReadLimits {
-            downloads_max: downloads("remote.log.reader.threads"),
-            queued_max: downloads("remote.log.reader.max.pending.tasks"),
-            index_bytes_max: config.long("remote.log.index.file.cache.total.size.bytes") as usize,
+            downloads_max: downloads(keys::REMOTE_LOG_READER_THREADS),
+            queued_max: downloads(keys::REMOTE_LOG_READER_MAX_PENDING_TASKS),
+            index_bytes_max: config.get(keys::REMOTE_LOG_INDEX_FILE_CACHE_TOTAL_SIZE_BYTES)
+                as usize,
             index_ttl: ttl.ok().map(Duration::from_millis),
         }
     }

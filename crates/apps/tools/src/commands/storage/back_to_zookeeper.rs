@@ -4,6 +4,7 @@ use std::path::Path;
 
 use milena_base::Offset;
 use milena_config::NodeConfig;
+use milena_config::keys;
 use milena_disk::{Disk, OsDisk};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{ConfigResource, Image, Loader};
@@ -20,7 +21,7 @@ use crate::shared::output::out;
 use crate::shared::settings;
 use crate::shared::subcommands::Parsed;
 
-const MIN_ISR: &str = "min.insync.replicas";
+const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.name();
 
 pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> {
     let path = parsed.value("config").unwrap_or_default();
@@ -121,7 +122,8 @@ fn reject_strays(ensemble: &Ensemble) -> Result<(), String> {
 fn remove_copied_min_isr(image: &mut Image, config: &NodeConfig) -> Result<(), String> {
     let resource = ConfigResource::default_broker();
     let written = image.configs.value(&resource, MIN_ISR);
-    let is_copied = written.is_some_and(|value| **value == config.int(MIN_ISR).to_string());
+    let is_copied =
+        written.is_some_and(|value| **value == config.get(keys::MIN_INSYNC_REPLICAS).to_string());
     if is_copied {
         let record = ConfigRecord {
             resource_type: ConfigResource::BROKER,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant, Now, Timestamp, TopicIdPartition};
+use milena_config::keys;
 use milena_group::OffsetTable;
 use milena_metadata::Image;
 use milena_protocol::DescribeShareGroupOffsetsResponse;
@@ -71,7 +72,7 @@ struct PendingSurvey {
 impl LagSampler {
     pub(crate) fn new(broker: Broker) -> LagSampler {
         let layers = broker.view.layers();
-        let console = layers.current().text("console.listener");
+        let console = layers.current().get(keys::CONSOLE_LISTENER);
         let (history_until, next) = if console.is_some_and(|at| !at.trim().is_empty()) {
             (Instant::NEVER, Instant::ZERO + SURVEY_INTERVAL)
         } else {

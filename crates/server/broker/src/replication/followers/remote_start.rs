@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition};
+use milena_config::keys;
 use milena_log::RemoteState;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::offset_for_leader_epoch_request::{
@@ -84,7 +85,7 @@ pub(super) fn skips_uploaded(view: &View, hosted: &Hosted) -> bool {
         && view
             .layers()
             .current()
-            .boolean("follower.fetch.last.tiered.offset.enable")
+            .get(keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE)
 }
 
 impl RemoteStarts {

@@ -1,6 +1,7 @@
 //! Finds the partition to which a group's dead letters are written.
 
 use milena_base::{BrokerId, Now, TopicIdPartition};
+use milena_config::keys;
 use milena_protocol::Str;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
@@ -36,8 +37,7 @@ impl Target {
     ) -> Result<Target, TargetError> {
         let layers = view.layers();
         let config = layers.current();
-        let prefix = config.text("errors.deadletterqueue.topic.name.prefix");
-        let prefix = prefix.unwrap_or_default();
+        let prefix = config.get(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
         if name.starts_with("__") || !topics::is_legal(name) || !name.starts_with(prefix) {
             let reason = format!(
                 "{name:?} is not a valid dead-letter topic name: it must begin with {prefix:?}"
@@ -46,7 +46,7 @@ impl Target {
         }
         let image = view.image();
         let Some(topic) = image.topics.named(name) else {
-            if !config.boolean("errors.deadletterqueue.auto.create.topics.enable") {
+            if !config.get(keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE) {
                 let reason =
                     format!("topic {name} does not exist, and automatic creation is disabled");
                 return Err(TargetError::Permanent(reason));

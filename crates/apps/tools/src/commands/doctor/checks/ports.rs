@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use milena_config::NodeConfig;
+use milena_config::keys;
 
 use crate::commands::doctor::machine::Server;
 use milena_admin::health::Report;
@@ -44,12 +45,12 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
 /// The node starts without a service whose port is in use.
 fn check_http_ports(config: &NodeConfig, report: &mut Report) {
     for key in [
-        "console.listener",
-        "metrics.listener",
-        "schema.registry.listener",
+        keys::CONSOLE_LISTENER,
+        keys::METRICS_LISTENER,
+        keys::SCHEMA_REGISTRY_LISTENER,
     ] {
         let address = config
-            .text(key)
+            .get(key)
             .unwrap_or_default()
             .trim()
             .trim_end_matches('/');

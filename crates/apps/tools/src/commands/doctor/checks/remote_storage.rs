@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 
 use milena_admin::health::Report;
 use milena_config::NodeConfig;
+use milena_config::{BrokerKey, keys};
 use milena_object_store::Settings;
 
 const SUBJECT: &str = "remote storage";
-const BACKUP_INTERVAL: &str = "remote.storage.backup.interval.ms";
+const BACKUP_INTERVAL: BrokerKey<i64> = keys::REMOTE_STORAGE_BACKUP_INTERVAL_MS;
 
 pub fn check(config: &NodeConfig, environment: &BTreeMap<String, String>, report: &mut Report) {
     if !config.is_broker() {
         return;
     }
     if !config.has_remote_storage() {
-        if config.long(BACKUP_INTERVAL) >= 0 {
+        if config.get(BACKUP_INTERVAL) >= 0 {
             report.problem(
                 SUBJECT,
                 format!("The server cannot start: {BACKUP_INTERVAL} requires remote storage."),
