@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use milena_base::address::{split_port, strip_brackets};
+
 use crate::Error;
 
 /// A host and a port, as written.
@@ -20,10 +22,8 @@ impl Address {
     /// Parses `host:port` or `[ipv6]:port`, optionally prefixed with a protocol (`PLAINTEXT://host:port`).
     pub fn parse(text: &str) -> Option<Address> {
         let rest = text.rsplit_once("://").map_or(text, |(_, rest)| rest);
-        let (host, port) = rest.rsplit_once(':')?;
-        let port = port.parse().ok()?;
-        let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
-        let host = match bare {
+        let (host, port) = split_port(rest)?;
+        let host = match strip_brackets(host) {
             Some(ipv6) => ipv6,
             None if host.contains(':') || host.is_empty() => return None,
             None => host,

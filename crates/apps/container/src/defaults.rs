@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use milena_base::address::{is_loopback, split_host_port};
 use milena_config::CONTAINERS;
 use milena_zk_migration::listeners_of_old_keys;
 
@@ -170,7 +171,7 @@ fn on_all_addresses(advertised: &str) -> String {
 fn add_inter_container_listener(keys: &mut Keys) {
     let is_single = match &list(keys, "listeners")[..] {
         [] => true,
-        [listener] => listener.starts_with("PLAINTEXT://") && !is_loopback(listener),
+        [listener] => listener.starts_with("PLAINTEXT://") && !has_loopback_host(listener),
         _ => false,
     };
     // The new listener accepts every client, so it is added only if the user's listener does too.
@@ -194,11 +195,11 @@ fn add_inter_container_listener(keys: &mut Keys) {
     append(keys, PROTOCOL_MAP, &format!("{CONTAINERS}:PLAINTEXT"));
 }
 
-/// `listener` is in upper case.
-fn is_loopback(listener: &str) -> bool {
-    ["://LOCALHOST:", "://127.", "://[::1]:"]
-        .iter()
-        .any(|host| listener.contains(*host))
+fn has_loopback_host(listener: &str) -> bool {
+    let address = listener
+        .split_once("://")
+        .and_then(|(_, rest)| split_host_port(rest));
+    address.is_some_and(|(host, _)| is_loopback(host))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 
+use milena_base::address::trim_brackets;
 use milena_client::Address;
 use milena_config::{Endpoint, NodeConfig, SecurityProtocol};
 
@@ -85,7 +86,7 @@ pub fn plaintext_address(config: &NodeConfig) -> Option<String> {
 /// Whether the host of `host:port` is this container. Only a local address can be bound.
 pub fn is_own_address(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    UdpSocket::bind((host.trim_matches(['[', ']']), 0)).is_ok()
+    UdpSocket::bind((trim_brackets(host), 0)).is_ok()
 }
 
 /// Returns the network of the default route as `GATEWAY/PREFIX`. `routes` is the content of `/proc/net/route`.

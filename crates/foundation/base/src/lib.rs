@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
+pub mod address;
 mod digest;
 mod error;
 mod ids;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use milena_base::address::{split_port, strip_brackets};
 use milena_base::{BrokerId, Uuid};
 
 /// The listener by which containers reach each other, where all advertise an address of the machine outside.
@@ -153,16 +154,11 @@ pub(crate) fn parse_endpoint(
 
 /// Splits `host:port` or `[ipv6]:port`. The host can be empty.
 pub(crate) fn split_address(text: &str) -> Option<(String, u16)> {
-    let (host, port) = text.rsplit_once(':')?;
-    let bare = match host.strip_prefix('[') {
-        Some(inner) => inner.strip_suffix(']')?,
-        None => host,
-    };
+    let (host, port) = split_port(text)?;
+    let bare = strip_brackets(host).unwrap_or(host);
     let is_valid = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-    if !bare.chars().all(is_valid) || !port.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    Some((bare.to_owned(), port.parse().ok()?))
+    // Rust accepts a plus sign before a number, but Kafka does not accept it before a port.
+    (bare.chars().all(is_valid) && !text.contains('+')).then(|| (bare.to_owned(), port))
 }
 
 /// Parses `id@host:port` entries. The error texts are Kafka's.

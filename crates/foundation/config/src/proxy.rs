@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use milena_base::address::{is_loopback, trim_brackets};
+
 /// An HTTP proxy that opens tunnels with `CONNECT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proxy {
@@ -14,18 +16,17 @@ pub struct Proxy {
 impl Proxy {
     /// Whether connections to `host` go through this proxy. Connections to the loopback interface never do.
     pub fn applies_to(&self, host: &str) -> bool {
-        let host = host.trim_matches(['[', ']']).trim_end_matches('.');
+        let host = trim_brackets(host).trim_end_matches('.');
         let host = host.to_ascii_lowercase();
         let is_excluded = |pattern: &String| matches(&pattern.to_ascii_lowercase(), &host);
-        !is_loopback(&host) && !self.excluded_hosts.iter().any(is_excluded)
+        !is_local(&host) && !self.excluded_hosts.iter().any(is_excluded)
     }
 }
 
-fn is_loopback(host: &str) -> bool {
-    match host.parse::<IpAddr>() {
-        Ok(address) => address.to_canonical().is_loopback() || address.is_unspecified(),
-        Err(_) => host == "localhost" || host.ends_with(".localhost"),
-    }
+/// A connection to a wildcard address, or to a name under `localhost` (RFC 6761), also stays on this machine.
+fn is_local(host: &str) -> bool {
+    let is_wildcard = host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+    is_loopback(host) || is_wildcard || host.ends_with(".localhost")
 }
 
 fn matches(pattern: &str, host: &str) -> bool {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use milena_base::address::trim_brackets;
+
 use crate::java::{split_list, trim};
 use crate::proxy::Proxy;
 use crate::value::Secret;
@@ -203,7 +205,7 @@ impl SystemProperties {
             .split('|')
             .filter(|host| !host.is_empty());
         self.https_proxy = Some(Proxy {
-            host: host.trim_matches(['[', ']']).to_owned(),
+            host: trim_brackets(host).to_owned(),
             port: port.and_then(Result::ok).unwrap_or(PROXY_PORT_DEFAULT),
             excluded_hosts: excluded.map(str::to_owned).collect(),
         });

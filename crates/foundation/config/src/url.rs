@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use milena_base::address::trim_brackets;
+
 /// Why a text is not a usable URL. The message continues a sentence that begins with the URL or its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
@@ -50,7 +52,7 @@ impl Url {
             }
             _ => (authority, if is_https { 443 } else { 80 }),
         };
-        let host = host.trim_matches(['[', ']']);
+        let host = trim_brackets(host);
         if host.is_empty() {
             return Err(UrlError::Host);
         }

@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::io;
-use std::net::IpAddr;
 use std::str::FromStr;
+
+use milena_base::address::{split_port, strip_brackets};
 
 use crate::Sockets;
 
@@ -31,12 +32,8 @@ impl FromStr for Address {
         };
         let invalid =
             || format!("{text:?} is not host:port, http://host:port or https://host:port");
-        let (host, port) = rest
-            .trim_end_matches('/')
-            .rsplit_once(':')
-            .ok_or_else(invalid)?;
-        let port = port.parse().map_err(|_| invalid())?;
-        let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
+        let (host, port) = split_port(rest.trim_end_matches('/')).ok_or_else(invalid)?;
+        let bare = strip_brackets(host);
         if bare.is_none() && host.contains([':', '/', '@', '[', ']', ' ']) {
             return Err(invalid());
         }
@@ -61,11 +58,6 @@ impl Address {
     pub fn bind(&self) -> io::Result<Sockets> {
         Sockets::bind(&self.host, self.port)
     }
-}
-
-/// Whether the address is reachable only from this machine.
-pub(crate) fn is_loopback(ip: IpAddr) -> bool {
-    ip.to_canonical().is_loopback()
 }
 
 #[cfg(test)]

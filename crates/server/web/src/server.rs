@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use milena_base::address::is_loopback_ip;
 use milena_tls::ServerTls;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::{LocalSet, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
-use crate::address::is_loopback;
 use crate::connection::{self, ListenerState};
 use crate::slots::Slots;
 use crate::{Request, Response, Sockets};
@@ -94,7 +94,7 @@ impl Server {
 
     /// Whether the listener is reachable only from this machine.
     pub fn is_loopback(&self) -> bool {
-        is_loopback(self.address.ip())
+        is_loopback_ip(self.address.ip())
     }
 
     /// Closes the port, and briefly waits for responses in progress.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::address::split_port;
 use milena_client::{Address, Client, Error};
 use milena_metadata::ConfigResource;
 
@@ -55,9 +56,9 @@ pub fn listeners(host: &str, bound: &str, advertised: &str, protocols: &str) -> 
         };
         let name = name.to_uppercase();
         let wildcards = ["", "0.0.0.0", "[::]"];
-        let address = match address.rsplit_once(':') {
+        let address = match split_port(address) {
             Some((bound_host, port)) if wildcards.contains(&bound_host) => {
-                port.parse().ok().map(|port| Address::new(host, port))
+                Some(Address::new(host, port))
             }
             _ => Address::parse(address),
         };

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use milena_admin::configs::Configs;
+use milena_base::address::{is_loopback, split_host_port};
 use milena_client::{Address, PageAccess, read_page};
 
-use super::checks::addresses::is_loopback;
 use super::cluster::Probed;
 use crate::connect::Properties;
 
@@ -109,12 +109,12 @@ impl Metrics {
 
 /// The address of a broker's metrics endpoint. A wildcard host is replaced with the broker's host.
 fn endpoint(listener: &str, address: &Address) -> Option<Address> {
-    let (host, port) = listener.rsplit_once(':')?;
-    let host = match host.trim_start_matches('[').trim_end_matches(']') {
+    let (host, port) = split_host_port(listener)?;
+    let host = match host {
         "" | "0.0.0.0" | "::" => &address.host,
         host => host,
     };
-    Some(Address::new(host, port.parse().ok()?))
+    Some(Address::new(host, port))
 }
 
 /// The `Date` header is rounded down to whole seconds.

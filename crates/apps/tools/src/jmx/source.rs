@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use milena_auth::Secret;
+use milena_base::address::split_port;
 use milena_base::percent;
 use milena_http_client::{self as http, Client, Request, Tls, Url};
 use serde_json::Value;
@@ -125,8 +126,7 @@ fn parse_line(line: &str) -> Option<(String, String)> {
 fn address(name: &str) -> Option<String> {
     let rest = name.rsplit_once("://").map_or(name, |(_, rest)| rest);
     let address = rest.split('/').next()?;
-    let (host, port) = address.rsplit_once(':')?;
-    let port: u16 = port.parse().ok()?;
+    let (host, port) = split_port(address)?;
     let host = if host.is_empty() { "localhost" } else { host };
     Some(format!("{host}:{port}"))
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use milena_base::Uuid;
+use milena_base::address::split_host_port;
 use milena_client::Address;
 use milena_log::meta_properties;
 use milena_protocol::Str;
@@ -105,9 +106,7 @@ fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
         {
             let invalid = || format!("Unable to parse {part} to a broker endpoint");
             let (name, address) = part.split_once("://").ok_or_else(invalid)?;
-            let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
-            let port: u16 = port.parse().map_err(|_| invalid())?;
-            let host = host.trim_start_matches('[').trim_end_matches(']');
+            let (host, port) = split_host_port(address).ok_or_else(invalid)?;
             let host = if host.is_empty() { "localhost" } else { host };
             addresses.insert(name.to_uppercase(), (host.to_owned(), port));
         }

@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use milena_base::address::is_loopback;
 use milena_client::Address;
 use milena_config::{NodeConfig, Properties};
 
@@ -143,7 +144,7 @@ impl Member {
             protocols.extend(old.map(|(name, protocol)| format!("{name}:{}", protocol.name())));
             controllers.extend(config.controller_listener_names().iter().cloned());
         }
-        let is_local = files::is_loopback(&node.clients.host);
+        let is_local = is_loopback(&node.clients.host);
         for (name, address, is_needed) in [
             (CLIENTS, node.clients.clone(), config.is_broker()),
             (CONTROLLER, node.controllers(), config.is_controller()),

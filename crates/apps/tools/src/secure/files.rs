@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use milena_base::address::is_loopback;
 use milena_client::Address;
 
 use super::certificates::NODE;
@@ -182,12 +183,6 @@ pub fn client(nodes: &[Node], admin: &Admin, authority: &str) -> String {
 pub fn quorum_client(folder: &Path, server: &str) -> NewFile {
     let text = format!("{server}security.protocol=SSL\n");
     NewFile::secret(folder.join("quorum.properties"), text)
-}
-
-/// Whether only this machine can reach this host.
-pub fn is_loopback(host: &str) -> bool {
-    let address: Option<std::net::IpAddr> = host.parse().ok();
-    host == "localhost" || address.is_some_and(|address| address.is_loopback())
 }
 
 /// Escapes a value for a properties file.

@@ -10,6 +10,7 @@ use std::fmt::Write as _;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
+use milena_base::address::is_loopback;
 use milena_base::{Prng, Uuid};
 use milena_client::Address;
 
@@ -17,7 +18,7 @@ use crate::connect;
 use crate::options::{HELP, Options, Spec, value};
 use crate::output::{self, Stop, command, out};
 use certificates::{Authority, NODE_DAYS};
-use files::{Admin, NewFile, Node, client, is_loopback, server};
+use files::{Admin, NewFile, Node, client, server};
 
 const PORT: u16 = 9092;
 /// The first port of the listeners that are added to an existing cluster.

@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
+use milena_base::address::split_host_port;
 use milena_config::{
     CONTAINERS, ConfigError, Problem, Properties, Secret, Warning, ZooKeeperSecurity,
     refused_zookeeper_keys,
@@ -441,9 +442,8 @@ pub fn listeners_of_old_keys(keys: &mut BTreeMap<String, String>) {
 /// Splits `NAME://host:port`. Malformed listeners are rejected later by the server.
 fn split_listener(listener: &str) -> Option<(&str, &str, u16)> {
     let (name, address) = listener.trim().split_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    Some((name, host, port.parse().ok()?))
+    let (host, port) = split_host_port(address)?;
+    Some((name, host, port))
 }
 
 fn has_name(listener: &str, name: &str) -> bool {

@@ -1,8 +1,7 @@
 //! What the consoles of the cluster need from a broker: signed browser addresses, and the choice of listener and mechanism.
 
-use std::net::IpAddr;
-
 use milena_auth::{ForwardedClient, InvalidClaim};
+use milena_base::address::is_loopback;
 use milena_base::{BrokerId, Timestamp};
 use milena_metadata::Broker;
 
@@ -52,10 +51,6 @@ fn host<'a>(broker: &'a Broker, listener: &str) -> Option<&'a str> {
 /// shows. Containers often advertise `localhost` for clients outside.
 fn is_usable(host: Option<&str>, inter_broker_host: Option<&str>) -> bool {
     host.is_some_and(|host| !is_loopback(host) || inter_broker_host.is_none_or(is_loopback))
-}
-
-fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]

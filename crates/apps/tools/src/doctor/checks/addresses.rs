@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use milena_admin::health::{Report, abbreviated};
 use milena_admin::snapshot::Broker;
+use milena_base::address::is_loopback;
 
 use crate::doctor::cluster::Cluster;
 
@@ -69,11 +70,6 @@ fn is_translated(cluster: &Cluster, broker: &Broker) -> bool {
         value("advertised.listeners").is_empty() && value("listeners").contains("0.0.0.0");
     let ip: Result<IpAddr, _> = broker.address.host.parse();
     is_implicit && ip.is_ok_and(|ip| !cluster.bootstrap_ips.contains(&ip))
-}
-
-pub fn is_loopback(host: &str) -> bool {
-    let address: Result<IpAddr, _> = host.parse();
-    host == "localhost" || address.is_ok_and(|address| address.to_canonical().is_loopback())
 }
 
 /// Listeners for other networks, such as the one between containers, need not be reachable from here.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use milena_base::address::split_host_port;
 use milena_config::NodeConfig;
 
 use crate::doctor::machine::Server;
@@ -54,11 +55,10 @@ fn check_http_ports(config: &NodeConfig, report: &mut Report) {
             .trim()
             .trim_end_matches('/');
         let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-        let Some((host, port)) = address.rsplit_once(':') else {
+        let Some((host, port)) = split_host_port(address) else {
             continue;
         };
-        let host = local_host(host.trim_matches(['[', ']']));
-        if let Some(port) = port.parse().ok().filter(|port| is_in_use(host, *port)) {
+        if is_in_use(local_host(host), port) {
             report.advice(
                 SUBJECT,
                 format!("Port {port} of {key} is in use by another program, so the node would start without that service."),

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use milena_admin::Snapshot;
 use milena_admin::health::{Report, abbreviated};
 use milena_admin::snapshot::{Quorum, ReplicaState};
+use milena_base::address::split_host_port;
 use milena_client::{Address, ClientConfig};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -49,13 +50,7 @@ fn configured_controllers(snapshot: &Snapshot) -> Vec<Address> {
     let configs = snapshot.brokers.values().flat_map(|broker| &broker.configs);
     let values = configs.filter_map(|it| it.value("controller.quorum.bootstrap.servers"));
     let names = BTreeSet::from_iter(values.flat_map(|value| value.split(',').map(str::trim)));
-    let parse = |name: &str| {
-        let (host, port) = name.rsplit_once(':')?;
-        Some(Address::new(
-            host.trim_matches(['[', ']']),
-            port.parse().ok()?,
-        ))
-    };
+    let parse = |name: &str| split_host_port(name).map(|(host, port)| Address::new(host, port));
     names.into_iter().filter_map(parse).collect()
 }
 
