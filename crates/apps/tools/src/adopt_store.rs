@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use milena_admin::configs::{Change, Resource, alter_one};
+use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
 use milena_client::producer::{ProducerConfig, Record};
@@ -16,7 +17,7 @@ use milena_tiered::catalog::{MetadataRecord, Shard, TOPIC};
 use milena_tiered::storage::MARKER_ID;
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, look_up};
+use crate::offsets::look_up;
 use crate::options::{CONFIG_SHORT, HELP, Spec, switch, value};
 use crate::output::{self, Stop, out};
 use crate::{connect, delete_records, settings};

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::list_offsets::{
+    EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
+};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 
@@ -68,12 +71,12 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 /// Kafka's names for special times, or milliseconds.
 pub fn time(text: &str) -> Result<i64, String> {
     Ok(match text {
-        "latest" => offsets::LATEST,
-        "earliest" => offsets::EARLIEST,
-        "max-timestamp" => offsets::MAX_TIMESTAMP,
-        "earliest-local" => offsets::EARLIEST_LOCAL,
-        "latest-tiered" => offsets::LATEST_TIERED,
-        "earliest-pending-upload" => offsets::EARLIEST_PENDING_UPLOAD,
+        "latest" => LATEST,
+        "earliest" => EARLIEST,
+        "max-timestamp" => MAX_TIMESTAMP,
+        "earliest-local" => EARLIEST_LOCAL,
+        "latest-tiered" => LATEST_TIERED,
+        "earliest-pending-upload" => EARLIEST_PENDING_UPLOAD,
         text => text.parse().map_err(|_| {
             format!("Malformed time argument {text}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp")
         })?,

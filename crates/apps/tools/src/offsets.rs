@@ -3,32 +3,14 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
+use milena_base::list_offsets::version_min;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, Target};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{ApiKey, ListOffsetsRequest, Str};
 
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
-/// The timestamp that stands for the record with the largest timestamp.
-pub const MAX_TIMESTAMP: i64 = -3;
-pub const EARLIEST_LOCAL: i64 = -4;
-pub const LATEST_TIERED: i64 = -5;
-pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
-
 /// The offset (−1: none) or the error of each partition.
 pub type ListedOffsets = BTreeMap<TopicPartition, Result<i64, Error>>;
-
-/// The first version of ListOffsets that supports a special timestamp.
-fn version_min(time: i64) -> i16 {
-    match time {
-        MAX_TIMESTAMP => 7,
-        EARLIEST_LOCAL => 8,
-        LATEST_TIERED => 9,
-        EARLIEST_PENDING_UPLOAD => 11,
-        _ => 0,
-    }
-}
 
 /// Fails if the partition is not in the metadata. Otherwise, a request to its leader would be retried until the
 /// client's timeout.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use milena_base::Uuid;
+use milena_base::list_offsets::LATEST;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Address, Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -98,7 +99,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         partition_bytes: options.number("fetch-size")?.unwrap_or_default(),
         wait_ms: options.number("max-wait-ms")?.unwrap_or_default(),
     };
-    let time = options.number("time")?.unwrap_or(offsets::LATEST);
+    let time = options.number("time")?.unwrap_or(LATEST);
     let interval = Duration::from_millis(options.number("report-interval-ms")?.unwrap_or(30_000));
     let servers = options.value("broker-list")?.unwrap_or_default();
     let properties = BTreeMap::from([("bootstrap.servers".to_owned(), servers.to_owned())]);

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
 use crate::consumer_groups::collect;
-use crate::offsets::{self, EARLIEST, LATEST};
+use crate::offsets;
 use crate::options::{HELP, Options, Spec, VERSION, switch, value};
 use crate::output::{self, Stop, out};
 use crate::reset_offsets::{Failure, Plan, Strategy};

@@ -9,6 +9,7 @@ mod digest;
 mod error;
 mod ids;
 pub mod java;
+pub mod list_offsets;
 mod log_limit;
 pub mod percent;
 mod plant;

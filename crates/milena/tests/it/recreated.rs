@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use milena_base::list_offsets::EARLIEST;
 use milena_protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::delete_topics_request::DeleteTopicState;
@@ -15,7 +16,6 @@ use crate::wire::{Wire, batch};
 
 const TOPIC: &str = "again";
 const NOW: i64 = 1_700_000_000_000;
-const EARLIEST: i64 = -2;
 const START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 
 fn write(wire: &mut Wire, count: i64) {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use milena_base::list_offsets::LATEST_TIERED;
 use milena_base::{Timestamp, Uuid};
 use milena_node_dirs::format::InitialControllers;
 use milena_protocol::offset_commit_request::{
@@ -32,7 +33,6 @@ const TIERED: [(&str, &str); 3] = [
     ("local.retention.bytes", "1"),
 ];
 const COMPACTED: [(&str, &str); 1] = [("cleanup.policy", "compact")];
-const LATEST_TIERED: i64 = -5;
 
 pub fn with_backups(node_dir: NodeDir, bucket: &Path) -> NodeDir {
     node_dir

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED};
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::delete_topics_request::DeleteTopicState;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
@@ -27,9 +28,6 @@ use crate::wire::{Wire, batch};
 const TOPIC: &str = "tiered";
 const TOPIC_CONFIG: i8 = 2;
 const BROKER_CONFIG: i8 = 4;
-const EARLIEST: i64 = -2;
-const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
 const METADATA: &str = "__remote_log_metadata";
 const METADATA_PARTITIONS: &str = "rlmm.config.remote.log.metadata.topic.num.partitions";
 const SNAPSHOT: &str = "remote-log-metadata-checkpoint";

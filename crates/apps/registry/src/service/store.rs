@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{ErrorCode, Uuid};
 use milena_client::Error as KafkaError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::audit;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
-use super::topic::{EARLIEST, LATEST, Topic};
+use super::topic::Topic;
 use crate::rules::{Error, Options, Record, Result};
 
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);

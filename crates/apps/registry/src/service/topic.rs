@@ -34,9 +34,6 @@ pub const PRODUCER_ID: i64 = i64::from_be_bytes(*b"MilenaSR");
 pub const CLIENT_ID: &str = "milena-schema-registry";
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timestamps that ListOffsets interprets as the two ends of a partition.
-pub const EARLIEST: i64 = -2;
-pub const LATEST: i64 = -1;
 /// The limit on a fetch, and on the batch of one change.
 const BATCH_BYTES_MAX: i32 = 8 << 20;
 const BROKER_WAIT_MS: i32 = 3000;
@@ -141,7 +138,7 @@ impl Topic {
         leader.map_or(-1, |leader| leader.epoch)
     }
 
-    /// Returns the offset for [`EARLIEST`] or [`LATEST`].
+    /// Returns the offset for one of the timestamps in [`milena_base::list_offsets`].
     pub async fn offset(&mut self, timestamp: i64) -> Result<i64, Error> {
         let requested = BTreeMap::from([((self.name.clone(), 0), timestamp)]);
         let found = list_offsets(&mut self.client, &requested, false).await?;

@@ -8,6 +8,7 @@ use milena_admin::Snapshot;
 use milena_admin::configs::Configs;
 use milena_admin::snapshot::Broker;
 use milena_base::TopicPartition;
+use milena_base::list_offsets::MAX_TIMESTAMP;
 use milena_client::{Address, Connection, Error, certificates, connect, now_millis};
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -20,7 +21,6 @@ use tokio::time::{Instant, timeout_at};
 use super::cluster::{self, Probed, Settings, call};
 use super::metrics::Metrics;
 use crate::certs::listeners::{Listener, listeners};
-use crate::offsets::MAX_TIMESTAMP;
 use crate::transactions::hanging::OpenTransaction;
 
 /// The first version of ListOffsets that finds the largest timestamp.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use milena_base::list_offsets::LATEST;
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
 use milena_client::producer::{ProducerConfig, Record};
 use milena_client::{Client, ClientConfig, Consumer, Error, Producer};
@@ -226,7 +227,7 @@ async fn start_positions(
         partitions = vec![0];
     }
     let requested = partitions.into_iter();
-    let requested = requested.map(|partition| ((topic.clone(), partition), offsets::LATEST));
+    let requested = requested.map(|partition| ((topic.clone(), partition), LATEST));
     let end_offsets = offsets::look_up(client, &requested.collect()).await;
     let start = |(tp, end): (TopicPartition, Result<i64, Error>)| Ok((tp, Start::Offset(end?)));
     let starts: Result<_, Error> = end_offsets

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use milena_base::ErrorCode;
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
 use crate::connect;
-use crate::offsets::{self, EARLIEST, LATEST};
+use crate::offsets;
 use crate::options::Options;
 use crate::output::{self, out};
 

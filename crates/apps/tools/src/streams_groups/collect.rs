@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, Node, Target};
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
 
 use crate::consumer_groups::collect::{self, GroupListing, at_coordinator, missing};
-use crate::offsets::{self, EARLIEST, LATEST};
+use crate::offsets;
 
 /// A streams group as its coordinator describes it.
 #[derive(Clone, Debug, Default, PartialEq)]

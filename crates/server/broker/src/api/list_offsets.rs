@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Now, Offset};
+use milena_base::{ErrorCode, Now, Offset, list_offsets};
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
@@ -196,17 +196,17 @@ fn duplicate_partitions(request: &ListOffsetsRequest) -> BTreeSet<(Str, i32)> {
 }
 
 fn parse_lookup(timestamp: i64, version: i16) -> Result<Lookup, ErrorCode> {
-    let (lookup, min_version) = match timestamp {
-        -1 => (Lookup::Latest, 1),
-        -2 => (Lookup::Earliest, 1),
-        -3 => (Lookup::MaxTimestamp, 7),
-        -4 => (Lookup::EarliestLocal, 8),
-        -5 => (Lookup::LatestTiered, 9),
-        -6 => (Lookup::EarliestPendingUpload, 11),
-        0.. => (Lookup::Timestamp(milena_base::Timestamp(timestamp)), 0),
+    let lookup = match timestamp {
+        list_offsets::LATEST => Lookup::Latest,
+        list_offsets::EARLIEST => Lookup::Earliest,
+        list_offsets::MAX_TIMESTAMP => Lookup::MaxTimestamp,
+        list_offsets::EARLIEST_LOCAL => Lookup::EarliestLocal,
+        list_offsets::LATEST_TIERED => Lookup::LatestTiered,
+        list_offsets::EARLIEST_PENDING_UPLOAD => Lookup::EarliestPendingUpload,
+        0.. => Lookup::Timestamp(milena_base::Timestamp(timestamp)),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
-    if version >= min_version {
+    if version >= list_offsets::version_min(timestamp) {
         Ok(lookup)
     } else {
         Err(ErrorCode::UnsupportedVersion)

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::list_offsets::LATEST;
 use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicIdPartition};
 use milena_coordinator::Owner;
 use milena_group::{ShareProgress, StateOperation, StateTask, StateTaskId, StateTaskResults};
@@ -28,8 +29,6 @@ use crate::events::share_state::request_state;
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for fetching an end offset from a partition leader.
 const END_OFFSET_TIMEOUT: Duration = Duration::from_secs(10);
-/// The ListOffsets timestamp that selects the latest offset.
-const LATEST: i64 = -1;
 
 type Result<T> = std::result::Result<T, ErrorCode>;
 

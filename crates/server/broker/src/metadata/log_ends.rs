@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Now, Plant, TopicIdPartition, planted};
 use milena_controller::{LogEnd, LogEndQuery, QueriedPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -32,8 +33,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const FETCH_VERSION: i16 = 12;
 /// The replica id of Kafka's debugging tools. Any replica responds to it, up to the log end offset.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// The request that a query has in flight.
 #[derive(Clone, Copy, Debug)]

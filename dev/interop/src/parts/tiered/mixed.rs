@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED};
+
 use super::super::java;
 use super::super::quorum::cluster::{Cluster, Roles, tool};
 use super::super::server::{End, Vendor};
-use super::topic::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, Topic};
+use super::topic::Topic;
 use super::{entries, objects, plugin_cluster, with_extension};
 
 const KAFKA: u16 = 1;

@@ -3,10 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use milena_base::list_offsets::{EARLIEST_LOCAL, LATEST, LATEST_TIERED};
+
 use super::super::quorum::cluster::{Cluster, Roles, Voters};
 use super::super::server::{End, Vendor};
 use super::super::{java, python};
-use super::topic::{EARLIEST_LOCAL, LATEST, LATEST_TIERED, Topic};
+use super::topic::Topic;
 use super::{FAST, NODE};
 
 const AZURITE: &str = "azurite@3.35.0";

@@ -1,11 +1,9 @@
 //! A tiered topic with one partition, and the records that it must contain.
 
+use milena_base::list_offsets::{EARLIEST_LOCAL, LATEST, LATEST_TIERED};
+
 use super::super::quorum::cluster::{Cluster, tool, tool_with_input};
 
-pub const EARLIEST: i64 = -2;
-pub const EARLIEST_LOCAL: i64 = -4;
-pub const LATEST: i64 = -1;
-pub const LATEST_TIERED: i64 = -5;
 /// Enough records for several chunks.
 const RECORDS: usize = 400;
 

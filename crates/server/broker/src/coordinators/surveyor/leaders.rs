@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Now};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
@@ -16,9 +17,6 @@ use crate::survey::{NamedPartition, Position, Survey};
 
 /// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The ListOffsets timestamps that select the end offset and the log start offset.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 /// The last version of Fetch that names topics.
 const FETCH_BY_NAME: i16 = 12;
 /// A broker returns the whole batch at an offset, so each request is limited in partitions and bytes. The rest is

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use milena_base::list_offsets::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_log::RemoteState;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -32,9 +33,6 @@ use crate::remote::spawn::spawn;
 use crate::remote::state::state_after;
 use crate::view::View;
 
-/// The ListOffsets timestamps of the local start offset and of the first offset that is not uploaded.
-const EARLIEST_LOCAL: i64 = -4;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// The maximum number of concurrent downloads of one fetcher.
 const DOWNLOADS_MAX: usize = 16;
 /// How often running downloads are checked.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{Epoch, TopicIdPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -9,10 +10,6 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Str};
 use milena_replica::fetcher::{FetchPosition, LeaderOffset, NextFetch};
 
 use crate::view::View;
-
-/// The ListOffsets timestamps for the end and the start of a log.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 pub(super) fn fetch_request(view: &View, next: &NextFetch) -> FetchRequest {
     let settings = &view.settings;

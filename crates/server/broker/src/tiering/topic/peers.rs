@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Offset};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -20,8 +21,6 @@ use crate::events::reply::Outbox;
 const REPLICATION_TIMEOUT_MS: i32 = 15_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES_MAX: i32 = 16 << 20;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// A request in flight.
 #[derive(Debug)]
