@@ -6,7 +6,7 @@ use milena_base::ErrorCode;
 use milena_base::list_offsets::version_min;
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error, Target};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{ApiKey, ListOffsetsRequest, Str};
 
 /// The offset (−1: none) or the error of each partition.
@@ -59,13 +59,13 @@ async fn try_list_offsets(
     }
     client.metadata_once(Some(&topics), false).await?;
     let mut retriable_error = None;
-    let mut by_leader: BTreeMap<i32, BTreeMap<&Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
     for (tp, timestamp) in requested {
         match leader(client, tp) {
             Ok(leader) => by_leader
                 .entry(leader)
                 .or_default()
-                .entry(&tp.0)
+                .entry(tp.0.clone())
                 .or_default()
                 .push(ListOffsetsPartition {
                     partition_index: tp.1,
@@ -76,13 +76,7 @@ async fn try_list_offsets(
         }
     }
     for (leader, topics) in by_leader {
-        let topics = topics
-            .into_iter()
-            .map(|(name, partitions)| ListOffsetsTopic {
-                name: name.clone(),
-                partitions,
-            });
-        if let Some(error) = query_leader(client, leader, topics.collect(), found).await? {
+        if let Some(error) = query_leader(client, leader, topics, found).await? {
             retriable_error = Some(error);
         }
     }
@@ -100,14 +94,13 @@ fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<i32, E
 async fn query_leader(
     client: &mut Client,
     leader: i32,
-    mut topics: Vec<ListOffsetsTopic>,
+    mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>>,
     found: &mut ListedOffsets,
 ) -> Result<Option<Error>, Error> {
     let connection = client.connection(Target::Node(leader)).await?;
     let version = connection.version(ApiKey::ListOffsets).unwrap_or(0);
-    for topic in &mut topics {
-        let name = topic.name.clone();
-        topic.partitions.retain(|partition| {
+    for (name, partitions) in &mut topics {
+        partitions.retain(|partition| {
             let is_supported = version_min(partition.timestamp) <= version;
             if !is_supported {
                 let what = format!("ListOffsets with the time {}", partition.timestamp);
@@ -124,15 +117,13 @@ async fn query_leader(
             is_supported
         });
     }
-    topics.retain(|topic| !topic.partitions.is_empty());
+    topics.retain(|_, partitions| !partitions.is_empty());
     if topics.is_empty() {
         return Ok(None);
     }
     let request = ListOffsetsRequest {
-        replica_id: -1,
-        isolation_level: 0,
-        topics,
         timeout_ms: client.config().request_timeout.as_millis() as i32,
+        ..ListOffsetsRequest::for_consumer(topics)
     };
     let response = connection.call(&request).await?;
     let mut retriable_error = None;

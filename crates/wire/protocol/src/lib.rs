@@ -16,6 +16,7 @@ pub mod arbitrary;
 pub mod dynamic;
 mod error;
 mod json;
+mod list_offsets;
 mod message;
 mod reader;
 mod records;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -54,13 +54,12 @@ pub async fn list_offsets(
                         timestamp: requested[&(name.clone(), partition_index)],
                     };
                     let partitions = partitions.into_iter().map(partition).collect();
-                    ListOffsetsTopic { name, partitions }
+                    (name, partitions)
                 });
         let request = ListOffsetsRequest {
-            replica_id: -1,
             isolation_level: i8::from(read_committed),
-            topics: topics.collect(),
             timeout_ms: client.config().request_timeout.as_millis() as i32,
+            ..ListOffsetsRequest::for_consumer(topics)
         };
         let response = client
             .connection(Target::Node(leader))

@@ -11,7 +11,7 @@ use milena_base::TopicPartition;
 use milena_base::list_offsets::MAX_TIMESTAMP;
 use milena_client::{Address, Connection, Error, certificates, connect, now_millis};
 use milena_protocol::describe_producers_request::TopicRequest;
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{ApiKey, DescribeProducersRequest, ListOffsetsRequest, Str};
 use milena_tls::Certificate;
 use tokio::net::{TcpStream, lookup_host};
@@ -237,15 +237,11 @@ async fn max_timestamps(
         .0
         .iter()
         .filter(|(_, is_internal, _)| !is_internal);
-    let topics = external.map(|(name, _, partitions)| ListOffsetsTopic {
-        name: name.clone(),
-        partitions: partitions.iter().map(partition).collect(),
-    });
+    let topics = external
+        .map(|(name, _, partitions)| (name.clone(), partitions.iter().map(partition).collect()));
     let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: topics.collect(),
         timeout_ms: 1_000,
-        ..Default::default()
+        ..ListOffsetsRequest::for_consumer(topics)
     };
     let response = call(connection, &request, deadline).await?;
     let found = response.topics.into_iter().flat_map(|topic| {

@@ -8,7 +8,7 @@ use milena_base::list_offsets::LATEST;
 use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicIdPartition};
 use milena_coordinator::Owner;
 use milena_group::{ShareProgress, StateOperation, StateTask, StateTaskId, StateTaskResults};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as Summary;
 use milena_protocol::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ListOffsetsRequest,
@@ -220,18 +220,12 @@ impl GroupStates {
                 Err(ErrorCode::UnknownTopicOrPartition),
             );
         };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name,
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: partition.partition,
-                    timestamp: LATEST,
-                    ..Default::default()
-                }],
-            }],
+        let latest = ListOffsetsPartition {
+            partition_index: partition.partition,
+            timestamp: LATEST,
             ..Default::default()
         };
+        let request = ListOffsetsRequest::for_consumer([(name, vec![latest])]);
         let (tag, to) = (self.tags.next_tag(), PeerAddress::Broker(leader));
         self.end_offset_lookups.insert(tag, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;

@@ -18,7 +18,7 @@ use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Now, Plant, TopicIdPartition, planted};
 use milena_controller::{LogEnd, LogEndQuery, QueriedPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Request, Str};
 
 use crate::events::peers::{
@@ -207,12 +207,7 @@ fn list_offsets<'a>(
         current_leader_epoch: queried.leader_epoch,
         timestamp,
     });
-    let topic = |(name, partitions)| ListOffsetsTopic { name, partitions };
-    ListOffsetsRequest {
-        replica_id: DEBUGGING_REPLICA,
-        topics: topics.into_iter().map(topic).collect(),
-        ..ListOffsetsRequest::default()
-    }
+    ListOffsetsRequest::for_replica(DEBUGGING_REPLICA, topics)
 }
 
 /// Groups consecutive partitions of the same topic.

@@ -7,7 +7,7 @@ use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Now};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
 
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
@@ -152,12 +152,7 @@ fn list_offsets(partitions: Vec<NamedPartition>, timestamp: i64) -> ListOffsetsR
         };
         (topic, partition)
     });
-    let topic = |(name, partitions)| ListOffsetsTopic { name, partitions };
-    ListOffsetsRequest {
-        replica_id: -1,
-        topics: topics.into_iter().map(topic).collect(),
-        ..Default::default()
-    }
+    ListOffsetsRequest::for_consumer(topics)
 }
 
 fn fetch(starts: BTreeMap<NamedPartition, i64>, lookup: Lookup) -> FetchRequest {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use milena_base::list_offsets::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_log::RemoteState;
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -193,14 +193,7 @@ impl RemoteStarts {
                 topics: topics.collect(),
             })
         } else {
-            let topics = offsets
-                .into_iter()
-                .map(|(name, partitions)| ListOffsetsTopic { name, partitions });
-            StartRequest::Offsets(ListOffsetsRequest {
-                replica_id,
-                topics: topics.collect(),
-                ..ListOffsetsRequest::default()
-            })
+            StartRequest::Offsets(ListOffsetsRequest::for_replica(replica_id, offsets))
         })
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{Epoch, TopicIdPartition};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Str};
 use milena_replica::fetcher::{FetchPosition, LeaderOffset, NextFetch};
 
@@ -83,12 +83,5 @@ pub(super) fn offsets_request(
             },
         });
     }
-    let topics = topics
-        .into_iter()
-        .map(|(name, partitions)| ListOffsetsTopic { name, partitions });
-    ListOffsetsRequest {
-        replica_id: view.node().0,
-        topics: topics.collect(),
-        ..ListOffsetsRequest::default()
-    }
+    ListOffsetsRequest::for_replica(view.node().0, topics)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Offset};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, ProduceRequest, Records, Request};
 use milena_records::ValidBatch;
@@ -68,14 +68,8 @@ impl MetadataTopic {
             current_leader_epoch: query.epoch.0,
             timestamp: query.ticket.map_or(EARLIEST, |_| LATEST),
         };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: TOPIC.into(),
-                partitions: queries.iter().map(partition).collect(),
-            }],
-            ..ListOffsetsRequest::default()
-        };
+        let partitions = queries.iter().map(partition).collect();
+        let request = ListOffsetsRequest::for_consumer([(TOPIC.into(), partitions)]);
         self.call(leader, request, Call::Lookup(queries), now, out);
     }
 
