@@ -6,7 +6,7 @@
 
 pub mod balance;
 pub mod configs;
-mod controller;
+pub mod controller;
 mod fetch;
 pub mod health;
 pub mod quorum;

@@ -7,6 +7,8 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::describe_quorum_request::{PartitionData, TopicData};
 use milena_protocol::{DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest, Str};
 
+use crate::controller;
+
 pub(crate) fn describe_request() -> DescribeQuorumRequest {
     DescribeQuorumRequest {
         topics: vec![TopicData {
@@ -48,12 +50,13 @@ pub async fn remove_voter(
         voter_id,
         voter_directory_id,
     };
-    let attempt = async |client: &mut Client| {
-        let leader = client.connection(Target::Controller).await?;
-        let response = leader.call(&request).await?;
-        Error::check(response.error_code, response.error_message.as_deref())
-    };
-    client
-        .change("removeRaftVoter", ErrorCode::VoterNotFound, attempt)
-        .await
+    let already_applied = ErrorCode::VoterNotFound;
+    controller::change(
+        client,
+        "removeRaftVoter",
+        already_applied,
+        &request,
+        |response| Error::check(response.error_code, response.error_message.as_deref()),
+    )
+    .await
 }

@@ -3,10 +3,10 @@
 
 use std::fmt::Write as _;
 
-use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
+use milena_admin::controller::{unregister_broker, unregister_controller};
+use milena_client::{Client, Error};
+use milena_protocol::Str;
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
-use milena_protocol::{Str, UnregisterBrokerRequest, UnregisterControllerRequest};
 
 use crate::output::{self, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
@@ -132,34 +132,6 @@ async fn cluster_id(mut client: Client) -> Result<(), Error> {
     let cluster = client.retry("describeCluster", describe).await?;
     out(format_args!("Cluster ID: {}\n", cluster.cluster_id));
     Ok(())
-}
-
-async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Error> {
-    let request = UnregisterBrokerRequest { broker_id };
-    let unregister = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
-        Error::check(response.error_code, response.error_message.as_deref())
-    };
-    let already_applied = ErrorCode::BrokerIdNotRegistered;
-    client
-        .change("unregisterBroker", already_applied, unregister)
-        .await
-}
-
-pub(crate) async fn unregister_controller(
-    client: &mut Client,
-    controller_id: i32,
-) -> Result<(), Error> {
-    let request = UnregisterControllerRequest { controller_id };
-    let unregister = async |client: &mut Client| {
-        let connection = client.connection(Target::Controller).await?;
-        let response = connection.call(&request).await?;
-        Error::check(response.error_code, response.error_message.as_deref())
-    };
-    let already_applied = ErrorCode::ControllerIdNotRegistered;
-    let call = "unregisterController";
-    client.change(call, already_applied, unregister).await
 }
 
 fn print_unregistered(node: &str, id: i32, result: Result<(), Error>) -> Result<(), Error> {

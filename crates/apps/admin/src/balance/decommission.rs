@@ -7,7 +7,6 @@ use std::time::Duration;
 use milena_balancer::PlanError;
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
-use milena_protocol::{UnregisterBrokerRequest, UnregisterControllerRequest};
 use tokio::time::Instant;
 
 use super::cancel::{Cancelled, cancel_moves};
@@ -466,21 +465,14 @@ async fn remove_voter(
 
 /// A node that was also a controller has a second registration, which only newer clusters can remove.
 async fn unregister(client: &mut Client, id: i32) -> Result<(), Error> {
-    let request = UnregisterControllerRequest { controller_id: id };
-    let result = controller::call(client, "unregisterController", &request, |response| {
-        Error::check(response.error_code, response.error_message.as_deref())
-    })
-    .await;
+    let result = controller::unregister_controller(client, id).await;
     if !matches!(result, Err(Error::Unsupported { .. })) {
         ignoring(
             ErrorCode::UnsupportedVersion,
             ignoring(ErrorCode::ControllerIdNotRegistered, result),
         )?;
     }
-    let request = UnregisterBrokerRequest { broker_id: id };
-    let result = controller::call(client, "unregisterBroker", &request, |response| {
-        Error::check(response.error_code, response.error_message.as_deref())
-    });
+    let result = controller::unregister_broker(client, id);
     ignoring(ErrorCode::BrokerIdNotRegistered, result.await)
 }
 

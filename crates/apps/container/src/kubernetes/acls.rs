@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use milena_admin::controller;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_client::{Client, Error, Target};
 use milena_protocol::create_acls_request::AclCreation;
@@ -133,13 +134,11 @@ async fn create(client: &mut Client, acls: &Acls) -> Result<(), Error> {
     let request = CreateAclsRequest {
         creations: acls.iter().map(creation).collect(),
     };
-    let attempt = async |client: &mut Client| {
-        let controller = client.connection(Target::Controller).await?;
-        let response = controller.call(&request).await?;
+    controller::call(client, "createAcls", &request, |response| {
         let mut results = response.results.iter();
         results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-    };
-    client.retry("createAcls", attempt).await
+    })
+    .await
 }
 
 async fn delete(client: &mut Client, acls: &Acls) -> Result<(), Error> {
@@ -155,16 +154,15 @@ async fn delete(client: &mut Client, acls: &Acls) -> Result<(), Error> {
     let request = DeleteAclsRequest {
         filters: acls.iter().map(filter).collect(),
     };
-    let attempt = async |client: &mut Client| {
-        let controller = client.connection(Target::Controller).await?;
-        for result in controller.call(&request).await?.filter_results {
+    controller::call(client, "deleteAcls", &request, |response| {
+        for result in response.filter_results {
             Error::check(result.error_code, result.error_message.as_deref())?;
             let mut matches = result.matching_acls.iter();
             matches.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))?;
         }
         Ok(())
-    };
-    client.retry("deleteAcls", attempt).await
+    })
+    .await
 }
 
 #[cfg(test)]

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_admin::quorum;
 use milena_admin::snapshot::ReplicaState;
+use milena_admin::{controller, quorum};
 use milena_base::ErrorCode;
-use milena_client::{Client, Error, Target};
-use milena_protocol::UnregisterControllerRequest;
+use milena_client::{Client, Error};
 
 /// A voter that has not caught up with the leader for this long does not count as running.
 const LAG_MS_MAX: i64 = 10_000;
@@ -34,13 +33,7 @@ pub async fn remove_voter(client: &mut Client, voter: &ReplicaState) -> Result<(
 }
 
 pub async fn unregister(client: &mut Client, controller_id: i32) -> Result<(), Error> {
-    let request = UnregisterControllerRequest { controller_id };
-    let attempt = async |client: &mut Client| {
-        let leader = client.connection(Target::Controller).await?;
-        let response = leader.call(&request).await?;
-        Error::check(response.error_code, response.error_message.as_deref())
-    };
-    match client.retry("unregisterController", attempt).await {
+    match controller::unregister_controller(client, controller_id).await {
         Err(error) if error.code() == Some(ErrorCode::ControllerIdNotRegistered) => Ok(()),
         result => result,
     }

@@ -1,5 +1,6 @@
 //! The topics of the value `topics`. They are created and extended, but never deleted.
 
+use milena_admin::controller;
 use milena_base::ErrorCode;
 use milena_client::{Client, Error, Target};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
@@ -95,14 +96,12 @@ async fn create(client: &mut Client, topic: &CreatableTopic) -> Result<(), Error
         timeout_ms: TIMEOUT_MS,
         ..CreateTopicsRequest::default()
     };
-    let attempt = async |client: &mut Client| {
-        let controller = client.connection(Target::Controller).await?;
-        let response = controller.call(&request).await?;
+    let exists = ErrorCode::TopicAlreadyExists;
+    controller::change(client, "createTopics", exists, &request, |response| {
         let mut results = response.topics.iter();
         results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-    };
-    let exists = ErrorCode::TopicAlreadyExists;
-    client.change("createTopics", exists, attempt).await?;
+    })
+    .await?;
     log(format_args!("Topic {} is created.", topic.name));
     Ok(())
 }
@@ -153,12 +152,10 @@ async fn add_partitions(client: &mut Client, topic: &CreatableTopic) -> Result<(
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
     };
-    let attempt = async |client: &mut Client| {
-        let controller = client.connection(Target::Controller).await?;
-        let response = controller.call(&request).await?;
+    let exists = ErrorCode::InvalidPartitions;
+    controller::change(client, "createPartitions", exists, &request, |response| {
         let mut results = response.results.iter();
         results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
-    };
-    let exists = ErrorCode::InvalidPartitions;
-    client.change("createPartitions", exists, attempt).await
+    })
+    .await
 }

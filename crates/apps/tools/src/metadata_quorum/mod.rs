@@ -3,15 +3,16 @@
 mod controller;
 pub(crate) mod report;
 
+use milena_admin::controller::unregister_controller;
 use milena_admin::quorum;
 use milena_base::{ErrorCode, Uuid};
 use milena_client::{Client, Error, Target};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
 use self::controller::NewController;
+use crate::connect;
 use crate::output::{self, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
-use crate::{cluster, connect};
 
 const DRY_RUN: Arg = arg("dry-run", 'n', "Show what would be done, without doing it.")
     .long_only()
@@ -215,7 +216,7 @@ impl ControllerRemoval {
             return Ok(());
         }
         if !self.dry_run {
-            let unregistered = cluster::unregister_controller(&mut client, id).await;
+            let unregistered = unregister_controller(&mut client, id).await;
             unregistered.map_err(|error| self.still_registered("unregister controller", &error))?;
         }
         let verb = self.verb("unregistering", "Unregistered");
