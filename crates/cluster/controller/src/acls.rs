@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::acl::{
     AclOperation, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD,
 };
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_metadata::{AclFilter, MetadataVersion};
 use milena_protocol::create_acls_request::AclCreation;
 use milena_protocol::create_acls_response::AclCreationResult;
@@ -16,9 +16,9 @@ use milena_protocol::{
     DeleteAclsResponse, RemoveAccessControlEntryRecord, Str,
 };
 
+use crate::Controller;
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::refusal::error_fields;
-use crate::{Controller, Refusal};
 
 /// A DeleteAcls request with more filters than this indexes the ACLs first.
 const SCANS_MAX: usize = 16;
@@ -42,22 +42,25 @@ pub(crate) fn content(acl: &AccessControlEntryRecord) -> AclContent {
     )
 }
 
-fn invalid(text: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, text)
+fn invalid(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 impl Controller {
     /// Without an authorizer, ACLs would not be enforced.
-    fn require_authorizer(&self) -> Result<(), Refusal> {
+    fn require_authorizer(&self) -> Result<(), ApiError> {
         let text = "No Authorizer is configured.";
         if self.layers.fixed().has_authorizer() {
             Ok(())
         } else {
-            Err(Refusal::new(ErrorCode::SecurityDisabled, text))
+            Err(ApiError::new(ErrorCode::SecurityDisabled, text))
         }
     }
 
-    pub(crate) fn create_acls(&mut self, request: &CreateAclsRequest) -> Result<Decision, Refusal> {
+    pub(crate) fn create_acls(
+        &mut self,
+        request: &CreateAclsRequest,
+    ) -> Result<Decision, ApiError> {
         self.require_authorizer()?;
         let version = self.state.image.metadata_version();
         let mut new = BTreeSet::new();
@@ -98,7 +101,7 @@ impl Controller {
         }
     }
 
-    pub(crate) fn delete_acls(&self, request: &DeleteAclsRequest) -> Result<Decision, Refusal> {
+    pub(crate) fn delete_acls(&self, request: &DeleteAclsRequest) -> Result<Decision, ApiError> {
         self.require_authorizer()?;
         let acls = self.state.image.security.acls.values();
         let mut search = AclSearch::new(acls.map(|acl| &**acl).collect(), request.filters.len());
@@ -182,7 +185,7 @@ impl<'a> AclSearch<'a> {
         lists.min_by_key(|list| list.len()).unwrap_or(&self.all)
     }
 
-    fn find(&mut self, filter: &AclFilter<'_>) -> Result<Vec<DeleteAclsMatchingAcl>, Refusal> {
+    fn find(&mut self, filter: &AclFilter<'_>) -> Result<Vec<DeleteAclsMatchingAcl>, ApiError> {
         let candidates = self.candidates(filter);
         let matching = candidates.iter().filter(|acl| filter.matches(acl));
         let matching: Vec<&AccessControlEntryRecord> = matching.copied().collect();
@@ -217,7 +220,7 @@ fn matching_acl(acl: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
     }
 }
 
-fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), Refusal> {
+fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), ApiError> {
     let unknown = "UNKNOWN";
     let invalid_field = |field: &str, name: Option<&'static str>| {
         Err(invalid(format!(
@@ -261,7 +264,7 @@ fn check(acl: &AclCreation, version: MetadataVersion) -> Result<(), Refusal> {
     check_host(&acl.host, version)
 }
 
-fn check_host(host: &str, version: MetadataVersion) -> Result<(), Refusal> {
+fn check_host(host: &str, version: MetadataVersion) -> Result<(), ApiError> {
     if host.is_empty() {
         return Err(invalid("Host pattern cannot be null or empty"));
     }
@@ -272,7 +275,7 @@ fn check_host(host: &str, version: MetadataVersion) -> Result<(), Refusal> {
         let since = MetadataVersion::V4_4_IV1.name();
         let text =
             format!("CIDR-based ACL host patterns require metadata version {since} or higher.");
-        return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
     }
     let parsed = AddressRange::parse(host).map(drop);
     parsed.map_err(|reason| invalid(format!("Invalid CIDR notation '{host}': {reason}")))
@@ -281,7 +284,7 @@ fn check_host(host: &str, version: MetadataVersion) -> Result<(), Refusal> {
 /// The results if the whole request is rejected.
 pub(crate) fn refused_creations(
     creations: &[AclCreation],
-    refusal: &Refusal,
+    refusal: &ApiError,
 ) -> CreateAclsResponse {
     let (error_code, error_message) = error_fields(&Err(refusal.clone()));
     let error_result = |_| AclCreationResult {
@@ -296,7 +299,7 @@ pub(crate) fn refused_creations(
 
 pub(crate) fn refused_deletions(
     filters: &[DeleteAclsFilter],
-    refusal: &Refusal,
+    refusal: &ApiError,
 ) -> DeleteAclsResponse {
     let (error_code, error_message) = error_fields(&Err(refusal.clone()));
     let error_result = |_| DeleteAclsFilterResult {

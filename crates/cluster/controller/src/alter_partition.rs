@@ -1,6 +1,6 @@
 //! AlterPartition: a leader changes the ISR of its partitions. v3: the ISR has broker epochs (KIP-903).
 
-use milena_base::{ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
+use milena_base::{ApiError, ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{LeaderRecoveryState, NO_LEADER_CHANGE, Partition};
 use milena_protocol::alter_partition_request::{BrokerState, PartitionData as RequestPartition};
 use milena_protocol::alter_partition_response::{PartitionData, TopicData};
@@ -8,14 +8,14 @@ use milena_protocol::{AlterPartitionRequest, AlterPartitionResponse};
 
 use crate::decision::{Decision, RecordList};
 use crate::partition_change::ElectionKind;
-use crate::{Controller, Refusal, RequestContext};
+use crate::{Controller, RequestContext};
 
 impl Controller {
     pub(crate) fn alter_partition(
         &self,
         request: &AlterPartitionRequest,
         ctx: &RequestContext,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         if request.topics.is_empty() {
             return Ok(Decision::response(AlterPartitionResponse::default()));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, Instant, Plant, planted, reached};
+use milena_base::{ApiError, ErrorCode, Instant, Plant, planted, reached};
 use milena_metadata::{Broker, KRAFT_VERSION, METADATA_VERSION, VersionRange};
 use milena_protocol::broker_registration_request::Listener;
 use milena_protocol::register_broker_record::{BrokerEndpoint, BrokerFeature};
@@ -15,7 +15,7 @@ use milena_protocol::{
 use crate::decision::{Decision, RecordList};
 use crate::elections::BrokerEvent;
 use crate::heartbeats::{BrokerState, Heartbeat};
-use crate::{Controller, Refusal, RequestContext};
+use crate::{Controller, RequestContext};
 
 const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;
@@ -27,7 +27,7 @@ impl Controller {
         request: &BrokerRegistrationRequest,
         ctx: &RequestContext,
         now: Instant,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         self.check_registration(request, ctx, now)?;
         let existing = self
             .state
@@ -81,13 +81,13 @@ impl Controller {
         request: &BrokerRegistrationRequest,
         ctx: &RequestContext,
         now: Instant,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if *request.cluster_id != *self.cluster_id {
             let text = format!(
                 "Expected cluster ID {}, but got cluster ID {}",
                 self.cluster_id, request.cluster_id
             );
-            return Err(Refusal::new(ErrorCode::InconsistentClusterId, text));
+            return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
         if let Some(existing) = self.state.broker(request.broker_id) {
             let alive = !replaces_exited_process(existing, request, ctx)
@@ -98,22 +98,22 @@ impl Controller {
                 let text = "Another broker is registered with that broker id. If the broker was \
                             recently restarted this should self-resolve once the heartbeat manager \
                             expires the broker's session.";
-                return Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, text));
+                return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
             }
         }
         if request.is_migrating_zk_broker {
             let text = "Controller does not support registering ZK brokers.";
-            return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, text));
+            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         }
         self.check_directories(request)
     }
 
-    fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+    fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
         let version = self.state.image.metadata_version();
         if !version.supports_directory_assignment() {
             return Ok(());
         }
-        let invalid = |text: &str| Err(Refusal::new(ErrorCode::InvalidRegistration, text));
+        let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRegistration, text));
         if request.log_dirs.is_empty() {
             return invalid("No directories specified in request");
         }
@@ -138,7 +138,7 @@ impl Controller {
     fn registration_record(
         &self,
         request: &BrokerRegistrationRequest,
-    ) -> Result<RegisterBrokerRecord, Refusal> {
+    ) -> Result<RegisterBrokerRecord, ApiError> {
         self.check_features(request)?;
         let endpoints = request.listeners.iter().map(|listener| BrokerEndpoint {
             name: listener.name.clone(),
@@ -174,7 +174,7 @@ impl Controller {
 
     /// A broker has to support each finalized feature level. A feature that it does not name is supported at level 0
     /// only.
-    fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+    fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
         let features = &self.state.image.features;
         let mut finalized: BTreeMap<&str, i16> = BTreeMap::new();
         finalized.extend(
@@ -196,7 +196,7 @@ impl Controller {
         }
         if !named_metadata_version {
             let text = "Request features do not contain 'metadata.version'";
-            return Err(Refusal::new(ErrorCode::InvalidRegistration, text));
+            return Err(ApiError::new(ErrorCode::InvalidRegistration, text));
         }
         let unnamed = finalized.into_iter().filter(|(_, level)| *level != 0);
         for (name, level) in unnamed {
@@ -235,8 +235,8 @@ impl Controller {
         }
     }
 
-    pub(crate) fn check_broker_epoch(&self, broker: i32, epoch: i64) -> Result<(), Refusal> {
-        let stale = |text| Err(Refusal::new(ErrorCode::StaleBrokerEpoch, text));
+    pub(crate) fn check_broker_epoch(&self, broker: i32, epoch: i64) -> Result<(), ApiError> {
+        let stale = |text| Err(ApiError::new(ErrorCode::StaleBrokerEpoch, text));
         match self.state.broker(broker).map(|b| b.epoch) {
             None => stale(format!(
                 "No broker registration found for broker id {broker}"
@@ -252,7 +252,7 @@ impl Controller {
         &mut self,
         request: &BrokerHeartbeatRequest,
         now: Instant,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let (broker, epoch) = (request.broker_id, request.broker_epoch);
         self.heartbeats.contact(broker, epoch, now);
         self.check_broker_epoch(broker, epoch)?;
@@ -272,7 +272,7 @@ impl Controller {
         let (current, next) = self
             .heartbeats
             .next_state(broker, heartbeat)
-            .ok_or_else(|| Refusal::bare(ErrorCode::UnknownServerError))?;
+            .ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError))?;
         let mut records = RecordList::default();
         if current != next {
             self.move_broker(broker, epoch, next, &mut records);
@@ -353,11 +353,11 @@ impl Controller {
     pub(crate) fn unregister_broker(
         &self,
         request: &UnregisterBrokerRequest,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let id = request.broker_id;
         let Some(broker) = self.state.broker(id) else {
             let text = format!("Broker ID {id} is not currently registered");
-            return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, text));
+            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         };
         let mut records = RecordList::default();
         self.update_leaders(removed(id), self.state.index.in_isr(id), &mut records);
@@ -408,7 +408,7 @@ fn replaces_exited_process(
     ctx.is_local || is_successor
 }
 
-fn check_feature(name: &str, finalized: i16, range: VersionRange) -> Result<(), Refusal> {
+fn check_feature(name: &str, finalized: i16, range: VersionRange) -> Result<(), ApiError> {
     if range.contains(finalized) {
         return Ok(());
     }
@@ -417,5 +417,5 @@ fn check_feature(name: &str, finalized: i16, range: VersionRange) -> Result<(), 
          {name}. The broker wants a version between {} and {}, inclusive.",
         range.min, range.max
     );
-    Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
+    Err(ApiError::new(ErrorCode::UnsupportedVersion, text))
 }

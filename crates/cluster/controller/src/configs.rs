@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::ErrorCode;
-use milena_config::alter::{self, AlterError, AlterOp, ConfigChanges, ResourceType};
+use milena_base::{ApiError, ErrorCode};
+use milena_config::alter::{self, AlterOp, ConfigChanges, ResourceType};
 use milena_metadata::ConfigResource;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicConfigs;
@@ -16,7 +16,7 @@ use milena_protocol::{alter_configs_response, incremental_alter_configs_response
 
 use crate::decision::{Decision, RecordList};
 use crate::refusal::error_fields;
-use crate::{Controller, Refusal, RequestContext};
+use crate::{Controller, RequestContext};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
@@ -31,13 +31,7 @@ const STORE_GUARDS: [&str; 4] = [
 
 /// A resource of a request: its type and its name.
 type ResourceKey = (i8, Str);
-type Results = Vec<(ResourceKey, Result<(), Refusal>)>;
-
-impl From<AlterError> for Refusal {
-    fn from(refused: AlterError) -> Refusal {
-        Refusal::new(refused.code, refused.message)
-    }
-}
+type Results = Vec<(ResourceKey, Result<(), ApiError>)>;
 
 impl Controller {
     pub(crate) fn incremental_alter_configs(
@@ -52,7 +46,7 @@ impl Controller {
                 let op = op.ok_or_else(|| unknown_operation(c.config_operation))?;
                 Ok((c.name.to_string(), op, c.value.as_ref().map(Str::to_string)))
             });
-            let ops: Result<Vec<_>, Refusal> = ops.collect();
+            let ops: Result<Vec<_>, ApiError> = ops.collect();
             (
                 (resource.resource_type, resource.resource_name.clone()),
                 ops,
@@ -140,7 +134,7 @@ impl Controller {
     fn alter_each<T>(
         &self,
         requested: Vec<(ResourceKey, T)>,
-        changes: impl Fn(ResourceType, &alter::ConfigValues, T) -> Result<ConfigChanges, Refusal>,
+        changes: impl Fn(ResourceType, &alter::ConfigValues, T) -> Result<ConfigChanges, ApiError>,
         ctx: &RequestContext,
     ) -> (Results, RecordList) {
         let mut seen = BTreeSet::new();
@@ -148,7 +142,7 @@ impl Controller {
         let duplicates: BTreeSet<ResourceKey> =
             keys.filter(|n| !seen.insert(*n)).cloned().collect();
         let duplicate = || {
-            Err(Refusal::new(
+            Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 "Duplicate resource.",
             ))
@@ -190,7 +184,7 @@ impl Controller {
         current: &alter::ConfigValues,
         changes: ConfigChanges,
         ctx: &RequestContext,
-    ) -> Result<RecordList, Refusal> {
+    ) -> Result<RecordList, ApiError> {
         let image = &self.state.image;
         let context = alter::Context {
             config: self.layers.current(),
@@ -208,7 +202,7 @@ impl Controller {
         &self,
         topic: &CreatableTopic,
         ctx: &RequestContext,
-    ) -> Result<RecordList, Refusal> {
+    ) -> Result<RecordList, ApiError> {
         let without_value = topic.configs.iter().filter(|c| c.value.is_none());
         let names: Vec<&str> = without_value.map(|c| c.name.as_str()).collect();
         if !names.is_empty() {
@@ -216,7 +210,7 @@ impl Controller {
                 "Null value not supported for topic configs: {}",
                 names.join(",")
             );
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
         if topic.configs.is_empty() {
             return Ok(RecordList::default());
@@ -227,12 +221,12 @@ impl Controller {
         self.alter_resource(&resource, &alter::ConfigValues::new(), set.collect(), ctx)
     }
 
-    fn check_exists(&self, resource: &ConfigResource) -> Result<(), Refusal> {
+    fn check_exists(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         let name = &resource.name;
         match resource.kind {
             ConfigResource::TOPIC if self.state.image.topics.id(name).is_none() => {
                 let text = format!("The topic '{name}' does not exist.");
-                Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text))
+                Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, text))
             }
             ConfigResource::BROKER if !name.is_empty() => {
                 let id = name.parse().unwrap_or(-1);
@@ -244,7 +238,7 @@ impl Controller {
                     return Ok(());
                 }
                 let text = format!("No node with id {id} found.");
-                Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, text))
+                Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text))
             }
             _ => Ok(()),
         }
@@ -356,12 +350,12 @@ impl Controller {
 fn check_marker(
     current: &alter::ConfigValues,
     ops: &[(String, AlterOp, Option<String>)],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let mut set = ops
         .iter()
         .filter(|(name, op, _)| name == MARKER_ID && *op != AlterOp::Delete);
     match current.get(MARKER_ID) {
-        Some(id) if set.any(|(_, _, value)| value.as_ref() != Some(id)) => Err(Refusal::new(
+        Some(id) if set.any(|(_, _, value)| value.as_ref() != Some(id)) => Err(ApiError::new(
             ErrorCode::InvalidConfig,
             format!("{MARKER_ID} is already set. Use milena adopt-store to change the store."),
         )),
@@ -369,16 +363,16 @@ fn check_marker(
     }
 }
 
-fn unknown_operation(code: i8) -> Refusal {
+fn unknown_operation(code: i8) -> ApiError {
     let text = format!("Unknown config operation {code}.");
-    Refusal::new(ErrorCode::InvalidRequest, text)
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
-fn known_kind(kind: i8) -> Result<ResourceType, Refusal> {
+fn known_kind(kind: i8) -> Result<ResourceType, ApiError> {
     match ResourceType::from_id(kind) {
         ResourceType::Unknown => {
             let text = format!("Unknown resource type {kind}.");
-            Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
+            Err(ApiError::new(ErrorCode::UnsupportedVersion, text))
         }
         known => Ok(known),
     }

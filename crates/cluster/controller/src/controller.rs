@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{ErrorCode, Instant, Now, Offset, Prng};
+use milena_base::{ApiError, ErrorCode, Instant, Now, Offset, Prng};
 use milena_config::{Layers, NodeConfig};
 use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
 use milena_protocol::MetadataRecord;
@@ -16,7 +16,7 @@ use crate::placement::UsableBroker;
 use crate::state::ControllerState;
 use crate::timers::Timers;
 use crate::tokens::TokenIndex;
-use crate::{ControllerRequest, Refusal, RequestContext, refuse};
+use crate::{ControllerRequest, RequestContext, refuse};
 
 /// The options of a controller.
 #[derive(Clone, Debug)]
@@ -173,12 +173,12 @@ impl Controller {
     }
 
     /// Charges created or deleted partitions to the client's quota. Fails if the quota is exceeded.
-    pub(crate) fn charge_quota(&mut self, partitions: usize) -> Result<(), Refusal> {
+    pub(crate) fn charge_quota(&mut self, partitions: usize) -> Result<(), ApiError> {
         let allowance = self.allowance.as_mut();
         if allowance.is_none_or(|allowance| allowance.take(partitions as f64)) {
             Ok(())
         } else {
-            Err(Refusal::bare(ErrorCode::ThrottlingQuotaExceeded))
+            Err(ApiError::from(ErrorCode::ThrottlingQuotaExceeded))
         }
     }
 
@@ -217,7 +217,7 @@ impl Controller {
             Err(refusal) => refuse::whole_request(request, &refusal, ctx.version),
             Ok(decision) if decision.atomic && decision.records.len() > RECORDS_PER_BATCH_MAX => {
                 let text = "Unable to perform excessively large batch operation.";
-                let refusal = Refusal::new(ErrorCode::PolicyViolation, text);
+                let refusal = ApiError::new(ErrorCode::PolicyViolation, text);
                 refuse::whole_request(request, &refusal, ctx.version)
             }
             Ok(decision) => decision,
@@ -229,7 +229,7 @@ impl Controller {
         request: &ControllerRequest,
         ctx: &RequestContext,
         now: Now,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         use ControllerRequest as R;
         match request {
             R::CreateTopics(r) => self.create_topics(r, ctx),
@@ -259,12 +259,12 @@ impl Controller {
         }
     }
 
-    fn not_controller(&self) -> Refusal {
+    fn not_controller(&self) -> ApiError {
         let text = match self.leader {
             Some(leader) => format!("The active controller appears to be node {leader}."),
             None => "No controller appears to be active.".to_owned(),
         };
-        Refusal::new(ErrorCode::NotController, text)
+        ApiError::new(ErrorCode::NotController, text)
     }
 
     /// Replays one record that was appended at `offset`.

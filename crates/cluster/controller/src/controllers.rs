@@ -1,25 +1,25 @@
 //! Registration and unregistration of controllers (KIP-919).
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_protocol::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use milena_protocol::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, RegisterControllerRecord,
     UnregisterControllerRecord, UnregisterControllerRequest, UnregisterControllerResponse,
 };
 
+use crate::Controller;
 use crate::decision::{Decision, RecordList};
-use crate::{Controller, Refusal};
 
 impl Controller {
     pub(crate) fn register_controller(
         &self,
         request: &ControllerRegistrationRequest,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let version = self.state.image.metadata_version();
         if !version.supports_controller_registration() {
             let text =
                 "The current MetadataVersion is too old to support controller registrations.";
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
         }
         let endpoints = request.listeners.iter().map(|listener| ControllerEndpoint {
             name: listener.name.clone(),
@@ -48,28 +48,28 @@ impl Controller {
     pub(crate) fn unregister_controller(
         &self,
         request: &UnregisterControllerRequest,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let controller_id = request.controller_id;
         if controller_id == self.node_id {
             let text = "Controller cannot unregister itself while it is active.";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
         // Without its registration, a feature could be raised to a level that the voter does not support (KAFKA-20865).
         if self.latest_voters.contains(&controller_id) {
             let text = format!(
                 "Cannot unregister controller {controller_id} because it is part of the voter set."
             );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
         let version = self.state.image.metadata_version();
         if !version.supports_controller_unregistration() {
             let text =
                 "The current MetadataVersion is too old to support controller unregistration.";
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
         }
         if self.state.image.cluster.controller(controller_id).is_none() {
             let text = format!("Controller ID {controller_id} is not currently registered.");
-            return Err(Refusal::new(ErrorCode::ControllerIdNotRegistered, text));
+            return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, text));
         }
         let mut records = RecordList::default();
         records.push(UnregisterControllerRecord { controller_id }, 0);

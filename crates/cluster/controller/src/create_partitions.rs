@@ -1,21 +1,21 @@
 //! CreatePartitions: adds partitions to a topic.
 
-use milena_base::{ErrorCode, TopicIdPartition};
+use milena_base::{ApiError, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::create_partitions_response::CreatePartitionsTopicResult;
 use milena_protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
 
+use crate::Controller;
 use crate::create_topics::{all_fenced, duplicate_names};
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::refusal::error_fields;
-use crate::{Controller, Refusal};
 
 impl Controller {
     pub(crate) fn create_partitions(
         &mut self,
         request: &CreatePartitionsRequest,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let duplicates = duplicate_names(request.topics.iter().map(|t| &t.name));
         let unique = request
             .topics
@@ -23,13 +23,13 @@ impl Controller {
             .filter(|t| !duplicates.contains(&t.name));
         let topics: Vec<&CreatePartitionsTopic> = unique.collect();
         self.check_added_count(&topics)?;
-        let duplicate = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+        let duplicate = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
         let mut results: Vec<CreatePartitionsTopicResult> = duplicates
             .iter()
             .map(|name| CreatePartitionsTopicResult {
                 name: name.clone(),
                 error_code: duplicate.code.code(),
-                error_message: duplicate.message.clone(),
+                error_message: duplicate.message.clone().map(Into::into),
             })
             .collect();
         let mut records = RecordList::default();
@@ -53,7 +53,7 @@ impl Controller {
         Ok(Decision::records(records).with_response(response).atomic())
     }
 
-    fn check_added_count(&self, topics: &[&CreatePartitionsTopic]) -> Result<(), Refusal> {
+    fn check_added_count(&self, topics: &[&CreatePartitionsTopic]) -> Result<(), ApiError> {
         let added = |requested: &&CreatePartitionsTopic| {
             let topic = self.state.image.topics.named(&requested.name);
             let current = topic.map_or(requested.count as i64, |t| t.partitions.len() as i64);
@@ -61,16 +61,19 @@ impl Controller {
         };
         if topics.iter().map(added).sum::<i64>() > RECORDS_PER_BATCH_MAX as i64 {
             let text = "Excessively large number of additional partitions per request.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+            return Err(ApiError::new(ErrorCode::PolicyViolation, text));
         }
         Ok(())
     }
 
-    fn add_partitions(&mut self, requested: &CreatePartitionsTopic) -> Result<RecordList, Refusal> {
+    fn add_partitions(
+        &mut self,
+        requested: &CreatePartitionsTopic,
+    ) -> Result<RecordList, ApiError> {
         let topic = self.state.image.topics.named(&requested.name).cloned();
-        let topic = topic.ok_or_else(|| Refusal::bare(ErrorCode::UnknownTopicOrPartition))?;
+        let topic = topic.ok_or_else(|| ApiError::from(ErrorCode::UnknownTopicOrPartition))?;
         let current = topic.partitions.len() as i32;
-        let invalid = |text| Refusal::new(ErrorCode::InvalidPartitions, text);
+        let invalid = |text| ApiError::new(ErrorCode::InvalidPartitions, text);
         if requested.count == current {
             return Err(invalid(format!(
                 "Topic already has {current} partition(s)."
@@ -99,14 +102,14 @@ impl Controller {
                      were specified.",
                     assignments.len()
                 );
-                return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
+                return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
             }
             Some(assignments) => {
                 let replicas = assignments.iter().map(|a| &a.broker_ids[..]);
                 self.assigned(replicas, current, factor)?
             }
             None => {
-                let invalid = |text| Refusal::new(ErrorCode::InvalidReplicationFactor, text);
+                let invalid = |text| ApiError::new(ErrorCode::InvalidReplicationFactor, text);
                 let placed = self.place(added, factor as i16).map_err(invalid)?;
                 self.placed_partitions(&placed, factor as i16)?
             }
@@ -124,7 +127,7 @@ impl Controller {
         assignments: impl Iterator<Item = &'a [i32]>,
         first: i32,
         factor: usize,
-    ) -> Result<Vec<Partition>, Refusal> {
+    ) -> Result<Vec<Partition>, ApiError> {
         let partition = |(index, replicas): (i32, &[i32])| {
             self.check_manual_assignment(replicas, Some(factor))?;
             self.new_partition(replicas)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::alter;
 use milena_metadata::Partition;
 use milena_protocol::create_topics_request::CreatableTopic;
@@ -11,7 +11,7 @@ use milena_protocol::{CreateTopicsRequest, CreateTopicsResponse, Str, TopicRecor
 
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
 use crate::placement;
-use crate::{Controller, Refusal, RequestContext};
+use crate::{Controller, RequestContext};
 
 /// The topic of the metadata log. No client can create it.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
@@ -21,7 +21,7 @@ impl Controller {
         &mut self,
         request: &CreateTopicsRequest,
         ctx: &RequestContext,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let duplicates = duplicate_names(request.topics.iter().map(|t| &t.name));
         let is_valid = |t: &&CreatableTopic| {
             !duplicates.contains(&t.name) && *t.name != *CLUSTER_METADATA_TOPIC
@@ -40,7 +40,7 @@ impl Controller {
                 Err(refusal) => error_result(&topic.name, &refusal),
             });
         }
-        let invalid = |text: String| Refusal::new(ErrorCode::InvalidRequest, text);
+        let invalid = |text: String| ApiError::new(ErrorCode::InvalidRequest, text);
         let duplicate = invalid("Duplicate topic name.".to_owned());
         results.extend(duplicates.iter().map(|name| error_result(name, &duplicate)));
         let internal = Str::from_static(CLUSTER_METADATA_TOPIC);
@@ -64,7 +64,7 @@ impl Controller {
         self.layers.fixed().int("num.partitions")
     }
 
-    fn check_partition_count(&self, topics: &[&CreatableTopic]) -> Result<(), Refusal> {
+    fn check_partition_count(&self, topics: &[&CreatableTopic]) -> Result<(), ApiError> {
         let count = |t: &&CreatableTopic| match (t.assignments.len(), t.num_partitions) {
             (0, -1) => self.default_partitions().max(0) as usize,
             (0, requested) => requested.max(0) as usize,
@@ -72,7 +72,7 @@ impl Controller {
         };
         if topics.iter().map(count).sum::<usize>() > RECORDS_PER_BATCH_MAX {
             let text = "Excessively large number of partitions per request.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+            return Err(ApiError::new(ErrorCode::PolicyViolation, text));
         }
         Ok(())
     }
@@ -81,7 +81,7 @@ impl Controller {
         &mut self,
         topic: &CreatableTopic,
         ctx: &RequestContext,
-    ) -> Result<(CreatableTopicResult, RecordList), Refusal> {
+    ) -> Result<(CreatableTopicResult, RecordList), ApiError> {
         self.check_new_name(&topic.name)?;
         let config_records = self.creation_configs(topic, ctx)?;
         let partitions = if topic.assignments.is_empty() {
@@ -115,28 +115,28 @@ impl Controller {
         Ok((result, records))
     }
 
-    fn check_new_name(&self, name: &str) -> Result<(), Refusal> {
+    fn check_new_name(&self, name: &str) -> Result<(), ApiError> {
         if self.state.image.topics.id(name).is_some() {
             let text = format!("Topic '{name}' already exists.");
-            return Err(Refusal::new(ErrorCode::TopicAlreadyExists, text));
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         if let Some(other) = self.state.index.colliding(name) {
             let text = format!("Topic '{name}' collides with existing topic: {other}");
-            return Err(Refusal::new(ErrorCode::InvalidTopicException, text));
+            return Err(ApiError::new(ErrorCode::InvalidTopicException, text));
         }
         match alter::check_topic_name(name) {
             Ok(()) => Ok(()),
             Err(_) if name.is_empty() => {
                 let text = "Topic name is invalid: the empty string is not allowed";
-                Err(Refusal::new(ErrorCode::InvalidTopicException, text))
+                Err(ApiError::new(ErrorCode::InvalidTopicException, text))
             }
             Err(refused) => Err(refused.into()),
         }
     }
 
     /// The partitions of a topic with a manual replica assignment.
-    fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
-        let invalid = |text: &str| Refusal::new(ErrorCode::InvalidRequest, text);
+    fn assigned_partitions(&self, topic: &CreatableTopic) -> Result<Vec<Partition>, ApiError> {
+        let invalid = |text: &str| ApiError::new(ErrorCode::InvalidRequest, text);
         if topic.replication_factor != -1 {
             return Err(invalid(
                 "A manual partition assignment was specified, but replication factor was not set to -1.",
@@ -149,7 +149,7 @@ impl Controller {
         }
         let mut partitions = BTreeMap::new();
         let mut replication_factor = None;
-        let invalid = |text| Refusal::new(ErrorCode::InvalidReplicaAssignment, text);
+        let invalid = |text| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
         for assignment in &topic.assignments {
             let index = assignment.partition_index;
             if partitions.contains_key(&index) {
@@ -168,14 +168,14 @@ impl Controller {
         Ok(partitions.into_values().collect())
     }
 
-    fn place_topic(&mut self, topic: &CreatableTopic) -> Result<Vec<Partition>, Refusal> {
+    fn place_topic(&mut self, topic: &CreatableTopic) -> Result<Vec<Partition>, ApiError> {
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
             let text = "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
         if topic.num_partitions < -1 || topic.num_partitions == 0 {
             let text = "Number of partitions was set to an invalid non-positive value.";
-            return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
+            return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
         let count = match topic.num_partitions {
             -1 => self.default_partitions(),
@@ -204,7 +204,7 @@ impl Controller {
         &self,
         placed: &[Vec<i32>],
         replication_factor: i16,
-    ) -> Result<Vec<Partition>, Refusal> {
+    ) -> Result<Vec<Partition>, ApiError> {
         let partitions = placed.iter().map(|replicas| self.new_partition(replicas));
         let partitions: Option<Vec<Partition>> = partitions.collect();
         partitions.ok_or_else(|| {
@@ -251,7 +251,7 @@ impl Controller {
         &self,
         replicas: &[i32],
         replication_factor: Option<usize>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let check = || {
             if replicas.is_empty() {
                 return Err(
@@ -285,21 +285,21 @@ impl Controller {
                 _ => Ok(()),
             }
         };
-        check().map_err(|text: String| Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
+        check().map_err(|text: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, text))
     }
 }
 
-pub(crate) fn all_fenced(partition: i32) -> Refusal {
+pub(crate) fn all_fenced(partition: i32) -> ApiError {
     let text = format!(
         "All brokers specified in the manual partition assignment for partition {partition} are \
          fenced or in controlled shutdown."
     );
-    Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+    ApiError::new(ErrorCode::InvalidReplicaAssignment, text)
 }
 
-fn cannot_replicate(replication_factor: i16, reason: &str) -> Refusal {
+fn cannot_replicate(replication_factor: i16, reason: &str) -> ApiError {
     let text = format!("Unable to replicate the partition {replication_factor} time(s): {reason}");
-    Refusal::new(ErrorCode::InvalidReplicationFactor, text)
+    ApiError::new(ErrorCode::InvalidReplicationFactor, text)
 }
 
 /// The names that occur more than once, each once and in order.
@@ -308,11 +308,11 @@ pub(crate) fn duplicate_names<'a>(names: impl Iterator<Item = &'a Str>) -> BTree
     names.filter(|name| !seen.insert(*name)).cloned().collect()
 }
 
-fn error_result(name: &Str, refusal: &Refusal) -> CreatableTopicResult {
+fn error_result(name: &Str, refusal: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.clone(),
         error_code: refusal.code.code(),
-        error_message: refusal.message.clone(),
+        error_message: refusal.message.clone().map(Into::into),
         ..CreatableTopicResult::default()
     }
 }

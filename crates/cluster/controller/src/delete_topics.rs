@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_protocol::delete_topics_response::DeletableTopicResult;
 use milena_protocol::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord, Str};
 
 use crate::decision::{Decision, RecordList};
-use crate::{Controller, Refusal, RequestContext};
+use crate::refusal::with_default_text;
+use crate::{Controller, RequestContext};
 
 /// The deduplicated topics of a request, and the errors for invalid entries.
 #[derive(Default)]
@@ -62,18 +63,18 @@ impl RequestedTopics {
         }
     }
 
-    fn reject(&mut self, name: Option<&Str>, topic_id: Uuid, refusal: Refusal) {
+    fn reject(&mut self, name: Option<&Str>, topic_id: Uuid, refusal: ApiError) {
         self.results.push(DeletableTopicResult {
             name: name.cloned(),
             topic_id,
             error_code: refusal.code.code(),
-            error_message: refusal.message,
+            error_message: refusal.message.map(Into::into),
         });
     }
 }
 
-fn invalid(text: &str) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, text)
+fn invalid(text: &str) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 impl Controller {
@@ -81,12 +82,12 @@ impl Controller {
         &mut self,
         request: &DeleteTopicsRequest,
         ctx: &RequestContext,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         if !self.layers.fixed().boolean("delete.topic.enable") {
             if ctx.version < 3 {
                 return Err(invalid("Topic deletion is disabled."));
             }
-            return Err(Refusal::bare(ErrorCode::TopicDeletionDisabled));
+            return Err(ApiError::from(ErrorCode::TopicDeletionDisabled));
         }
         let mut requested = RequestedTopics::from_request(request);
         let found = self.resolve(&mut requested);
@@ -120,14 +121,14 @@ impl Controller {
             match self.state.topic(id) {
                 Some(topic) => drop(found.insert(id, topic.name.clone())),
                 None => {
-                    let unknown = Refusal::with_default_text(ErrorCode::UnknownTopicId);
+                    let unknown = with_default_text(ErrorCode::UnknownTopicId);
                     requested.reject(None, id, unknown);
                 }
             }
         }
         for name in std::mem::take(&mut requested.names) {
             let Some(id) = self.state.image.topics.id(&name) else {
-                let unknown = Refusal::with_default_text(ErrorCode::UnknownTopicOrPartition);
+                let unknown = with_default_text(ErrorCode::UnknownTopicOrPartition);
                 requested.reject(Some(&name), Uuid::ZERO, unknown);
                 continue;
             };

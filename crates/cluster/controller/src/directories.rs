@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ErrorCode, TopicIdPartition, Uuid, reached};
+use milena_base::{ApiError, ErrorCode, TopicIdPartition, Uuid, reached};
 use milena_metadata::MetadataVersion;
 use milena_protocol::assign_replicas_to_dirs_request::DirectoryData as RequestDirectory;
 use milena_protocol::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use milena_protocol::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
+use crate::Controller;
 use crate::brokers::{registration_change, removed};
 use crate::decision::{Decision, RecordList};
-use crate::{Controller, Refusal};
 
 impl Controller {
     fn version(&self) -> MetadataVersion {
@@ -66,10 +66,10 @@ impl Controller {
     pub(crate) fn assign_replicas_to_dirs(
         &self,
         request: &AssignReplicasToDirsRequest,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         if !self.version().supports_directory_assignment() {
             let text = "Directory assignment is not supported yet.";
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
         }
         let broker = request.broker_id;
         self.check_broker_epoch(broker, request.broker_epoch)?;

@@ -1,14 +1,14 @@
 //! Leader elections, triggered by a broker or log directory state change, a request, or a timer.
 
-use milena_base::{ErrorCode, TopicIdPartition};
+use milena_base::{ApiError, ErrorCode, TopicIdPartition};
 use milena_metadata::Partition;
 use milena_protocol::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord};
 
+use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::partition_change::{ChangeEnv, ElectionKind, PartitionChangeBuilder};
-use crate::refusal::error_fields;
-use crate::{Controller, Refusal};
+use crate::refusal::{error_fields, with_default_text};
 
 /// The maximum number of leader changes per timer run.
 pub(crate) const ELECTIONS_PER_TICK_MAX: usize = 1000;
@@ -90,13 +90,16 @@ impl Controller {
         }
     }
 
-    pub(crate) fn elect_leaders(&self, request: &ElectLeadersRequest) -> Result<Decision, Refusal> {
+    pub(crate) fn elect_leaders(
+        &self,
+        request: &ElectLeadersRequest,
+    ) -> Result<Decision, ApiError> {
         let election = match request.election_type {
             PREFERRED => ElectionKind::Preferred,
             UNCLEAN => ElectionKind::Unclean,
             other => {
                 let text = format!("Unknown election type {other}");
-                return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+                return Err(ApiError::new(ErrorCode::InvalidRequest, text));
             }
         };
         let mut records = RecordList::default();
@@ -144,8 +147,8 @@ impl Controller {
         topic: &str,
         partition_id: i32,
         election: ElectionKind,
-    ) -> Result<(PartitionChangeRecord, i16), Refusal> {
-        let unknown = |text| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
+    ) -> Result<(PartitionChangeRecord, i16), ApiError> {
+        let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
         let id = self.state.image.topics.id(topic);
         let id = id.ok_or_else(|| unknown(format!("No such topic as {topic}")))?;
         let key = TopicIdPartition::new(id, partition_id);
@@ -163,7 +166,7 @@ impl Controller {
             ),
         };
         if done {
-            return Err(Refusal::with_default_text(ErrorCode::ElectionNotNeeded));
+            return Err(with_default_text(ErrorCode::ElectionNotNeeded));
         }
         let change = self.change(key, partition, |change| {
             change.election = election;
@@ -171,7 +174,7 @@ impl Controller {
                 change.longest = self.longest_live_log(key, partition);
             }
         });
-        change.ok_or_else(|| Refusal::with_default_text(failed))
+        change.ok_or_else(|| with_default_text(failed))
     }
 
     /// Elects preferred replicas again. Returns `true` if there may be more to do.

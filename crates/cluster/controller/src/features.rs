@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_metadata::{
     ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, VersionRange, feature,
     supported_features,
@@ -14,7 +14,7 @@ use milena_protocol::{
 };
 
 use crate::decision::{Decision, RecordList};
-use crate::{Controller, Refusal, RequestContext};
+use crate::{Controller, RequestContext};
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -66,7 +66,7 @@ impl Controller {
     pub(crate) fn feature_records(
         &self,
         request: &UpdateFeaturesRequest,
-    ) -> Result<RecordList, Refusal> {
+    ) -> Result<RecordList, ApiError> {
         let features = &self.state.image.features;
         let mut proposed: BTreeMap<&str, i16> = BTreeMap::new();
         proposed.extend(
@@ -97,12 +97,12 @@ impl Controller {
         update: &FeatureUpdateKey,
         proposed: &BTreeMap<&str, i16>,
         records: &mut RecordList,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let name = update.feature.as_str();
         let (level, upgrade_type) = (update.max_version_level, update.upgrade_type);
         let invalid = |reason: &str| {
             let text = format!("Invalid update version {level} for feature {name}. {reason}");
-            Refusal::new(ErrorCode::InvalidUpdateVersion, text)
+            ApiError::new(ErrorCode::InvalidUpdateVersion, text)
         };
         if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&upgrade_type) {
             return Err(invalid(
@@ -179,8 +179,8 @@ impl Controller {
         ))
     }
 
-    fn check_metadata_version(&self, level: i16, upgrade_type: i8) -> Result<(), Refusal> {
-        let reject = |text| Err(Refusal::new(ErrorCode::InvalidUpdateVersion, text));
+    fn check_metadata_version(&self, level: i16, upgrade_type: i8) -> Result<(), ApiError> {
+        let reject = |text| Err(ApiError::new(ErrorCode::InvalidUpdateVersion, text));
         let Some(new) = MetadataVersion::from_level(level) else {
             return reject(format!(
                 "Invalid metadata.version {level}. Valid versions are from {} to {}.",
@@ -210,9 +210,9 @@ impl Controller {
     fn update_kraft_version(
         &self,
         update: &FeatureUpdateKey,
-        invalid: &dyn Fn(&str) -> Refusal,
+        invalid: &dyn Fn(&str) -> ApiError,
         records: &mut RecordList,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let level = update.max_version_level;
         if update.upgrade_type == SAFE_DOWNGRADE || update.upgrade_type == UNSAFE_DOWNGRADE {
             if level != self.kraft_version {

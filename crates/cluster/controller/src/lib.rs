@@ -45,5 +45,4 @@ pub use controller::{Controller, Options};
 pub use decision::{Decision, RECORDS_PER_BATCH_MAX};
 pub use log_comparison::{LogEnd, LogEndQuery, QueriedPartition};
 pub use log_lines::{LogLine, list_items};
-pub use refusal::Refusal;
 pub use request::{ControllerRequest, ControllerResponse, RequestContext};

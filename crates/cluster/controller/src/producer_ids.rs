@@ -1,10 +1,10 @@
 //! AllocateProducerIds: gives each broker a unique block of producer ids.
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_protocol::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerIdsRecord};
 
+use crate::Controller;
 use crate::decision::{Decision, RecordList};
-use crate::{Controller, Refusal};
 
 const BLOCK_SIZE: i32 = 1000;
 
@@ -12,12 +12,12 @@ impl Controller {
     pub(crate) fn allocate_producer_ids(
         &self,
         request: &AllocateProducerIdsRequest,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         self.check_broker_epoch(request.broker_id, request.broker_epoch)?;
         let first = self.state.image.next_producer_id.unwrap_or(0);
         let next_producer_id = first
             .checked_add(i64::from(BLOCK_SIZE))
-            .ok_or_else(|| Refusal::bare(ErrorCode::UnknownServerError))?;
+            .ok_or_else(|| ApiError::from(ErrorCode::UnknownServerError))?;
         let record = ProducerIdsRecord {
             broker_id: request.broker_id,
             broker_epoch: request.broker_epoch,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_metadata::QuotaEntity;
 use milena_protocol::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use milena_protocol::alter_client_quotas_response as response;
@@ -12,9 +12,9 @@ use milena_protocol::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, ClientQuotaRecord, Str,
 };
 
+use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::refusal::error_fields;
-use crate::{Controller, Refusal};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -40,8 +40,8 @@ const IP_KEYS: &[(&str, NumberKind)] = &[("connection_creation_rate", NumberKind
 
 type Ops = BTreeMap<Str, Option<f64>>;
 
-fn invalid(text: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, text)
+fn invalid(text: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 /// Sorts an entity as in the image. If a type occurs twice, the last one wins, as in Kafka.
@@ -62,7 +62,7 @@ fn format_entity(entity: &QuotaEntity) -> String {
 
 /// The changes of an entry. If a key occurs twice, the error is the same as for an entity that occurs twice, as in
 /// Kafka.
-fn ops_of(entry: &EntryData, entity: &QuotaEntity) -> Result<Ops, Refusal> {
+fn ops_of(entry: &EntryData, entity: &QuotaEntity) -> Result<Ops, ApiError> {
     let mut ops = Ops::new();
     for OpData { key, value, remove } in &entry.ops {
         let value = (!remove).then_some(*value);
@@ -73,7 +73,7 @@ fn ops_of(entry: &EntryData, entity: &QuotaEntity) -> Result<Ops, Refusal> {
     Ok(ops)
 }
 
-fn duplicate(entity: &QuotaEntity) -> Refusal {
+fn duplicate(entity: &QuotaEntity) -> ApiError {
     invalid(format!(
         "Ignoring duplicate entity {}",
         format_entity(entity)
@@ -81,7 +81,7 @@ fn duplicate(entity: &QuotaEntity) -> Refusal {
 }
 
 /// The keys that are valid for an entity.
-fn keys_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, NumberKind)], Refusal> {
+fn keys_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, NumberKind)], ApiError> {
     if entity.is_empty() {
         return Err(invalid("Invalid empty client quota entity".into()));
     }
@@ -106,7 +106,7 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, NumberKind)]
 
 /// Checks that an IP quota names an address. Kafka also takes host names and looks them up. A stored host name can
 /// still be deleted.
-fn check_address(entity: &QuotaEntity) -> Result<(), Refusal> {
+fn check_address(entity: &QuotaEntity) -> Result<(), ApiError> {
     let names = entity.iter().filter(|(kind, _)| *kind == *IP);
     let mut names = names.filter_map(|(_, name)| name.as_ref());
     match names.find(|name| name.parse::<IpAddr>().is_err()) {
@@ -115,7 +115,7 @@ fn check_address(entity: &QuotaEntity) -> Result<(), Refusal> {
     }
 }
 
-fn check_value(keys: &[(&str, NumberKind)], key: &str, value: f64) -> Result<(), Refusal> {
+fn check_value(keys: &[(&str, NumberKind)], key: &str, value: f64) -> Result<(), ApiError> {
     let Some((_, kind)) = keys.iter().find(|(known, _)| *known == key) else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
@@ -143,7 +143,7 @@ fn check_value(keys: &[(&str, NumberKind)], key: &str, value: f64) -> Result<(),
 
 impl Controller {
     pub(crate) fn alter_client_quotas(&self, request: &AlterClientQuotasRequest) -> Decision {
-        let mut results: BTreeMap<QuotaEntity, Result<(), Refusal>> = BTreeMap::new();
+        let mut results: BTreeMap<QuotaEntity, Result<(), ApiError>> = BTreeMap::new();
         let mut records = RecordList::default();
         for entry in &request.entries {
             let entity = entity_of(&entry.entity);
@@ -169,7 +169,7 @@ impl Controller {
     }
 
     /// The records for all values that change.
-    fn quota_records(&self, entity: &QuotaEntity, ops: Ops) -> Result<RecordList, Refusal> {
+    fn quota_records(&self, entity: &QuotaEntity, ops: Ops) -> Result<RecordList, ApiError> {
         let keys = keys_of(entity)?;
         let current = self.state.image.quotas.get(entity);
         let mut records = RecordList::default();
@@ -198,7 +198,7 @@ impl Controller {
     }
 }
 
-fn entry(entity: &QuotaEntity, result: &Result<(), Refusal>) -> response::EntryData {
+fn entry(entity: &QuotaEntity, result: &Result<(), ApiError>) -> response::EntryData {
     let (error_code, error_message) = error_fields(result);
     let part = |(kind, name): &(Str, Option<Str>)| response::EntityData {
         entity_type: kind.clone(),
@@ -214,7 +214,7 @@ fn entry(entity: &QuotaEntity, result: &Result<(), Refusal>) -> response::EntryD
 /// The response if the whole request is rejected.
 pub(crate) fn error_response(
     request: &AlterClientQuotasRequest,
-    refusal: &Refusal,
+    refusal: &ApiError,
 ) -> AlterClientQuotasResponse {
     let entries = request.entries.iter();
     let error = Err(refusal.clone());

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ErrorCode, TopicIdPartition, Uuid};
+use milena_base::{ApiError, ErrorCode, TopicIdPartition, Uuid};
 use milena_metadata::Partition;
 use milena_protocol::alter_partition_reassignments_request::ReassignablePartition;
 use milena_protocol::alter_partition_reassignments_response::{
@@ -17,10 +17,10 @@ use milena_protocol::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, PartitionChangeRecord,
 };
 
+use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::partition_change::ElectionKind;
 use crate::refusal::error_fields;
-use crate::{Controller, Refusal};
 
 /// The replicas and the ISR after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
 /// replicas are added than removed, all remaining ones have to be in sync, too.
@@ -98,8 +98,8 @@ impl Controller {
         topic: &str,
         target: &ReassignablePartition,
         allow_change: bool,
-    ) -> Result<Option<(PartitionChangeRecord, i16)>, Refusal> {
-        let unknown = |text| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
+    ) -> Result<Option<(PartitionChangeRecord, i16)>, ApiError> {
+        let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
         let id = self.state.image.topics.id(topic);
         let id = id.ok_or_else(|| unknown(format!("Unable to find a topic named {topic}.")))?;
         let index = target.partition_index;
@@ -118,9 +118,9 @@ impl Controller {
         id: Uuid,
         index: i32,
         partition: &Partition,
-    ) -> Result<Option<(PartitionChangeRecord, i16)>, Refusal> {
+    ) -> Result<Option<(PartitionChangeRecord, i16)>, ApiError> {
         if !partition.is_reassigning() {
-            return Err(Refusal::bare(ErrorCode::NoReassignmentInProgress));
+            return Err(ApiError::from(ErrorCode::NoReassignmentInProgress));
         }
         let original = |ids: &[i32]| -> Vec<i32> {
             let adding = &partition.adding_replicas;
@@ -131,7 +131,7 @@ impl Controller {
         };
         let replicas = original(&partition.replicas);
         let mut isr = original(&partition.isr);
-        let invalid = |text: String| Refusal::new(ErrorCode::InvalidReplicaAssignment, text);
+        let invalid = |text: String| ApiError::new(ErrorCode::InvalidReplicaAssignment, text);
         let unclean_enabled = self.unclean_enabled(topic);
         if isr.is_empty() {
             let first = replicas.first().ok_or_else(|| {
@@ -165,7 +165,7 @@ impl Controller {
         partition: &Partition,
         target: &[i32],
         allow_change: bool,
-    ) -> Result<Option<(PartitionChangeRecord, i16)>, Refusal> {
+    ) -> Result<Option<(PartitionChangeRecord, i16)>, ApiError> {
         self.check_manual_assignment(target, None)?;
         let current = partition.replicas.iter().chain(&partition.adding_replicas);
         let current: Vec<i32> = current.copied().collect();
@@ -175,7 +175,7 @@ impl Controller {
                 "The replication factor is changed from {current} to {}",
                 target.len()
             );
-            return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
         let removing = without(&partition.replicas, target);
         let adding = without(target, &partition.replicas);

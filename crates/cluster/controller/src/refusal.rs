@@ -1,39 +1,10 @@
-//! An error code with its message, like Kafka's `ApiError`.
+//! Kafka's default error messages, and the error fields of responses.
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_protocol::{Str, authorization_message};
 
-/// The reason why all or part of a request is rejected. It is returned to the client and not logged as an error.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    pub code: ErrorCode,
-    /// `None` becomes a null message. The client then shows the text of the code.
-    pub message: Option<Str>,
-}
-
-impl Refusal {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal {
-            code,
-            message: Some(Str::from(message.into())),
-        }
-    }
-
-    /// An error with a null message.
-    pub(crate) fn bare(code: ErrorCode) -> Refusal {
-        Refusal {
-            code,
-            message: None,
-        }
-    }
-
-    /// An error with Kafka's default text for the code.
-    pub(crate) fn with_default_text(code: ErrorCode) -> Refusal {
-        Refusal {
-            code,
-            message: Some(Str::from(default_text(code))),
-        }
-    }
+pub(crate) fn with_default_text(code: ErrorCode) -> ApiError {
+    ApiError::new(code, default_text(code))
 }
 
 /// Kafka's default text for an error code.
@@ -55,9 +26,9 @@ pub(crate) fn default_text(code: ErrorCode) -> &'static str {
 }
 
 /// The `error_code` and `error_message` of one item.
-pub(crate) fn error_fields(result: &Result<(), Refusal>) -> (i16, Option<Str>) {
+pub(crate) fn error_fields(result: &Result<(), ApiError>) -> (i16, Option<Str>) {
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
-        Err(refusal) => (refusal.code.code(), refusal.message.clone()),
+        Err(refusal) => (refusal.code.code(), refusal.message.clone().map(Into::into)),
     }
 }

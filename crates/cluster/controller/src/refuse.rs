@@ -1,5 +1,6 @@
 //! Responses for requests that are rejected as a whole, like Kafka's `getErrorResponse`.
 
+use milena_base::ApiError;
 use milena_protocol::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterConfigsRequest,
     AlterConfigsResponse, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -22,18 +23,16 @@ use milena_protocol::{
 };
 
 use crate::refusal::default_text;
-use crate::{
-    ControllerRequest, ControllerResponse, Decision, Refusal, acls, quotas, scram, tokens,
-};
+use crate::{ControllerRequest, ControllerResponse, Decision, acls, quotas, scram, tokens};
 
 /// A response with the error in every error field. `version` is the request version.
 pub(crate) fn whole_request(
     request: &ControllerRequest,
-    refusal: &Refusal,
+    refusal: &ApiError,
     version: i16,
 ) -> Decision {
     use ControllerRequest as R;
-    let (code, text) = (refusal.code.code(), refusal.message.clone());
+    let (code, text) = (refusal.code.code(), refusal.message.clone().map(Into::into));
     let response: ControllerResponse = match request {
         R::CreateTopics(r) => r.error_response(code, text).into(),
         R::DeleteTopics(r) => delete_topics(r, code, version).into(),

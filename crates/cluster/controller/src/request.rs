@@ -3,7 +3,7 @@
 use std::any::Any;
 
 use bytes::Bytes;
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_protocol::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest,
     AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
@@ -24,7 +24,7 @@ use milena_protocol::{
 };
 
 use crate::refusal::default_text;
-use crate::{Refusal, refuse};
+use crate::refuse;
 
 macro_rules! requests {
     ($($variant:ident $request:ident $response:ident,)*) => {
@@ -165,7 +165,7 @@ impl ControllerRequest {
     /// Builds the error response for this request, as Kafka does. `version` is the request version.
     pub fn error_response(&self, code: ErrorCode, version: i16) -> ControllerResponse {
         let text = default_text(code);
-        let decision = refuse::whole_request(self, &Refusal::new(code, text), version);
+        let decision = refuse::whole_request(self, &ApiError::new(code, text), version);
         decision.response.expect("a refusal answers")
     }
 }

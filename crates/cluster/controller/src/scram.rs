@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, ScramMechanism};
+use milena_base::{ApiError, ErrorCode, ScramMechanism};
 use milena_protocol::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -14,24 +14,24 @@ use milena_protocol::{
     RemoveUserScramCredentialRecord, Str, UserScramCredentialRecord,
 };
 
+use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::refusal::error_fields;
-use crate::{Controller, Refusal};
 
 /// The change of one user, or the reason for refusing it.
 enum UserChange<'a> {
     Delete(&'a ScramCredentialDeletion),
     Upsert(&'a ScramCredentialUpsertion),
-    Rejected(Refusal),
+    Rejected(ApiError),
 }
 
-fn validate_user(user: &str, mechanism: i8) -> Result<ScramMechanism, Refusal> {
+fn validate_user(user: &str, mechanism: i8) -> Result<ScramMechanism, ApiError> {
     if user.is_empty() {
         let text = "Username must not be empty";
-        return Err(Refusal::new(ErrorCode::UnacceptableCredential, text));
+        return Err(ApiError::new(ErrorCode::UnacceptableCredential, text));
     }
     let unknown = || {
-        Refusal::new(
+        ApiError::new(
             ErrorCode::UnsupportedSaslMechanism,
             "Unknown SCRAM mechanism",
         )
@@ -77,10 +77,10 @@ impl Controller {
         Decision::records(records).with_response(response).atomic()
     }
 
-    fn checked<'a>(&self, check: Result<(), Refusal>, change: UserChange<'a>) -> UserChange<'a> {
+    fn checked<'a>(&self, check: Result<(), ApiError>, change: UserChange<'a>) -> UserChange<'a> {
         if !self.state.image.metadata_version().supports_scram() {
             let text = "The current metadata.version does not support SCRAM";
-            return UserChange::Rejected(Refusal::new(ErrorCode::UnsupportedVersion, text));
+            return UserChange::Rejected(ApiError::new(ErrorCode::UnsupportedVersion, text));
         }
         match check {
             Ok(()) => change,
@@ -88,26 +88,26 @@ impl Controller {
         }
     }
 
-    fn check_deletion(&self, deletion: &ScramCredentialDeletion) -> Result<(), Refusal> {
+    fn check_deletion(&self, deletion: &ScramCredentialDeletion) -> Result<(), ApiError> {
         validate_user(&deletion.name, deletion.mechanism)?;
         let key = (deletion.mechanism, deletion.name.clone());
         if self.state.image.security.scram.contains_key(&key) {
             Ok(())
         } else {
             let text = "Attempt to delete a user credential that does not exist";
-            Err(Refusal::new(ErrorCode::ResourceNotFound, text))
+            Err(ApiError::new(ErrorCode::ResourceNotFound, text))
         }
     }
 }
 
-fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<(), Refusal> {
+fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<(), ApiError> {
     validate_user(&upsertion.name, upsertion.mechanism)?;
     let text = match upsertion.iterations {
         few if few < ScramMechanism::ITERATIONS_MIN => "Too few iterations",
         many if many > ScramMechanism::ITERATIONS_MAX => "Too many iterations",
         _ => return Ok(()),
     };
-    Err(Refusal::new(ErrorCode::UnacceptableCredential, text))
+    Err(ApiError::new(ErrorCode::UnacceptableCredential, text))
 }
 
 /// Adds a user's change. A request may change each user only once, and the first error is kept.
@@ -117,7 +117,7 @@ fn add<'a>(changes: &mut BTreeMap<&'a Str, UserChange<'a>>, user: &'a Str, chang
         Some(UserChange::Rejected(_)) => {}
         Some(earlier) => {
             let text = "A user credential cannot be altered twice in the same request";
-            *earlier = UserChange::Rejected(Refusal::new(ErrorCode::DuplicateResource, text));
+            *earlier = UserChange::Rejected(ApiError::new(ErrorCode::DuplicateResource, text));
         }
     }
 }
@@ -135,7 +135,7 @@ fn credential(upsertion: &ScramCredentialUpsertion) -> UserScramCredentialRecord
     }
 }
 
-fn result_of(user: &Str, result: &Result<(), Refusal>) -> AlterUserScramCredentialsResult {
+fn result_of(user: &Str, result: &Result<(), ApiError>) -> AlterUserScramCredentialsResult {
     let (error_code, error_message) = error_fields(result);
     AlterUserScramCredentialsResult {
         user: user.clone(),
@@ -147,7 +147,7 @@ fn result_of(user: &Str, result: &Result<(), Refusal>) -> AlterUserScramCredenti
 /// The response if the whole request is rejected, with each user once.
 pub(crate) fn error_response(
     request: &AlterUserScramCredentialsRequest,
-    refusal: &Refusal,
+    refusal: &ApiError,
 ) -> AlterUserScramCredentialsResponse {
     let deletions = request.deletions.iter().map(|d| &d.name);
     let users: std::collections::BTreeSet<&Str> = deletions

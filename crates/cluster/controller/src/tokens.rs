@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, Timestamp, TokenSecret, Uuid};
+use milena_base::{ApiError, ErrorCode, Timestamp, TokenSecret, Uuid};
 use milena_metadata::Image;
 use milena_protocol::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord,
@@ -13,7 +13,7 @@ use milena_protocol::{
 };
 
 use crate::decision::{Decision, RecordList};
-use crate::{Controller, Refusal, RequestContext};
+use crate::{Controller, RequestContext};
 
 /// Renewers must be user principals, like the owner.
 const USER: &str = "User";
@@ -68,9 +68,10 @@ fn is_expired(token: &DelegationTokenRecord, now: Timestamp) -> bool {
 }
 
 impl Controller {
-    fn token_secret(&self) -> Result<TokenSecret, Refusal> {
+    fn token_secret(&self) -> Result<TokenSecret, ApiError> {
         let secret = self.tokens.secret.clone();
-        let secret = secret.ok_or_else(|| Refusal::bare(ErrorCode::DelegationTokenAuthDisabled))?;
+        let secret =
+            secret.ok_or_else(|| ApiError::from(ErrorCode::DelegationTokenAuthDisabled))?;
         if self
             .state
             .image
@@ -79,17 +80,17 @@ impl Controller {
         {
             Ok(secret)
         } else {
-            Err(Refusal::bare(ErrorCode::UnsupportedVersion))
+            Err(ApiError::from(ErrorCode::UnsupportedVersion))
         }
     }
 
-    fn token_of(&self, hmac: &[u8]) -> Result<&DelegationTokenRecord, Refusal> {
+    fn token_of(&self, hmac: &[u8]) -> Result<&DelegationTokenRecord, ApiError> {
         self.token_secret()?;
         let token = self.tokens.id_of(hmac);
         let token = token.and_then(|id| self.state.image.security.tokens.get(id));
         token
             .map(|token| &**token)
-            .ok_or_else(|| Refusal::bare(ErrorCode::DelegationTokenNotFound))
+            .ok_or_else(|| ApiError::from(ErrorCode::DelegationTokenNotFound))
     }
 
     pub(crate) fn handle_create_token(
@@ -112,14 +113,14 @@ impl Controller {
         request: &CreateDelegationTokenRequest,
         ctx: &RequestContext,
         now: Timestamp,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let secret = self.token_secret()?;
         if request
             .renewers
             .iter()
             .any(|renewer| renewer.principal_type != *USER)
         {
-            return Err(Refusal::bare(ErrorCode::InvalidPrincipalType));
+            return Err(ApiError::from(ErrorCode::InvalidPrincipalType));
         }
         let config = self.layers.fixed();
         let lifetime_max = config.long("delegation.token.max.lifetime.ms");
@@ -157,10 +158,10 @@ impl Controller {
         request: &RenewDelegationTokenRequest,
         ctx: &RequestContext,
         now: Timestamp,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let token = self.token_of(&request.hmac)?;
         if is_expired(token, now) {
-            return Err(Refusal::bare(ErrorCode::DelegationTokenExpired));
+            return Err(ApiError::from(ErrorCode::DelegationTokenExpired));
         }
         check_owner(token, ctx)?;
         let period_max = self.layers.fixed().long("delegation.token.expiry.time.ms");
@@ -181,13 +182,13 @@ impl Controller {
         request: &ExpireDelegationTokenRequest,
         ctx: &RequestContext,
         now: Timestamp,
-    ) -> Result<Decision, Refusal> {
+    ) -> Result<Decision, ApiError> {
         let token = self.token_of(&request.hmac)?;
         check_owner(token, ctx)?;
         let (decision, expiry_timestamp_ms) = match request.expiry_time_period_ms {
             ..0 => (removal(&token.token_id), now.0),
             _ if is_expired(token, now) => {
-                return Err(Refusal::bare(ErrorCode::DelegationTokenExpired));
+                return Err(ApiError::from(ErrorCode::DelegationTokenExpired));
             }
             period => expires_at(token, now.0.saturating_add(period)),
         };
@@ -211,12 +212,12 @@ impl Controller {
 }
 
 /// The owner and the named renewers may change a token.
-fn check_owner(token: &DelegationTokenRecord, ctx: &RequestContext) -> Result<(), Refusal> {
+fn check_owner(token: &DelegationTokenRecord, ctx: &RequestContext) -> Result<(), ApiError> {
     let mut names = std::iter::once(&token.owner).chain(&token.renewers);
     if names.any(|name| *name == *ctx.principal) {
         Ok(())
     } else {
-        Err(Refusal::bare(ErrorCode::DelegationTokenOwnerMismatch))
+        Err(ApiError::from(ErrorCode::DelegationTokenOwnerMismatch))
     }
 }
 

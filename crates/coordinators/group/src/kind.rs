@@ -1,6 +1,6 @@
 //! The interface common to all group types. It is sufficient for ListGroups, DeleteGroups and the offset APIs.
 
-use milena_base::{ErrorCode, Instant};
+use milena_base::{ApiError, ErrorCode, Instant};
 use milena_protocol::offset_commit_request::OffsetCommitRequestPartition;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::{OffsetCommitRequest, Str};
@@ -100,18 +100,8 @@ pub(crate) trait GroupKind {
     fn tombstones(&self, id: &Str, records: &mut Vec<GroupRecord>);
 }
 
-/// An error code with a message for the client.
-#[derive(Debug)]
-pub(crate) struct Refusal {
-    pub(crate) code: ErrorCode,
-    pub(crate) message: Option<String>,
-}
-
-pub(crate) fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal {
-        code,
-        message: Some(message.into()),
-    })
+pub(crate) fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, ApiError> {
+    Err(ApiError::new(code, message))
 }
 
 // Errors shared by all group types that have member epochs.
@@ -122,7 +112,7 @@ pub(crate) fn check_group_size(
     members: usize,
     max: i32,
     is_known: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let full = members >= usize::try_from(max).unwrap_or(0);
     if full && !is_known {
         let reason = format!("The {kind} group has its maximum of {max} members.");
@@ -132,13 +122,17 @@ pub(crate) fn check_group_size(
     }
 }
 
-pub(crate) fn unknown_member<T>(member_id: &str, group_id: &str) -> Result<T, Refusal> {
+pub(crate) fn unknown_member<T>(member_id: &str, group_id: &str) -> Result<T, ApiError> {
     let reason = format!("Member {member_id} is not a member of group {group_id}.");
     reject(ErrorCode::UnknownMemberId, reason)
 }
 
 /// `resources`: the resources that the member must give up.
-pub(crate) fn fenced_epoch<T>(epoch: i32, known_epoch: i32, resources: &str) -> Result<T, Refusal> {
+pub(crate) fn fenced_epoch<T>(
+    epoch: i32,
+    known_epoch: i32,
+    resources: &str,
+) -> Result<T, ApiError> {
     let reason = format!(
         "Member epoch {epoch} is not the known one, {known_epoch}; the member must give up its {resources} and rejoin."
     );
@@ -146,7 +140,7 @@ pub(crate) fn fenced_epoch<T>(epoch: i32, known_epoch: i32, resources: &str) -> 
 }
 
 /// The instance id is unknown or belongs to another member.
-pub(crate) fn instance_mismatch<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, Refusal> {
+pub(crate) fn instance_mismatch<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, ApiError> {
     let Some(owner) = owner else {
         let reason = format!("Instance id {instance_id} is unknown.");
         return reject(ErrorCode::UnknownMemberId, reason);
@@ -156,16 +150,7 @@ pub(crate) fn instance_mismatch<T>(instance_id: &str, owner: Option<&Str>) -> Re
 }
 
 /// The member that has the instance id has not left.
-pub(crate) fn instance_in_use<T>(instance_id: &str, owner: &Str) -> Result<T, Refusal> {
+pub(crate) fn instance_in_use<T>(instance_id: &str, owner: &Str) -> Result<T, ApiError> {
     let reason = format!("Instance id {instance_id} is in use by member {owner}.");
     reject(ErrorCode::UnreleasedInstanceId, reason)
-}
-
-impl From<ErrorCode> for Refusal {
-    fn from(code: ErrorCode) -> Refusal {
-        Refusal {
-            code,
-            message: None,
-        }
-    }
 }

@@ -5,6 +5,7 @@
 
 pub mod acl;
 pub mod address;
+mod api_error;
 mod digest;
 mod error;
 mod ids;
@@ -21,6 +22,7 @@ mod token;
 mod utc;
 mod uuid;
 
+pub use api_error::ApiError;
 pub use digest::Digest;
 pub use error::ErrorCode;
 pub use ids::{BrokerId, Epoch, Offset, TopicIdPartition, TopicPartition};

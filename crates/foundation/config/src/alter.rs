@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 
 use crate::client_metrics;
 use crate::group;
@@ -115,6 +115,12 @@ impl AlterOp {
 pub struct AlterError {
     pub code: ErrorCode,
     pub message: String,
+}
+
+impl From<AlterError> for ApiError {
+    fn from(error: AlterError) -> ApiError {
+        ApiError::new(error.code, error.message)
+    }
 }
 
 impl AlterError {

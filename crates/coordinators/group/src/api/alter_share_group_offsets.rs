@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::{ErrorCode, Now, TopicIdPartition, Uuid};
+use milena_base::{ApiError, ErrorCode, Now, TopicIdPartition, Uuid};
 use milena_coordinator::{Request, RequestContext, Ticket};
 use milena_protocol::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use milena_protocol::alter_share_group_offsets_response::{
@@ -18,7 +18,7 @@ use milena_protocol::{
 use super::GroupCoordinator;
 use super::share_offsets::{self, OffsetChangeRequest};
 use crate::context::StateOperation;
-use crate::kind::{GroupKind, Refusal};
+use crate::kind::GroupKind;
 use crate::record::NamedPartitions;
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{StateCallback, with_initializing};
@@ -45,7 +45,7 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         &self.group_id
     }
 
-    fn rejection_response(&self, rejection: Refusal) -> Self::Response {
+    fn rejection_response(&self, rejection: ApiError) -> Self::Response {
         let mut response = self.error_response(rejection.code);
         response.error_message = rejection.message.map(Into::into);
         response
@@ -55,7 +55,7 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
         &self,
         shard: &mut GroupShard,
         ticket: Ticket<AlterShareGroupOffsetsResponse>,
-    ) -> Result<Write, Refusal> {
+    ) -> Result<Write, ApiError> {
         let group = shard.share_group_for(&self.group_id, true)?;
         group.validate_delete()?;
         let epoch = group.epoch + 1;

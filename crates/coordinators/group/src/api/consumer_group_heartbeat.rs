@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat: a member joins a consumer group, reports its owned partitions, or leaves. v1: regular
 //! expressions and client-generated member ids.
 
-use milena_base::{ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ErrorResponse, Str,
@@ -10,7 +10,7 @@ use milena_protocol::{
 use super::GroupCoordinator;
 use crate::assignor::Assignor;
 use crate::consumer::heartbeat::JOIN_EPOCH;
-use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Refusal};
+use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::context::ShardContext;
 use crate::shard::{FollowUp, GroupShard, Write};
 
@@ -87,7 +87,7 @@ impl Heartbeat {
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, ConsumerGroupHeartbeatResponse), Refusal> {
+    ) -> Result<(Write, ConsumerGroupHeartbeatResponse), ApiError> {
         let request = &self.request;
         let is_joining = request.member_epoch == JOIN_EPOCH;
         let mut change = shard.consumer_group_for(&request.group_id, is_joining)?;

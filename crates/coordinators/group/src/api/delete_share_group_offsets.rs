@@ -1,6 +1,6 @@
 //! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
-use milena_base::{ErrorCode, Now, TopicIdPartition};
+use milena_base::{ApiError, ErrorCode, Now, TopicIdPartition};
 use milena_coordinator::{Request, RequestContext, Ticket};
 use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use milena_protocol::{
@@ -10,7 +10,7 @@ use milena_protocol::{
 use super::GroupCoordinator;
 use super::share_offsets::{self, OffsetChangeRequest};
 use crate::context::StateOperation;
-use crate::kind::{GroupKind, Refusal};
+use crate::kind::GroupKind;
 use crate::record::ShareTopics;
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::StateCallback;
@@ -36,7 +36,7 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         &self.group_id
     }
 
-    fn rejection_response(&self, rejection: Refusal) -> Self::Response {
+    fn rejection_response(&self, rejection: ApiError) -> Self::Response {
         let mut response = self.error_response(rejection.code);
         response.error_message = rejection.message.map(Into::into);
         response
@@ -46,7 +46,7 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
         &self,
         shard: &mut GroupShard,
         ticket: Ticket<DeleteShareGroupOffsetsResponse>,
-    ) -> Result<Write, Refusal> {
+    ) -> Result<Write, ApiError> {
         let group = shard.share_group_for(&self.group_id, false)?;
         group.validate_delete()?;
         let mut topics = ShareTopics::clone(&group.topics);

@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat: a member joins a share group, keeps its session alive, or leaves. The member generates its own
 //! id.
 
-use milena_base::{ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{
     ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str,
@@ -9,7 +9,7 @@ use milena_protocol::{
 
 use super::GroupCoordinator;
 use crate::context::ShardContext;
-use crate::kind::{Refusal, reject};
+use crate::kind::reject;
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
 
@@ -105,7 +105,7 @@ impl Heartbeat {
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
+    ) -> Result<(Write, ShareGroupHeartbeatResponse), ApiError> {
         let is_joining = self.request.member_epoch == JOIN_EPOCH;
         let group = shard.share_group_for(&self.request.group_id, is_joining)?;
         let share = &mut shard.share_manager;
@@ -117,7 +117,7 @@ impl Heartbeat {
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
+    ) -> Result<(Write, ShareGroupHeartbeatResponse), ApiError> {
         let id = &self.request.member_id;
         let group = shard.share_group_for(&self.request.group_id, false)?;
         let Some(member) = group.members.get(id) else {

@@ -1,12 +1,11 @@
 //! Code shared by the requests that change the offsets of a share group.
 
-use milena_base::{ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now};
 use milena_coordinator::{Response, ShardOperation, Ticket};
 use milena_protocol::{ErrorResponse, Failable};
 
 use super::GroupCoordinator;
 use crate::context::ShardContext;
-use crate::kind::Refusal;
 use crate::shard::{GroupShard, Write};
 
 /// A request that changes the offsets of an empty group.
@@ -17,10 +16,10 @@ pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
         &self,
         shard: &mut GroupShard,
         ticket: Ticket<Self::Response>,
-    ) -> Result<Write, Refusal>;
+    ) -> Result<Write, ApiError>;
 
     /// Builds a response that rejects the whole request with a reason.
-    fn rejection_response(&self, rejection: Refusal) -> Self::Response;
+    fn rejection_response(&self, rejection: ApiError) -> Self::Response;
 }
 
 pub(super) fn dispatch<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)

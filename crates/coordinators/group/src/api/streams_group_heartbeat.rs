@@ -1,14 +1,13 @@
 //! StreamsGroupHeartbeat: a member joins a streams group with its topology, reports its tasks, or leaves. v1: the
 //! response can request a topology description and reports missing client tags.
 
-use milena_base::{ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
 use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest};
 
 use super::GroupCoordinator;
 use crate::context::ShardContext;
-use crate::kind::Refusal;
 use crate::shard::streams::to_shard_write;
 use crate::shard::{GroupShard, Write};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeatResult};
@@ -136,7 +135,7 @@ impl Heartbeat {
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
+    ) -> Result<(Write, StreamsHeartbeatResult), ApiError> {
         let (request, request_context) = (&self.request, &self.context);
         let is_joining = request.member_epoch == JOIN_EPOCH;
         let change = shard.streams_group_for(&request.group_id, is_joining)?;

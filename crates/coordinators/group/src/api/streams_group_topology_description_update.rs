@@ -1,7 +1,7 @@
 //! StreamsGroupTopologyDescriptionUpdate (KIP-1331): a member sends its topology description after a heartbeat response
 //! requested it.
 
-use milena_base::{ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
 use milena_protocol::{
     ErrorResponse, Str, StreamsGroupTopologyDescriptionUpdateRequest,
@@ -10,7 +10,7 @@ use milena_protocol::{
 
 use super::GroupCoordinator;
 use crate::context::ShardContext;
-use crate::kind::{Refusal, reject};
+use crate::kind::reject;
 use crate::record::GroupRecord;
 use crate::shard::{GroupShard, Write};
 
@@ -84,7 +84,7 @@ impl ShardOperation<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest
 fn description_record(
     shard: &GroupShard,
     request: &StreamsGroupTopologyDescriptionUpdateRequest,
-) -> Result<GroupRecord, Refusal> {
+) -> Result<GroupRecord, ApiError> {
     let Some(group) = shard.streams_group(&request.group_id) else {
         let reason = format!("Streams group {} not found.", request.group_id);
         return reject(ErrorCode::GroupIdNotFound, reason);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::{Uuid, reached};
+use milena_base::{ApiError, Uuid, reached};
 use milena_coordinator::RequestContext;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 
@@ -13,7 +13,7 @@ use crate::consumer::group::{ConsumerGroup, Subscriptions};
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::reconcile::Reconciler;
 use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous};
-use crate::consumer::{ConsumerGroups, FollowUp, Refusal, ResolveRegexes, Write};
+use crate::consumer::{ConsumerGroups, FollowUp, ResolveRegexes, Write};
 use crate::context::{ShardContext, Timer, after_ms, may_assign};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{
@@ -55,7 +55,7 @@ impl ConsumerGroups {
         request_context: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
-    ) -> Result<(ConsumerMember, ConsumerMember), Refusal> {
+    ) -> Result<(ConsumerMember, ConsumerMember), ApiError> {
         let is_joining = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_ref();
         self.check_group_size(&change.group, &request.member_id, instance_id)?;
@@ -126,7 +126,7 @@ impl ConsumerGroups {
         group: &ConsumerGroup,
         member_id: &str,
         instance_id: Option<&Str>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let is_returning = instance_id.is_some_and(|id| group.static_members.contains_key(id));
         let is_known = is_returning || group.member(member_id).is_some();
         let max = self.config.consumer.members_max;
@@ -139,7 +139,7 @@ impl ConsumerGroups {
         change: &mut GroupChange,
         update: &MemberChange<'_>,
         context: &mut ShardContext<'_>,
-    ) -> Result<EpochUpdate, Refusal> {
+    ) -> Result<EpochUpdate, ApiError> {
         let group = change.group.clone();
         let (old, new) = (update.old, &update.new);
         if old != new {
@@ -174,7 +174,7 @@ impl ConsumerGroups {
         update: &MemberChange<'_>,
         epoch_update: &EpochUpdate,
         context: &mut ShardContext<'_>,
-    ) -> Result<ConsumerMember, Refusal> {
+    ) -> Result<ConsumerMember, ApiError> {
         let (epoch, partitions) = self.update_target(change, update, epoch_update, context);
         let target = Target {
             epoch,
@@ -278,7 +278,7 @@ impl ConsumerGroups {
         target: &Target<'_>,
         reported: Option<&ReportedPartitions>,
         context: &mut ShardContext<'_>,
-    ) -> Result<ConsumerMember, Refusal> {
+    ) -> Result<ConsumerMember, ApiError> {
         let group = change.group.clone();
         let reconciler = Reconciler {
             group: &group,
@@ -372,7 +372,7 @@ pub(crate) fn dynamic_member(
     group: &ConsumerGroup,
     member_id: &Str,
     is_joining: bool,
-) -> Result<ConsumerMember, Refusal> {
+) -> Result<ConsumerMember, ApiError> {
     match group.member(member_id) {
         Some(member) => Ok(ConsumerMember::clone(member)),
         None if is_joining => Ok(ConsumerMember::new(member_id.clone())),
@@ -388,7 +388,7 @@ pub(crate) fn static_member(
     instance_id: &Str,
     is_joining: bool,
     classic: bool,
-) -> Result<ConsumerMember, Refusal> {
+) -> Result<ConsumerMember, ApiError> {
     let group = change.group.clone();
     let existing = group.static_member(instance_id);
     if !is_joining {
@@ -415,7 +415,7 @@ pub(crate) fn known_static_member(
     existing: Option<&Arc<ConsumerMember>>,
     member_id: &Str,
     instance_id: &Str,
-) -> Result<ConsumerMember, Refusal> {
+) -> Result<ConsumerMember, ApiError> {
     match existing {
         Some(existing) if existing.id == *member_id => Ok(ConsumerMember::clone(existing)),
         other => instance_mismatch(instance_id, other.map(|other| &other.id)),
@@ -427,7 +427,7 @@ fn check_epoch(
     member: &ConsumerMember,
     epoch: i32,
     reported: Option<&ReportedPartitions>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let missed_response = epoch == member.previous_epoch && is_subset(reported, &member.assigned);
     if epoch == JOIN_EPOCH || epoch == member.epoch {
         return Ok(());

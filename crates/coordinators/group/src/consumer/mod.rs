@@ -34,7 +34,7 @@ use milena_coordinator::TopicAuthorizer;
 use milena_protocol::Str;
 
 use crate::config::GroupConfig;
-pub(crate) use crate::kind::{Refusal, reject};
+pub(crate) use crate::kind::reject;
 use crate::record::GroupRecord;
 use crate::topics::Topics;
 

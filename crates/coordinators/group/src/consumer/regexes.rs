@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now};
 use milena_protocol::Str;
 
 use crate::consumer::group::{ConsumerGroup, count_regex};
 use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
-use crate::consumer::{ConsumerGroups, Refusal, ResolveRegexes, Write, reject};
+use crate::consumer::{ConsumerGroups, ResolveRegexes, Write, reject};
 use crate::context::ShardContext;
 use crate::record::{ConsumerRecord, ResolvedRegex};
 
@@ -35,7 +35,7 @@ impl ConsumerGroups {
         old: &ConsumerMember,
         new: &ConsumerMember,
         now: Now,
-    ) -> Result<RegexUpdate, Refusal> {
+    ) -> Result<RegexUpdate, ApiError> {
         let group = change.group.clone();
         let mut update = RegexUpdate::default();
         let mut required = false;
@@ -140,7 +140,7 @@ impl ConsumerGroups {
     }
 }
 
-fn validate_regex(regex: &str) -> Result<(), Refusal> {
+fn validate_regex(regex: &str) -> Result<(), ApiError> {
     match Regex::parse(regex) {
         Ok(_) => Ok(()),
         Err(reason) => reject(

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_protocol::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol,
 };
@@ -18,7 +18,6 @@ use milena_protocol::{
 };
 
 use crate::config::MigrationPolicy;
-use crate::consumer::Refusal;
 use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::{
@@ -54,7 +53,7 @@ impl GroupShard {
         let request = attempt.request;
         let instance_id = request.group_instance_id.as_ref();
         let is_new = request.member_id.is_empty();
-        let to_error = |refusal: Refusal| (Str::EMPTY, refusal.code);
+        let to_error = |refusal: ApiError| (Str::EMPTY, refusal.code);
         if self.config.consumer.migration == MigrationPolicy::Disabled {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }
@@ -90,7 +89,7 @@ impl GroupShard {
         attempt: &JoinAttempt<'_>,
         old: &ConsumerMember,
         context: &mut ShardContext<'_>,
-    ) -> Result<Write, Refusal> {
+    ) -> Result<Write, ApiError> {
         let protocol = &attempt.request.protocols[0];
         let subscription = Subscription::read(&protocol.metadata, &*self.topics);
         let subscription = subscription.map_err(|_| ErrorCode::UnknownServerError)?;

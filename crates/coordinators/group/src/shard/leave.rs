@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use milena_base::ApiError;
 use milena_base::reached;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 
 use crate::consumer::fence::temporarily_left;
 use crate::consumer::heartbeat::{dynamic_member, known_static_member};
-use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberState, Refusal};
+use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::context::ShardContext;
 use crate::record::ConsumerRecord;
 use crate::shard::migrate::Downgrade;
@@ -19,7 +20,7 @@ impl GroupShard {
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, ConsumerGroupHeartbeatResponse), Refusal> {
+    ) -> Result<(Write, ConsumerGroupHeartbeatResponse), ApiError> {
         let mut change = self.consumer_group_for(&request.group_id, false)?;
         let group = change.group.clone();
         let member = match &request.instance_id {

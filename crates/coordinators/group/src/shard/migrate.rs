@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Uuid, reached};
+use milena_base::{ApiError, ErrorCode, Uuid, reached};
 use milena_coordinator::append_error;
 use milena_protocol::ConsumerGroupTargetAssignmentMetadataValue;
 use milena_protocol::Str;
@@ -20,7 +20,7 @@ use crate::consumer::fence::cancel_member_timers;
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
-use crate::consumer::{Refusal, reject};
+use crate::consumer::reject;
 use crate::context::{ShardContext, Timer};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::shard::{FollowUp, Group, GroupShard, Write};
@@ -43,7 +43,7 @@ impl GroupShard {
         &mut self,
         id: &Str,
         is_joining: bool,
-    ) -> Result<GroupChange, Refusal> {
+    ) -> Result<GroupChange, ApiError> {
         let mut records = Vec::new();
         let new = || Arc::new(ConsumerGroup::new(id.detached()));
         let group = match self.groups.get(id) {
@@ -78,7 +78,7 @@ impl GroupShard {
 
     /// # Errors
     /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
-    pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<GroupChange, Refusal> {
+    pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<GroupChange, ApiError> {
         let cannot_upgrade = |reason: &str| {
             let reason = format!(
                 "Cannot upgrade classic group {} to consumer group because {reason}.",
@@ -211,7 +211,7 @@ impl GroupShard {
         change: &Downgrade<'_>,
         mut records: Vec<GroupRecord>,
         context: &mut ShardContext<'_>,
-    ) -> Result<Write, Refusal> {
+    ) -> Result<Write, ApiError> {
         let group = change.group;
         let classic = to_classic_group(change, &*self.topics, context);
         let Ok(classic) = classic else {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, TopicIdPartition};
+use milena_base::{ApiError, ErrorCode, TopicIdPartition};
 use milena_coordinator::Ticket;
 use milena_protocol::Str;
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 
 use crate::context::{ShardContext, StateOperation};
-use crate::kind::{GroupKind, Refusal, reject};
+use crate::kind::{GroupKind, reject};
 use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{ShareGroup, StateCallback, partition_ids};
@@ -25,7 +25,7 @@ impl GroupShard {
         &self,
         id: &Str,
         create: bool,
-    ) -> Result<Arc<ShareGroup>, Refusal> {
+    ) -> Result<Arc<ShareGroup>, ApiError> {
         match self.shares.get(id) {
             Some(group) => Ok(group.clone()),
             None if self.groups.contains_key(id) => {

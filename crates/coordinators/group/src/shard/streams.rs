@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_protocol::Str;
 
 use crate::context::ShardContext;
-use crate::kind::{Refusal, reject};
+use crate::kind::reject;
 use crate::record::GroupRecord;
 use crate::shard::{Group, GroupShard, Write};
 use crate::streams::{self, GroupChange, StreamsGroup};
@@ -28,7 +28,7 @@ impl GroupShard {
         &self,
         id: &Str,
         is_joining: bool,
-    ) -> Result<GroupChange, Refusal> {
+    ) -> Result<GroupChange, ApiError> {
         let new = |records| GroupChange {
             group: Arc::new(StreamsGroup::new(id.detached())),
             records,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_base::Now;
+use milena_base::{ApiError, Now};
 use milena_coordinator::RequestContext;
 use milena_protocol::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -12,7 +12,7 @@ use milena_protocol::{
 
 use crate::assignor::Partitions;
 use crate::context::{ShardContext, Timer, after_ms, may_assign};
-use crate::kind::{Refusal, check_group_size, fenced_epoch, unknown_member};
+use crate::kind::{check_group_size, fenced_epoch, unknown_member};
 use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
@@ -29,7 +29,7 @@ impl ShareGroups {
         request_context: &RequestContext,
         request: &ShareGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
+    ) -> Result<(Write, ShareGroupHeartbeatResponse), ApiError> {
         self.check_group_size(group, &request.member_id)?;
         let old = get_or_create_member(group, request)?;
         check_epoch(&old, request.member_epoch)?;
@@ -117,7 +117,7 @@ impl ShareGroups {
         }
     }
 
-    fn check_group_size(&self, group: &ShareGroup, member_id: &str) -> Result<(), Refusal> {
+    fn check_group_size(&self, group: &ShareGroup, member_id: &str) -> Result<(), ApiError> {
         let is_known = group.members.contains_key(member_id);
         let max = self.config.share.members_max;
         check_group_size("share", group.members.len(), max, is_known)
@@ -191,7 +191,7 @@ impl ShareGroups {
 fn get_or_create_member(
     group: &ShareGroup,
     request: &ShareGroupHeartbeatRequest,
-) -> Result<ShareMember, Refusal> {
+) -> Result<ShareMember, ApiError> {
     let id = &request.member_id;
     match group.members.get(id) {
         Some(member) => Ok(ShareMember::clone(member)),
@@ -201,7 +201,7 @@ fn get_or_create_member(
 }
 
 /// A member may be one epoch behind if it missed the last response.
-fn check_epoch(member: &ShareMember, epoch: i32) -> Result<(), Refusal> {
+fn check_epoch(member: &ShareMember, epoch: i32) -> Result<(), ApiError> {
     let valid = [JOIN_EPOCH, member.epoch(), member.assigned.previous_epoch];
     if valid.contains(&epoch) {
         return Ok(());

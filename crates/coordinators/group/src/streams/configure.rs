@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_protocol::Str;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::streams_group_heartbeat_response::Status;
 use milena_protocol::streams_group_topology_value::{Subtopology, TopicInfo};
 
-use crate::kind::{Refusal, reject};
+use crate::kind::reject;
 use crate::streams::status::{StatusCode, summarize};
 use crate::streams::topology::{Topology, copartitioned, sources_of};
 use crate::topics::Topics;
@@ -55,7 +55,7 @@ pub(crate) fn configure(
     topology: &Topology,
     hash: i64,
     topics: &dyn Topics,
-) -> Result<ConfiguredTopology, Refusal> {
+) -> Result<ConfiguredTopology, ApiError> {
     let mut configurer = TopologyConfigurer {
         subtopologies: &topology.record.subtopologies,
         topics,

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, Now};
+use milena_base::{ApiError, ErrorCode, Now};
 use milena_protocol::streams_group_describe_response as response;
 use milena_protocol::streams_group_topology_description_update_request as request;
 use milena_protocol::{
     Str, StreamsGroupTopologyDescriptionUpdateRequest, decode_versioned, encode_versioned,
 };
 
-use crate::kind::{Refusal, reject, unknown_member};
+use crate::kind::{reject, unknown_member};
 use crate::record::{GroupRecord, RecordedTopology, StreamsRecord};
 use crate::streams::group::StreamsGroup;
 use crate::streams::soft_state::{DescriptionRequests, StreamsGroups};
@@ -61,7 +61,7 @@ impl StreamsGroups {
         &self,
         group: &StreamsGroup,
         request: &StreamsGroupTopologyDescriptionUpdateRequest,
-    ) -> Result<GroupRecord, Refusal> {
+    ) -> Result<GroupRecord, ApiError> {
         let id = &request.member_id;
         if !group.members.contains_key(id) {
             return unknown_member(id, &group.id);
@@ -81,7 +81,7 @@ impl StreamsGroups {
             topology_description: request.topology_description.clone(),
             ..Default::default()
         };
-        let too_large = || Refusal {
+        let too_large = || ApiError {
             code: ErrorCode::StreamsTopologyDescriptionUpdateFailed,
             message: Some("The topology description is too large to be kept.".to_owned()),
         };
@@ -99,7 +99,7 @@ impl StreamsGroups {
     }
 }
 
-fn validate(description: &request::TopologyDescription) -> Result<(), Refusal> {
+fn validate(description: &request::TopologyDescription) -> Result<(), ApiError> {
     let mut nodes = description.subtopologies.iter().flat_map(|it| &it.nodes);
     if let Some(node) = nodes.find(|node| !(SOURCE..=SINK).contains(&node.node_type)) {
         let reason = format!("Unknown topology node type: {}", node.node_type);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use milena_base::ApiError;
 use milena_base::reached;
 use milena_protocol::{
     Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
@@ -9,7 +10,6 @@ use milena_protocol::{
 };
 
 use crate::context::{ShardContext, Timer, after_ms};
-use crate::kind::Refusal;
 use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
 use crate::streams::heartbeat::{StreamsHeartbeatResult, dynamic_member, known_static_member};
@@ -23,7 +23,7 @@ impl StreamsGroups {
         group: &Arc<StreamsGroup>,
         request: &StreamsGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
+    ) -> Result<(Write, StreamsHeartbeatResult), ApiError> {
         let id = &request.member_id;
         let member = match &request.instance_id {
             Some(instance_id) => known_static_member(group, id, instance_id)?,

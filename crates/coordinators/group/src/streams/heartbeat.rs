@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, reached};
+use milena_base::{ApiError, ErrorCode, reached};
 use milena_coordinator::{RequestContext, Response};
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::streams_group_heartbeat_request::{TaskIds, TaskOffset};
@@ -17,8 +17,7 @@ use milena_protocol::{
 use crate::config::StreamsGroupSettings;
 use crate::context::{ShardContext, Timer, after_ms, may_assign};
 use crate::kind::{
-    Refusal, check_group_size, fenced_epoch, instance_in_use, instance_mismatch, reject,
-    unknown_member,
+    check_group_size, fenced_epoch, instance_in_use, instance_mismatch, reject, unknown_member,
 };
 use crate::record::{StreamsRecord, TargetTasks, Task, to_lists};
 use crate::streams::configure::{ConfiguredTopology, configure};
@@ -88,7 +87,7 @@ impl StreamsGroups {
         request_context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
+    ) -> Result<(Write, StreamsHeartbeatResult), ApiError> {
         let is_joining = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_deref();
         self.check_group_size(&change.group, &request.member_id, instance_id)?;
@@ -135,7 +134,7 @@ impl StreamsGroups {
         group: &StreamsGroup,
         member_id: &str,
         instance_id: Option<&str>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let is_returning = instance_id.is_some_and(|id| group.static_members.contains_key(id));
         let is_known = is_returning || group.members.contains_key(member_id);
         let max = self.config.streams.members_max;
@@ -148,7 +147,7 @@ impl StreamsGroups {
         state: &HeartbeatState<'_>,
         topology: &Topology,
         context: &ShardContext<'_>,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, ApiError> {
         let group = &state.change.group;
         let topics = self.topics.clone();
         let recorded = group.metadata.metadata_hash;
@@ -188,7 +187,7 @@ impl StreamsGroups {
         &mut self,
         state: &HeartbeatState<'_>,
         configured: &ConfiguredTopology,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let soft_state = self.soft_state_mut(&state.change.group.id);
         let (reported, reported_end_offsets) =
             (&state.request.task_offsets, &state.request.task_end_offsets);
@@ -400,7 +399,7 @@ impl HeartbeatState<'_> {
     }
 
     /// The first member provides the topology. An older one is ignored, and a newer one is rejected.
-    fn record_topology(&mut self) -> Result<Arc<Topology>, Refusal> {
+    fn record_topology(&mut self) -> Result<Arc<Topology>, ApiError> {
         let group = &self.change.group;
         let provided = match &self.request.topology {
             None => None,
@@ -439,7 +438,7 @@ impl HeartbeatState<'_> {
     }
 
     /// A member cannot own tasks that do not exist.
-    fn check_tasks(&self, configured: &ConfiguredTopology) -> Result<(), Refusal> {
+    fn check_tasks(&self, configured: &ConfiguredTopology) -> Result<(), ApiError> {
         let Some(reported) =
             ReportedTasks::from_request(self.request).filter(|_| configured.status.is_none())
         else {
@@ -456,7 +455,7 @@ impl HeartbeatState<'_> {
         target_epoch: i32,
         target: &TargetTasks,
         context: &mut ShardContext<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if self.new.is_reconciled_to(target_epoch) {
             return Ok(());
         }
@@ -491,7 +490,7 @@ fn to_task_ids<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<AssignedTas
     })
 }
 
-fn check_lists(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(), Refusal> {
+fn check_lists(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(), ApiError> {
     for list in lists {
         let id = &list.subtopology_id;
         let Some(subtopology) = configured.subtopologies.get(id) else {
@@ -513,7 +512,7 @@ fn check_lists(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(),
 fn parse_offsets(
     reported: &[TaskOffset],
     configured: &ConfiguredTopology,
-) -> Result<BTreeMap<Task, i64>, Refusal> {
+) -> Result<BTreeMap<Task, i64>, ApiError> {
     let mut offsets = BTreeMap::new();
     let exists = |reported: &&TaskOffset| {
         let subtopology = configured.subtopologies.get(&reported.subtopology_id);
@@ -552,7 +551,7 @@ pub(crate) fn dynamic_member(
     group: &StreamsGroup,
     member_id: &Str,
     is_joining: bool,
-) -> Result<StreamsMember, Refusal> {
+) -> Result<StreamsMember, ApiError> {
     match group.members.get(member_id) {
         Some(member) => Ok(StreamsMember::clone(member)),
         None if is_joining => Ok(StreamsMember::new(member_id.detached())),
@@ -567,7 +566,7 @@ fn static_member(
     member_id: &Str,
     instance_id: &str,
     is_joining: bool,
-) -> Result<(StreamsMember, Option<Str>), Refusal> {
+) -> Result<(StreamsMember, Option<Str>), ApiError> {
     let group = change.group.clone();
     if !is_joining {
         return Ok((known_static_member(&group, member_id, instance_id)?, None));
@@ -593,7 +592,7 @@ pub(crate) fn known_static_member(
     group: &StreamsGroup,
     member_id: &Str,
     instance_id: &str,
-) -> Result<StreamsMember, Refusal> {
+) -> Result<StreamsMember, ApiError> {
     match group.static_member(instance_id) {
         Some(existing) if existing.id == *member_id => Ok(StreamsMember::clone(existing)),
         other => instance_mismatch(instance_id, other.map(|other| &other.id)),
@@ -604,7 +603,7 @@ pub(crate) fn known_static_member(
 fn check_epoch(
     member: &StreamsMember,
     request: &StreamsGroupHeartbeatRequest,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let epoch = request.member_epoch;
     if epoch == JOIN_EPOCH || epoch == member.epoch {
         return Ok(());

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_protocol::Str;
 use milena_protocol::streams_group_heartbeat_request as request;
 use milena_protocol::streams_group_topology_value::{
     CopartitionGroup, Subtopology, TopicConfig, TopicInfo,
 };
 
-use crate::kind::{Refusal, reject};
+use crate::kind::reject;
 use crate::record::{RecordedTopology, detach_subtopology};
 
 /// A topology with derived data.
@@ -82,7 +82,7 @@ pub(crate) fn copartitioned<'a>(
 ///
 /// # Errors
 /// Returns `STREAMS_INVALID_TOPOLOGY` if it is inconsistent.
-pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopology, Refusal> {
+pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopology, ApiError> {
     let invalid = |reason: String| reject(ErrorCode::StreamsInvalidTopology, reason);
     if topology.epoch < 0 {
         return invalid(format!(

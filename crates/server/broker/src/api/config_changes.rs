@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::ErrorCode;
-use milena_config::alter::{self, AlterError, AlterOp, ConfigChanges, ConfigValues, ResourceType};
+use milena_base::{ApiError, ErrorCode};
+use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, ResourceType};
 use milena_controller::ControllerRequest;
 use milena_metadata::ConfigResource;
 use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
@@ -16,7 +16,6 @@ use super::{Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters}
 use super::{controller_call, remove_unauthorized};
 use crate::view::View;
 use crate::view::configs::overrides;
-use crate::view::loggers::Refusal;
 use crate::view::settings::ListenerKind;
 
 /// A request that changes the configs of resources.
@@ -80,7 +79,7 @@ macro_rules! common_parts {
 pub(super) use common_parts;
 
 /// The result of handling a resource on this node.
-pub(super) type LocalResult = Result<(), Refusal>;
+pub(super) type LocalResult = Result<(), ApiError>;
 
 /// `final_filters` holds the changes to apply to the complete response.
 pub(super) fn alter<Q: AlterConfigsApi>(
@@ -136,8 +135,8 @@ pub(super) fn alter<Q: AlterConfigsApi>(
         };
         match decided {
             Some(Ok(())) => results.push(Q::entry_result(&entry, ErrorCode::None.code(), None)),
-            Some(Err((code, reason))) => {
-                results.push(Q::entry_result(&entry, code.code(), Some(reason.into())));
+            Some(Err(ApiError { code, message })) => {
+                results.push(Q::entry_result(&entry, code.code(), message.map(Str::from)));
             }
             None => request.entries_mut().push(entry),
         }
@@ -176,17 +175,13 @@ pub(super) fn authorize_resource(
     caller.authorize(operation, resource)
 }
 
-fn invalid_request<T>(reason: impl Into<String>) -> Result<T, Refusal> {
-    Err((ErrorCode::InvalidRequest, reason.into()))
-}
-
-fn refusal(error: AlterError) -> Refusal {
-    (error.code, error.message)
+fn invalid_request<T>(reason: impl Into<String>) -> Result<T, ApiError> {
+    Err(ApiError::new(ErrorCode::InvalidRequest, reason))
 }
 
 /// Checks that each key appears once and has a value unless it is being deleted. A null value would otherwise delete a
 /// key that the client meant to set.
-fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(), Refusal> {
+fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(), ApiError> {
     let (mut seen, mut without_value) = (BTreeSet::new(), Vec::new());
     for (name, is_value_missing) in entries {
         if !seen.insert(name) {
@@ -206,7 +201,7 @@ fn check_entries<'a>(entries: impl Iterator<Item = (&'a str, bool)>) -> Result<(
     }
 }
 
-pub(super) fn check_incremental_entries(resource: &Altered) -> Result<(), Refusal> {
+pub(super) fn check_incremental_entries(resource: &Altered) -> Result<(), ApiError> {
     let configs = resource.configs.iter();
     check_entries(configs.map(|c| {
         let deletes = AlterOp::from_id(c.config_operation) == Some(AlterOp::Delete);
@@ -215,7 +210,7 @@ pub(super) fn check_incremental_entries(resource: &Altered) -> Result<(), Refusa
 }
 
 /// Resolves a broker resource, which must name either this broker or the cluster-wide default.
-fn broker_resource(view: &View, kind: i8, name: &str) -> Result<Option<ConfigResource>, Refusal> {
+fn broker_resource(view: &View, kind: i8, name: &str) -> Result<Option<ConfigResource>, ApiError> {
     match (ResourceType::from_id(kind), name) {
         // IncrementalAlterConfigs handles loggers earlier, and Kafka's AlterConfigs does not support them.
         (ResourceType::Unknown | ResourceType::BrokerLogger, _) => {
@@ -245,7 +240,7 @@ pub(super) fn alter_loggers(
     view: &View,
     resource: &Altered,
     validate_only: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let (name, node_id) = (&resource.resource_name, view.node().0);
     match name.parse::<i32>() {
         Err(_) => return invalid_request(invalid_node_id_message(name)),
@@ -262,7 +257,7 @@ pub(super) fn alter_loggers(
     }
 }
 
-pub(super) fn check_incremental(view: &View, resource: &Altered) -> Result<(), Refusal> {
+pub(super) fn check_incremental(view: &View, resource: &Altered) -> Result<(), ApiError> {
     let name = &resource.resource_name;
     let Some(target) = broker_resource(view, resource.resource_type, name)? else {
         return Ok(());
@@ -277,9 +272,7 @@ pub(super) fn check_incremental(view: &View, resource: &Altered) -> Result<(), R
     }
     let current = overrides(&view.image(), &target);
     let layers = view.layers();
-    let changes = layers
-        .check_broker_ops(!name.is_empty(), &current, &ops)
-        .map_err(refusal)?;
+    let changes = layers.check_broker_ops(!name.is_empty(), &current, &ops)?;
     check_security(view, &target, &current, &changes)
 }
 
@@ -290,7 +283,7 @@ fn check_security(
     target: &ConfigResource,
     current: &ConfigValues,
     changes: &ConfigChanges,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let is_default = *target == ConfigResource::default_broker();
     let changes_key = |pattern: &str| changes.iter().any(|(key, _)| key.contains(pattern));
     if is_default || !(changes_key(".ssl.") || changes_key("sasl.")) {
@@ -307,10 +300,10 @@ fn check_security(
     };
     checked
         .and_then(|()| view.check_logins(config))
-        .map_err(|reason| (ErrorCode::InvalidRequest, reason))
+        .map_err(|reason| ApiError::new(ErrorCode::InvalidRequest, reason))
 }
 
-pub(super) fn check_replacement(view: &View, resource: &Replaced) -> Result<(), Refusal> {
+pub(super) fn check_replacement(view: &View, resource: &Replaced) -> Result<(), ApiError> {
     let configs = resource.configs.iter();
     check_entries(configs.map(|c| (c.name.as_str(), c.value.is_none())))?;
     let name = &resource.resource_name;
@@ -325,8 +318,6 @@ pub(super) fn check_replacement(view: &View, resource: &Replaced) -> Result<(), 
     let current = overrides(&view.image(), &target);
     let changes = alter::replace(ResourceType::Broker, &current, &new);
     let layers = view.layers();
-    layers
-        .check_broker_change(!name.is_empty(), &current, &changes)
-        .map_err(refusal)?;
+    layers.check_broker_change(!name.is_empty(), &current, &changes)?;
     check_security(view, &target, &current, &changes)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_metadata::{Image, QuotaEntity};
 use milena_protocol::describe_client_quotas_request::ComponentData;
 use milena_protocol::describe_client_quotas_response::{EntityData, EntryData, ValueData};
@@ -16,8 +16,6 @@ const TYPES: [&str; 3] = ["user", "client-id", "ip"];
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_SPECIFIED: i8 = 2;
-
-type Refusal = (ErrorCode, String);
 
 /// The filter on the name of one entity type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,16 +38,16 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let authorized = caller.authorize(Operation::DescribeConfigs, Resource::Cluster);
-    let authorized =
-        authorized.map_err(|code| (code, authorization_message(code).unwrap_or_default().into()));
+    let authorized = authorized
+        .map_err(|code| ApiError::new(code, authorization_message(code).unwrap_or_default()));
     let response = match authorized.and_then(|()| filter(&request.components)) {
         Ok(filter) => DescribeClientQuotasResponse {
             entries: Some(matching(&broker.view.image(), &filter, request.strict)),
             ..DescribeClientQuotasResponse::default()
         },
-        Err((code, reason)) => DescribeClientQuotasResponse {
+        Err(ApiError { code, message }) => DescribeClientQuotasResponse {
             error_code: code.code(),
-            error_message: Some(Str::from(reason)),
+            error_message: message.map(Str::from),
             entries: None,
             ..DescribeClientQuotasResponse::default()
         },
@@ -57,8 +55,8 @@ pub(super) fn handle(
     caller.respond(&response)
 }
 
-fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Refusal> {
-    let invalid = |reason: String| (ErrorCode::InvalidRequest, reason);
+fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, ApiError> {
+    let invalid = |reason: String| ApiError::new(ErrorCode::InvalidRequest, reason);
     let mut filter = BTreeMap::new();
     for component in components {
         let kind = component.entity_type.as_str();
@@ -71,7 +69,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
         }
         if !TYPES.contains(&kind) {
             let reason = format!("Unsupported entity type {kind}");
-            return Err((ErrorCode::UnsupportedVersion, reason));
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
         }
         let unexpected_match = |name: &str| {
             invalid(format!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_config::{ConfigEntry, ConfigSource, Owner, Type};
 use milena_metadata::ConfigResource;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
@@ -17,7 +17,6 @@ use super::config_changes::authorize_resource;
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, ServedOn, milena_keys};
 use crate::view::View;
 use crate::view::configs::overrides;
-use crate::view::loggers::Refusal;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
@@ -49,9 +48,9 @@ pub(super) fn handle(
                     .map(|entry| config_result(entry, &request))
                     .collect();
             }
-            Err((code, reason)) => {
+            Err(ApiError { code, message }) => {
                 result.error_code = code.code();
-                result.error_message = Some(reason.into());
+                result.error_message = message.map(Str::from);
             }
         }
         result
@@ -66,23 +65,24 @@ fn describe(
     view: &View,
     caller: &Caller,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<ConfigEntry>, Refusal> {
+) -> Result<Vec<ConfigEntry>, ApiError> {
     let (kind, name) = (resource.resource_type, &resource.resource_name);
     authorize_resource(caller, Operation::DescribeConfigs, kind, name)
-        .map_err(|code| (code, authorization_message(code).unwrap_or_default().into()))?;
+        .map_err(|code| ApiError::new(code, authorization_message(code).unwrap_or_default()))?;
     let image = view.image();
     let layers = view.layers();
-    let invalid = |reason: milena_config::Invalid| (ErrorCode::InvalidRequest, reason.0);
+    let invalid =
+        |reason: milena_config::Invalid| ApiError::new(ErrorCode::InvalidRequest, reason.0);
     match kind {
         ConfigResource::TOPIC => {
             if !topics::is_legal(name) {
-                return Err((
+                return Err(ApiError::new(
                     ErrorCode::InvalidTopicException,
                     topics::illegal_name_message(name),
                 ));
             }
             if image.topics.named(name).is_none() {
-                return Err((ErrorCode::UnknownTopicOrPartition, String::new()));
+                return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, ""));
             }
             let overrides = overrides(&image, &ConfigResource::topic(name));
             let mut entries = layers.describe_topic(&overrides);
@@ -93,14 +93,14 @@ fn describe(
         ConfigResource::BROKER => {
             let id: i32 = name.parse().map_err(|_| {
                 let reason = format!("Broker id must be an integer, but it is: {name}");
-                (ErrorCode::InvalidRequest, reason)
+                ApiError::new(ErrorCode::InvalidRequest, reason)
             })?;
             if id != view.node().0 {
                 let node_id = view.node();
                 let reason = format!(
                     "Unexpected broker id, expected {node_id} or empty string, but received {name}"
                 );
-                return Err((ErrorCode::InvalidRequest, reason));
+                return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
             }
             Ok(layers.describe_broker())
         }
@@ -108,7 +108,7 @@ fn describe(
         ConfigResource::GROUP => {
             if name.is_empty() {
                 let reason = "Group name must not be empty".to_owned();
-                return Err((ErrorCode::InvalidRequest, reason));
+                return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
             }
             let overrides = overrides(&image, &ConfigResource::group(name));
             let mut entries = layers.describe_group(&overrides).map_err(invalid)?;
@@ -118,14 +118,14 @@ fn describe(
         ConfigResource::CLIENT_METRICS => {
             if name.is_empty() {
                 let reason = "Client metrics subscription name must not be empty".to_owned();
-                return Err((ErrorCode::InvalidRequest, reason));
+                return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
             }
             let resource = ConfigResource::new(ConfigResource::CLIENT_METRICS, name.clone());
             layers
                 .describe_client_metrics(&overrides(&image, &resource))
                 .map_err(invalid)
         }
-        other => Err((
+        other => Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!("Unsupported resource type: {other}"),
         )),
@@ -133,7 +133,7 @@ fn describe(
 }
 
 /// The log levels of this node.
-fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
+fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, ApiError> {
     let node_id = view.node().0;
     let reason = match name.parse::<i32>() {
         Ok(id) if id == node_id => {
@@ -154,7 +154,7 @@ fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
         Err(_) if name.is_empty() => "Broker id must not be empty".to_owned(),
         Err(_) => format!("Broker id must be an integer, but it is: {name}"),
     };
-    Err((ErrorCode::InvalidRequest, reason))
+    Err(ApiError::new(ErrorCode::InvalidRequest, reason))
 }
 
 fn config_result(

@@ -6,7 +6,7 @@ mod new_topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::alter::AlterOp;
 use milena_config::{
     ConfigEntry, ConfigSource, EntrySynonym, ExtensionKey, Owner, RETENTION_ON_FULL, TopicSettings,
@@ -25,13 +25,12 @@ use super::config_changes::authorize_resource;
 use super::{Caller, Operation, Resource, ResponseFilters};
 use crate::view::View;
 use crate::view::configs::{Overrides, overrides};
-use crate::view::loggers::Refusal;
 use crate::view::topics;
 pub(super) use new_topics::extract_from_new_topics;
 
 /// The groups and topics whose Milena-specific configs are being changed, by type and name. The value is whether the
 /// request also changes other configs of the resource, or the error.
-type RedirectedResources = BTreeMap<(i8, Str), Result<bool, Refusal>>;
+type RedirectedResources = BTreeMap<(i8, Str), Result<bool, ApiError>>;
 
 fn owner(resource_type: i8, name: &str) -> Option<Owner> {
     match resource_type {
@@ -67,16 +66,16 @@ pub(super) fn redirect(
         let stored = milena_configs.into_iter().map(|config| {
             // Each key is checked against all other configs, so duplicates would cost quadratic time.
             if !seen.insert(config.name.clone()) {
-                return Err((
+                return Err(ApiError::new(
                     ErrorCode::InvalidRequest,
-                    "Error due to duplicate config keys".into(),
+                    "Error due to duplicate config keys",
                 ));
             }
             let key = ExtensionKey::find(owner, &config.name).expect("it was found above");
             check(key, &config)?;
             to_stored_config(view, &image, resource, key, config)
         });
-        let stored: Result<Vec<AlterableConfig>, Refusal> = stored.collect();
+        let stored: Result<Vec<AlterableConfig>, ApiError> = stored.collect();
         if stored.is_err() && !may_see_error(caller, resource) {
             // The resource stays in the request and fails authorization later.
             continue;
@@ -144,11 +143,11 @@ fn add_to_cluster_defaults(
     }
 }
 
-fn invalid(reason: String) -> Refusal {
-    (ErrorCode::InvalidConfig, reason)
+fn invalid(reason: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidConfig, reason)
 }
 
-fn check(key: &ExtensionKey, config: &AlterableConfig) -> Result<(), Refusal> {
+fn check(key: &ExtensionKey, config: &AlterableConfig) -> Result<(), ApiError> {
     match (AlterOp::from_id(config.config_operation), &config.value) {
         (Some(AlterOp::Delete), _) => Ok(()),
         (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|reason| invalid(reason.0)),
@@ -166,13 +165,13 @@ fn to_stored_config(
     resource: &AlterConfigsResource,
     key: &ExtensionKey,
     config: AlterableConfig,
-) -> Result<AlterableConfig, Refusal> {
+) -> Result<AlterableConfig, ApiError> {
     let name = &resource.resource_name;
     let owner_id = match key.owner {
         Owner::Group => name.to_string(),
         Owner::Topic => {
             let id = image.topics.id(name);
-            let id = id.ok_or_else(|| (ErrorCode::UnknownTopicOrPartition, String::new()))?;
+            let id = id.ok_or_else(|| ApiError::new(ErrorCode::UnknownTopicOrPartition, ""))?;
             let mut overrides = overrides(image, &ConfigResource::topic(name));
             for other in &resource.configs {
                 match (AlterOp::from_id(other.config_operation), &other.value) {
@@ -200,7 +199,7 @@ fn check_topic(
     overrides: &Overrides,
     key: &ExtensionKey,
     value: Option<&str>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if key.name != RETENTION_ON_FULL || value.and_then(switch) != Some(true) {
         return Ok(());
     }
@@ -263,7 +262,7 @@ fn copy_results_to_owners(
             .map(|&position| &mut response.responses[position]);
         let (resource_type, resource_name) = resource;
         let (error_code, error_message) = match (has_other_configs, &cluster_result) {
-            (Err((code, reason)), _) => (code.code(), Some(reason.into())),
+            (Err(ApiError { code, message }), _) => (code.code(), message.map(Str::from)),
             (Ok(_), Some(cluster_result)) => (
                 cluster_result.error_code,
                 cluster_result.error_message.clone(),

@@ -83,13 +83,13 @@ fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorC
 }
 
 /// Older producers do not retry some coordinator errors, so those are mapped to a retriable one.
-fn verification_error(error: ErrorCode, version: i16) -> Refusal {
+fn verification_error(error: ErrorCode, version: i16) -> PartitionError {
     let adds_implicitly = TxnSupport::for_produce(version) == TxnSupport::AddsImplicitly;
     match error {
         ErrorCode::ConcurrentTransactions if adds_implicitly => error.into(),
         ErrorCode::InvalidTxnState => {
             let reason = "Partition was not added to the transaction";
-            Refusal::new(error, Some(reason.into()))
+            PartitionError::new(error, Some(reason.into()))
         }
         ErrorCode::ConcurrentTransactions
         | ErrorCode::NetworkException
@@ -100,7 +100,7 @@ fn verification_error(error: ErrorCode, version: i16) -> Refusal {
                 "Unable to verify the partition has been added to the transaction. Underlying error: {}",
                 error.name()
             );
-            Refusal::new(ErrorCode::NotEnoughReplicas, Some(reason))
+            PartitionError::new(ErrorCode::NotEnoughReplicas, Some(reason))
         }
         other => other.into(),
     }
@@ -227,12 +227,12 @@ struct Produce<'a> {
 
 /// A partition's result, which is either known immediately or waits for the transaction coordinator.
 enum Outcome {
-    Done(Result<Appended, Refusal>),
+    Done(Result<Appended, PartitionError>),
     AwaitsVerification(Arc<Hosted>, TopicIdPartition, ValidBatch, VerificationGuard),
 }
 
-impl From<Refusal> for Outcome {
-    fn from(refusal: Refusal) -> Outcome {
+impl From<PartitionError> for Outcome {
+    fn from(refusal: PartitionError) -> Outcome {
         Outcome::Done(Err(refusal))
     }
 }
@@ -381,16 +381,16 @@ impl<'a> Produce<'a> {
         out: &mut Outbox,
     ) -> Outcome {
         if !matches!(self.acks, -1..=1) {
-            return Refusal::from(ErrorCode::InvalidRequiredAcks).into();
+            return PartitionError::from(ErrorCode::InvalidRequiredAcks).into();
         }
         let (topic_id, permit) = match topic {
             Ok(found) => found,
-            Err(code) => return Refusal::from(code).into(),
+            Err(code) => return PartitionError::from(code).into(),
         };
         let id = TopicIdPartition::new(topic_id, data.index);
         let hosted = match self.broker.partitions.find(id) {
             Ok(hosted) => hosted,
-            Err(code) => return Refusal::from(code).into(),
+            Err(code) => return PartitionError::from(code).into(),
         };
         let bytes = data.records.as_ref().map_or(0, Records::len);
         let checked = self.check(&hosted, data.records);
@@ -411,7 +411,11 @@ impl<'a> Produce<'a> {
         }
     }
 
-    fn check(&self, hosted: &Hosted, records: Option<Records>) -> Result<ValidBatch, Refusal> {
+    fn check(
+        &self,
+        hosted: &Hosted,
+        records: Option<Records>,
+    ) -> Result<ValidBatch, PartitionError> {
         let bytes = match records {
             Some(Records::Bytes(bytes)) if !bytes.is_empty() => bytes,
             _ => return Err(ErrorCode::InvalidRecord.into()),
@@ -425,7 +429,7 @@ impl<'a> Produce<'a> {
         &self,
         hosted: &Hosted,
         batch: &ValidBatch,
-    ) -> Result<VerificationPlan, Refusal> {
+    ) -> Result<VerificationPlan, PartitionError> {
         let header = batch.header();
         if !header.is_transactional() {
             return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
@@ -461,7 +465,7 @@ impl<'a> Produce<'a> {
         &mut self,
         pending: HeldBatch,
         out: &mut Outbox,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, PartitionError> {
         self.txn_authorization?;
         let permit = WritePermit::for_producer(self.caller, &pending.hosted.partition.name.topic)?;
         let txn_check = TransactionCheck::Verified(pending.guard);
@@ -483,7 +487,7 @@ impl<'a> Produce<'a> {
         batch: ValidBatch,
         txn_check: TransactionCheck,
         out: &mut Outbox,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, PartitionError> {
         let (id, acks_all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
         let io_guard = partitions.begin_io(hosted);
@@ -519,7 +523,7 @@ impl<'a> Produce<'a> {
     fn partition_response(
         &mut self,
         index: i32,
-        result: Result<Appended, Refusal>,
+        result: Result<Appended, PartitionError>,
     ) -> PartitionProduceResponse {
         match result {
             Ok(appended) => PartitionProduceResponse {
@@ -554,16 +558,16 @@ enum VerificationPlan {
     Coordinator(VerificationGuard),
 }
 
-/// The error returned for one partition.
-struct Refusal {
+/// The error returned for one partition. Unlike an `ApiError`, it can name the records that caused it.
+struct PartitionError {
     code: ErrorCode,
     message: Option<String>,
     record_errors: Vec<BatchIndexAndErrorMessage>,
 }
 
-impl Refusal {
-    fn new(code: ErrorCode, message: Option<String>) -> Refusal {
-        Refusal {
+impl PartitionError {
+    fn new(code: ErrorCode, message: Option<String>) -> PartitionError {
+        PartitionError {
             code,
             message,
             record_errors: Vec::new(),
@@ -571,26 +575,26 @@ impl Refusal {
     }
 }
 
-impl From<ErrorCode> for Refusal {
-    fn from(code: ErrorCode) -> Refusal {
-        Refusal::new(code, None)
+impl From<ErrorCode> for PartitionError {
+    fn from(code: ErrorCode) -> PartitionError {
+        PartitionError::new(code, None)
     }
 }
 
-impl From<(ErrorCode, String)> for Refusal {
-    fn from((code, reason): (ErrorCode, String)) -> Refusal {
-        Refusal::new(code, Some(reason))
+impl From<(ErrorCode, String)> for PartitionError {
+    fn from((code, reason): (ErrorCode, String)) -> PartitionError {
+        PartitionError::new(code, Some(reason))
     }
 }
 
-impl From<Rejected> for Refusal {
-    fn from(rejected: Rejected) -> Refusal {
+impl From<Rejected> for PartitionError {
+    fn from(rejected: Rejected) -> PartitionError {
         let errors = rejected.record_errors.into_iter();
         let record_errors = errors.map(|(index, message)| BatchIndexAndErrorMessage {
             batch_index: index,
             batch_index_error_message: Some(message.into()),
         });
-        Refusal {
+        PartitionError {
             code: rejected.code,
             message: Some(rejected.message),
             record_errors: record_errors.collect(),

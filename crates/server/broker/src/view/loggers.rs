@@ -7,14 +7,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Mutex;
 
-use milena_base::ErrorCode;
+use milena_base::{ApiError, ErrorCode};
 use milena_config::alter::AlterOp;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 
 use super::log_targets::former_crate;
-
-/// The error code and message of a rejected config change.
-pub(crate) type Refusal = (ErrorCode, String);
 
 pub const ROOT: &str = "root";
 
@@ -103,7 +100,7 @@ impl Loggers {
         &self,
         resource: &AlterConfigsResource,
         validate_only: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let known = self.all();
         let mut changes = Vec::new();
         for config in &resource.configs {
@@ -142,9 +139,9 @@ fn check(
     name: &str,
     operation: i8,
     level: Option<&str>,
-) -> Result<Option<String>, Refusal> {
-    let invalid_request = |reason: String| Err((ErrorCode::InvalidRequest, reason));
-    let invalid_config = |reason: String| Err((ErrorCode::InvalidConfig, reason));
+) -> Result<Option<String>, ApiError> {
+    let invalid_request = |reason: String| Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+    let invalid_config = |reason: String| Err(ApiError::new(ErrorCode::InvalidConfig, reason));
     let op = AlterOp::from_id(operation);
     if matches!(op, Some(AlterOp::Set | AlterOp::Delete)) && !known.contains_key(name) {
         return invalid_config(format!("Logger {name} does not exist!"));

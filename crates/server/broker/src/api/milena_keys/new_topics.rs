@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::{ExtensionKey, Owner};
 use milena_controller::ControllerResponse;
 use milena_metadata::ConfigResource;
@@ -22,7 +22,6 @@ use crate::api::{Broker, Caller, Operation, Outbox, Resource, ResponseFilters, c
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
 use crate::view::configs::Overrides;
-use crate::view::loggers::Refusal;
 
 /// The first version with topic ids in the response.
 const IDS_FROM: i16 = 7;
@@ -56,11 +55,11 @@ pub(in crate::api) fn extract_from_new_topics(
                 extracted.insert(topic.name.clone(), milena_configs);
                 true
             }
-            Err((code, reason)) => {
+            Err(ApiError { code, message }) => {
                 rejected.push(CreatableTopicResult {
                     name: topic.name.clone(),
                     error_code: code.code(),
-                    error_message: Some(reason.into()),
+                    error_message: message.map(Str::from),
                     ..CreatableTopicResult::default()
                 });
                 false
@@ -85,7 +84,7 @@ fn check(
     caller: &Caller,
     topic: &CreatableTopic,
     milena_configs: &[CreatableTopicConfig],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let name = &milena_configs[0].name;
     if caller.version() < IDS_FROM {
         let reason = format!("{name} can only be set after the topic is created");
@@ -94,7 +93,7 @@ fn check(
     let authorized = caller.authorize(Operation::AlterConfigs, Resource::Cluster);
     authorized.map_err(|code| {
         let reason = format!("{name} requires the ALTER_CONFIGS permission on the cluster");
-        (code, reason)
+        ApiError::new(code, reason)
     })?;
     let others = topic.configs.iter();
     let overrides: Overrides = others
