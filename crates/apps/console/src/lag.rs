@@ -8,13 +8,13 @@ use maud::{Markup, Render, html};
 use milena_client::consumer::Fetched;
 use milena_client::share::{self, Backlog, BacklogRecords};
 use milena_client::{Client, Error, now_millis};
-use milena_protocol::Str;
 use milena_protocol::fetch_response::PartitionData;
+use milena_protocol::{Str, TopicPartition};
 use tokio::time::timeout;
 
 use crate::parts::{count, duration, pluralize};
 use crate::peek;
-use crate::queries::{self, OffsetSpec, Partition};
+use crate::queries::{self, OffsetSpec};
 
 /// The limits for reading next records. The remaining offsets get no time lag.
 const SEARCHES_MAX: usize = 2000;
@@ -25,8 +25,8 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(1500);
 pub const SMALL_LAG_MAX: i64 = 100;
 
 /// The committed offsets of a group.
-pub type Offsets = BTreeMap<Partition, i64>;
-type Position = (Partition, i64);
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+type Position = (TopicPartition, i64);
 
 /// The lag in one partition, or the sum over several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Render for Lag {
 /// The end offsets of partitions, and what follows the offsets of some groups.
 #[derive(Debug, Default)]
 pub struct Lags {
-    pub end_offsets: BTreeMap<Partition, i64>,
+    pub end_offsets: BTreeMap<TopicPartition, i64>,
     /// The timestamp of the next record, or `None` if there is no record up to the end.
     next_timestamps: BTreeMap<Position, Option<i64>>,
 }
@@ -109,7 +109,7 @@ impl Lags {
         let positions = groups.into_iter().flatten();
         let positions: BTreeSet<Position> =
             positions.map(|(p, offset)| (p.clone(), *offset)).collect();
-        let mut partitions: Vec<Partition> = positions.iter().map(|it| it.0.clone()).collect();
+        let mut partitions: Vec<TopicPartition> = positions.iter().map(|it| it.0.clone()).collect();
         partitions.dedup();
         let mut topics: Vec<Str> = partitions.iter().map(|it| it.0.clone()).collect();
         topics.dedup();
@@ -140,7 +140,7 @@ impl Lags {
     }
 
     async fn search(&mut self, client: &mut Client, positions: Vec<Position>) {
-        let partitions: Vec<Partition> = positions.iter().map(|it| it.0.clone()).collect();
+        let partitions: Vec<TopicPartition> = positions.iter().map(|it| it.0.clone()).collect();
         let start_offsets = queries::offsets(client, &partitions, OffsetSpec::Beginning)
             .await
             .unwrap_or_default();
@@ -162,7 +162,7 @@ impl Lags {
                     .iter()
                     .filter(|it| it.1.is_read_committed == is_read_committed);
                 let chosen: Offsets = matching.map(|(position, _)| position.clone()).collect();
-                let offset = |(p, committed): (&Partition, &i64)| {
+                let offset = |(p, committed): (&TopicPartition, &i64)| {
                     (p.clone(), searches[&(p.clone(), *committed)].offset)
                 };
                 let starts = chosen.iter().map(offset).collect();
@@ -187,7 +187,7 @@ impl Lags {
         }
     }
 
-    pub fn for_partition(&self, partition: &Partition, offset: i64) -> Lag {
+    pub fn for_partition(&self, partition: &TopicPartition, offset: i64) -> Lag {
         let mut lag = Lag::default();
         match self.end_offsets.get(partition) {
             None => lag.unknown = 1,
@@ -218,9 +218,9 @@ impl Lags {
 pub async fn backlog(
     client: &mut Client,
     group: &str,
-) -> Result<BTreeMap<Partition, Option<Backlog>>, Error> {
+) -> Result<BTreeMap<TopicPartition, Option<Backlog>>, Error> {
     let mut backlogs = share::backlog(client, group).await?;
-    let first_ready = |(partition, backlog): (&Partition, &Option<Backlog>)| {
+    let first_ready = |(partition, backlog): (&TopicPartition, &Option<Backlog>)| {
         Some((partition.clone(), backlog.as_ref()?.ready.first_offset?))
     };
     let offsets: Offsets = backlogs.iter().filter_map(first_ready).collect();
@@ -240,7 +240,7 @@ impl Search {
     /// Returns the result once there is one: the timestamp of the next record, or `None` if the search reached `end`.
     fn advance(
         &mut self,
-        partition: &Partition,
+        partition: &TopicPartition,
         data: &PartitionData,
         end: i64,
     ) -> Option<Option<i64>> {

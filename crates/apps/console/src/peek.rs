@@ -7,9 +7,7 @@ use bytes::Bytes;
 use milena_client::{Client, Error, Target};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
-use milena_protocol::{FetchRequest, Records};
-
-use crate::queries::Partition;
+use milena_protocol::{FetchRequest, Records, TopicPartition};
 
 /// The last version of Fetch that names topics.
 const FETCH_BY_NAME: i16 = 12;
@@ -22,9 +20,9 @@ const RESPONSE_BYTES_MAX: i32 = 2 << 20;
 /// know the leaders.
 pub async fn fetch(
     client: &mut Client,
-    starts: &BTreeMap<Partition, i64>,
+    starts: &BTreeMap<TopicPartition, i64>,
     is_read_committed: bool,
-) -> BTreeMap<Partition, PartitionData> {
+) -> BTreeMap<TopicPartition, PartitionData> {
     let mut by_leader: BTreeMap<i32, Vec<FetchTopic>> = BTreeMap::new();
     for ((topic, partition), offset) in starts {
         let Ok(leader) = client.leader(topic, *partition) else {
@@ -63,7 +61,7 @@ async fn call(
     client: &mut Client,
     leader: i32,
     request: &FetchRequest,
-) -> Result<Vec<(Partition, PartitionData)>, Error> {
+) -> Result<Vec<(TopicPartition, PartitionData)>, Error> {
     let connection = client.connection(Target::Node(leader)).await?;
     let pending = connection.send_capped(request, FETCH_BY_NAME)?;
     let mut fetched = Vec::new();

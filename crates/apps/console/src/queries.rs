@@ -9,7 +9,7 @@ use milena_client::{Client, Error, now_millis};
 use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_protocol::{DescribeLogDirsRequest, Request, Str};
+use milena_protocol::{DescribeLogDirsRequest, Request, Str, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::page_error::PageError;
@@ -129,12 +129,12 @@ pub fn sizes(directories: &Directories) -> BTreeMap<(&str, i32), Size> {
     sizes
 }
 
-/// A topic's name and a partition's index.
-pub type Partition = (Str, i32);
-
 /// Records per second in each partition over the last minute. Partitions that fail are omitted. The client must already
 /// know their leaders.
-pub async fn rates(client: &mut Client, partitions: Vec<Partition>) -> BTreeMap<Partition, f64> {
+pub async fn rates(
+    client: &mut Client,
+    partitions: Vec<TopicPartition>,
+) -> BTreeMap<TopicPartition, f64> {
     if partitions.len() > PARTITIONS_MAX {
         return BTreeMap::new();
     }
@@ -142,7 +142,10 @@ pub async fn rates(client: &mut Client, partitions: Vec<Partition>) -> BTreeMap<
     found.unwrap_or_default()
 }
 
-async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMap<Partition, f64> {
+async fn look_up_rates(
+    client: &mut Client,
+    partitions: &[TopicPartition],
+) -> BTreeMap<TopicPartition, f64> {
     const SECONDS: i64 = 60;
     let end_offsets = offsets(client, partitions, OffsetSpec::End)
         .await
@@ -150,7 +153,7 @@ async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMa
     let minute_ago = OffsetSpec::At(now_millis() - SECONDS * 1000);
     let before = offsets(client, partitions, minute_ago).await;
     let before = before.unwrap_or_default();
-    let rate = |(partition, end): (&Partition, &i64)| {
+    let rate = |(partition, end): (&TopicPartition, &i64)| {
         // There is no offset if all records are older.
         let start = before.get(partition).filter(|offset| **offset >= 0);
         let records = start.map_or(0, |start| end - start);
@@ -175,9 +178,9 @@ pub enum OffsetSpec {
 /// The offsets of partitions that have a leader.
 pub async fn offsets(
     client: &mut Client,
-    partitions: &[Partition],
+    partitions: &[TopicPartition],
     time: OffsetSpec,
-) -> Result<BTreeMap<Partition, i64>, Error> {
+) -> Result<BTreeMap<TopicPartition, i64>, Error> {
     let time = match time {
         OffsetSpec::Beginning => -2,
         OffsetSpec::End => -1,

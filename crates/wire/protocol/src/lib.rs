@@ -35,6 +35,10 @@ pub use schema::{Field, Preset, Schema, Type};
 pub use str::Str;
 pub use writer::{Encoded, ErrorCounts, Hole, Records, Writer};
 
+/// A topic's name and a partition's index. Use it instead of [`milena_base::TopicPartition`] on paths that clone the
+/// key for each record or fetch, because cloning a [`Str`] does not allocate.
+pub type TopicPartition = (Str, i32);
+
 /// Imports for the generated modules.
 mod generated_prelude {
     pub(crate) use crate::ApiKey;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Uuid};
-use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str};
+use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str, TopicPartition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -84,8 +84,6 @@ pub struct WrittenBatch {
     /// Tags and sizes.
     pub records: Vec<(u64, Sizes)>,
 }
-
-type TopicPartition = (Str, i32);
 
 /// Producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::reassignments::{self, Reassignment, Reassignments};
+use milena_protocol::TopicPartition;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use tokio::time::sleep;
 
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{Button, bytes, duration, form, hidden, left, pluralize, right, table};
-use crate::queries::{self, Directories, Partition};
+use crate::queries::{self, Directories};
 
 pub const PAGE: Page = Page {
     path: "/work",
@@ -23,7 +24,7 @@ pub const PAGE: Page = Page {
 const MEASURE_INTERVAL: Duration = Duration::from_millis(700);
 
 /// A replica that is being copied: the broker, the partition, and whether it moves between directories of that broker.
-type ReplicaCopy = (i32, Partition, bool);
+type ReplicaCopy = (i32, TopicPartition, bool);
 
 /// The bytes copied so far, and the total.
 type Progress = BTreeMap<ReplicaCopy, (i64, i64)>;
@@ -64,7 +65,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
 
 /// The progress of each copy, from the replica sizes that the brokers report.
 fn progress(directories: &Directories, moves: &Reassignments) -> Progress {
-    let mut full_sizes: BTreeMap<Partition, i64> = BTreeMap::new();
+    let mut full_sizes: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     for (_, partition, reported) in replicas(directories) {
         let size = full_sizes.entry(partition).or_default();
         *size = reported.partition_size.max(*size);
@@ -87,7 +88,7 @@ fn progress(directories: &Directories, moves: &Reassignments) -> Progress {
 
 fn replicas(
     directories: &Directories,
-) -> impl Iterator<Item = (i32, Partition, &DescribeLogDirsPartition)> {
+) -> impl Iterator<Item = (i32, TopicPartition, &DescribeLogDirsPartition)> {
     let reported = directories
         .iter()
         .filter_map(|(broker, reported)| Some((*broker, reported.as_ref().ok()?)));

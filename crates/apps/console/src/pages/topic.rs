@@ -7,7 +7,7 @@ use milena_base::ErrorCode;
 use milena_client::{Client, Error, Target};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use milena_protocol::{CreatePartitionsRequest, Str};
+use milena_protocol::{CreatePartitionsRequest, Str, TopicPartition};
 use milena_web::path;
 
 use super::topics::format_rate;
@@ -16,7 +16,7 @@ use crate::load::{Load, STEP_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
-use crate::queries::{self, OffsetSpec, Partition, Size};
+use crate::queries::{self, OffsetSpec, Size};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}",
@@ -43,9 +43,9 @@ pub fn tabs(topic: &str, active: &str) -> Markup {
 struct Details {
     bytes: Option<i64>,
     sizes: BTreeMap<i32, Size>,
-    start_offsets: BTreeMap<Partition, i64>,
-    end_offsets: BTreeMap<Partition, i64>,
-    rates: BTreeMap<Partition, f64>,
+    start_offsets: BTreeMap<TopicPartition, i64>,
+    end_offsets: BTreeMap<TopicPartition, i64>,
+    rates: BTreeMap<TopicPartition, f64>,
 }
 
 async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
@@ -110,7 +110,7 @@ async fn fetch_details(client: &mut Client, topic: &MetadataResponseTopic) -> De
         ..Details::default()
     };
     let indexes = topic.partitions.iter().map(|it| it.partition_index);
-    let all: Vec<Partition> = indexes.map(|index| (name.clone(), index)).collect();
+    let all: Vec<TopicPartition> = indexes.map(|index| (name.clone(), index)).collect();
     // Values that the user may not read are left blank.
     details.start_offsets = queries::offsets(client, &all, OffsetSpec::Beginning)
         .await

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_protocol::Str;
 use milena_protocol::metadata_response::MetadataResponseTopic;
+use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
 
 use crate::page::{Page, PageContext, PageResponse};
@@ -14,7 +14,7 @@ use crate::parts::{
     ROWS_MAX, bytes, choice, count, field, left, pagination, pluralize, right, search, switch,
     table,
 };
-use crate::queries::{self, Partition, Size};
+use crate::queries::{self, Size};
 
 pub const PAGE: Page = Page {
     path: "/topics",
@@ -120,7 +120,7 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> To
     }
 }
 
-fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
+fn topics_table(topics: &[Topic], rates: &BTreeMap<TopicPartition, f64>) -> Markup {
     const SIZE_COLUMN: usize = 3;
     let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
     let row = |topic: &Topic| {

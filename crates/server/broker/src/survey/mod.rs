@@ -12,19 +12,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_base::{Now, Timestamp};
 use milena_group::{GroupSummary, OffsetTable};
-use milena_protocol::Str;
 use milena_protocol::offset_fetch_response::LagSample;
+use milena_protocol::{Str, TopicPartition};
 
 pub use growth::EndOffsetHistory;
 use history::LagHistory;
 use load::LoadHistory;
 use next_record::NextRecord;
 
-/// A partition identified by topic name, as in committed offsets.
-pub type NamedPartition = (Str, i32);
-
 /// A partition, and an offset at which at least one group is.
-pub(crate) type Position = (NamedPartition, i64);
+pub(crate) type Position = (TopicPartition, i64);
 
 /// The newest survey, and the lags that the surveys of the last hour found.
 #[derive(Default)]
@@ -68,7 +65,7 @@ impl Samples {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharePosition {
     pub group: Str,
-    pub partition: NamedPartition,
+    pub partition: TopicPartition,
     pub offset: i64,
     /// The number of unprocessed records, if known.
     pub lag: Option<i64>,
@@ -82,7 +79,7 @@ pub struct Survey {
     pub offsets: Vec<OffsetTable>,
     pub shares: Vec<SharePosition>,
     /// The partitions that these groups read.
-    pub partitions: BTreeMap<NamedPartition, EndOffsetHistory>,
+    pub partitions: BTreeMap<TopicPartition, EndOffsetHistory>,
     /// The start time of the oldest open transaction.
     pub oldest_txn_start: Option<Timestamp>,
     /// When the offsets were read, in milliseconds since 1970.

@@ -8,9 +8,7 @@ mod uneven;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_protocol::Str;
-
-/// A topic and a partition.
-pub type TopicPartition = (Str, i32);
+pub use milena_protocol::TopicPartition;
 
 /// The assignors of Kafka, by their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use milena_client::Error;
 use milena_client::consumer::{Consumer, ConsumerConfig, ConsumerRecord, Start, Subscription};
+use milena_protocol::TopicPartition;
 use tokio::time::Instant;
 
 use crate::page::new_client;
-use crate::queries::Partition;
 use crate::session::Session;
 
 /// These settings bound the memory that a page uses for prefetching.
@@ -26,20 +26,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct Reader {
     consumer: Consumer,
     /// The exclusive end offsets; `None` to read indefinitely.
-    end_offsets: Option<BTreeMap<Partition, i64>>,
+    end_offsets: Option<BTreeMap<TopicPartition, i64>>,
 }
 
 impl Reader {
     pub fn new(
         session: &Session,
-        starts: &BTreeMap<Partition, i64>,
-        end_offsets: Option<BTreeMap<Partition, i64>>,
+        starts: &BTreeMap<TopicPartition, i64>,
+        end_offsets: Option<BTreeMap<TopicPartition, i64>>,
     ) -> Result<Reader, Error> {
         let properties = PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let mut config = ConsumerConfig::new(&BTreeMap::from(properties))?;
         config.record_bytes_max = RECORD_BYTES_MAX;
-        let start =
-            |(partition, offset): (&Partition, &i64)| (partition.clone(), Start::Offset(*offset));
+        let start = |(partition, offset): (&TopicPartition, &i64)| {
+            (partition.clone(), Start::Offset(*offset))
+        };
         let starts = Subscription::Partitions(starts.iter().map(start).collect());
         let consumer = Consumer::new(new_client(session), config, starts)?;
         Ok(Reader {
@@ -70,7 +71,7 @@ impl Reader {
     }
 
     pub fn is_at_end(&self) -> bool {
-        let reached = |(partition, end): (&Partition, &i64)| {
+        let reached = |(partition, end): (&TopicPartition, &i64)| {
             self.consumer
                 .position(partition)
                 .is_some_and(|position| position >= *end)

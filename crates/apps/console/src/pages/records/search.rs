@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_client::Client;
 use milena_client::consumer::ConsumerRecord;
+use milena_protocol::TopicPartition;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ use super::reader::Reader;
 use super::transactions::{Outcome, Transactions};
 use super::unescape::unescaped;
 use crate::page_error::PageError;
-use crate::queries::{OffsetSpec, Partition, offsets};
+use crate::queries::{OffsetSpec, offsets};
 use crate::schemas;
 use crate::session::Session;
 
@@ -51,9 +52,9 @@ pub struct Scanned {
 pub struct Search {
     session: Arc<Session>,
     filter: RecordFilter,
-    start_offsets: BTreeMap<Partition, i64>,
+    start_offsets: BTreeMap<TopicPartition, i64>,
     /// The offsets of the next records; in a backward search, the offsets after them.
-    positions: BTreeMap<Partition, i64>,
+    positions: BTreeMap<TopicPartition, i64>,
     direction: Direction,
     deadline: Instant,
     schemas: Option<Resolver>,
@@ -66,9 +67,9 @@ enum Direction {
     Backwards {
         window: i64,
         /// The matches in the last window, newest first.
-        ready: BTreeMap<Partition, VecDeque<ConsumerRecord>>,
+        ready: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>>,
         /// The end offsets of the next window.
-        window_ends: BTreeMap<Partition, i64>,
+        window_ends: BTreeMap<TopicPartition, i64>,
     },
 }
 
@@ -76,20 +77,20 @@ enum Direction {
 async fn starts(
     client: &mut Client,
     from: &StartPosition,
-    start_offsets: &BTreeMap<Partition, i64>,
-    end_offsets: &BTreeMap<Partition, i64>,
-) -> Result<BTreeMap<Partition, i64>, PageError> {
-    let clamp = |(partition, end): (&Partition, &i64), offset: i64| {
+    start_offsets: &BTreeMap<TopicPartition, i64>,
+    end_offsets: &BTreeMap<TopicPartition, i64>,
+) -> Result<BTreeMap<TopicPartition, i64>, PageError> {
+    let clamp = |(partition, end): (&TopicPartition, &i64), offset: i64| {
         let begin = start_offsets.get(partition).copied().unwrap_or_default();
         (partition.clone(), offset.clamp(begin.min(*end), *end))
     };
-    let offset_of = |all: &[(i32, i64)], partition: &Partition| {
+    let offset_of = |all: &[(i32, i64)], partition: &TopicPartition| {
         let entry = all.iter().find(|(index, _)| *index == partition.1);
         entry.map(|(_, offset)| *offset)
     };
     Ok(match from {
         StartPosition::Newest(before) => {
-            let high = |(p, end): (&Partition, &i64)| {
+            let high = |(p, end): (&TopicPartition, &i64)| {
                 clamp((p, end), offset_of(before, p).unwrap_or(*end))
             };
             end_offsets.iter().map(high).collect()
@@ -100,15 +101,16 @@ async fn starts(
             .map(|entry| clamp(entry, *offset))
             .collect(),
         StartPosition::Offsets(all) => {
-            let start =
-                |(p, end): (&Partition, &i64)| clamp((p, end), offset_of(all, p).unwrap_or(*end));
+            let start = |(p, end): (&TopicPartition, &i64)| {
+                clamp((p, end), offset_of(all, p).unwrap_or(*end))
+            };
             end_offsets.iter().map(start).collect()
         }
         StartPosition::Time(time) => {
-            let partitions: Vec<Partition> = end_offsets.keys().cloned().collect();
+            let partitions: Vec<TopicPartition> = end_offsets.keys().cloned().collect();
             let found = offsets(client, &partitions, OffsetSpec::At(*time)).await?;
             // If all records are older, the partition has no match.
-            let start = |(p, end): (&Partition, &i64)| match found.get(p) {
+            let start = |(p, end): (&TopicPartition, &i64)| match found.get(p) {
                 Some(offset) if *offset >= 0 => (p.clone(), *offset),
                 _ => (p.clone(), *end),
             };
@@ -129,7 +131,7 @@ impl Search {
         let partitions = topic.partitions.iter().map(|p| p.partition_index);
         let partitions =
             partitions.filter(|p| filter.partition.is_none_or(|selected| selected == *p));
-        let partitions: Vec<Partition> = partitions.map(|p| (name.clone(), p)).collect();
+        let partitions: Vec<TopicPartition> = partitions.map(|p| (name.clone(), p)).collect();
         if partitions.is_empty() {
             return Err(PageError::not_found(format!(
                 "The topic {name} has no such partition."
@@ -256,7 +258,7 @@ impl Search {
             else {
                 return Ok(Err(StopReason::Exhausted));
             };
-            let time = |(_, found): &(&Partition, &mut VecDeque<ConsumerRecord>)| {
+            let time = |(_, found): &(&TopicPartition, &mut VecDeque<ConsumerRecord>)| {
                 found.front().map(|record| record.timestamp)
             };
             let newest = ready
@@ -293,21 +295,21 @@ impl Search {
             return Ok(());
         };
         let (window, end_offsets) = (*window, window_ends.clone());
-        let begin = |partition: &Partition| {
+        let begin = |partition: &TopicPartition| {
             self.start_offsets
                 .get(partition)
                 .copied()
                 .unwrap_or_default()
         };
-        let low = |(partition, high): (&Partition, &i64)| {
+        let low = |(partition, high): (&TopicPartition, &i64)| {
             (
                 partition.clone(),
                 (high - window).max(begin(partition)).min(*high),
             )
         };
-        let window_starts: BTreeMap<Partition, i64> = end_offsets.iter().map(low).collect();
+        let window_starts: BTreeMap<TopicPartition, i64> = end_offsets.iter().map(low).collect();
         let mut reader = Reader::new(&self.session, &window_starts, Some(end_offsets))?;
-        let mut found: BTreeMap<Partition, VecDeque<ConsumerRecord>> = BTreeMap::new();
+        let mut found: BTreeMap<TopicPartition, VecDeque<ConsumerRecord>> = BTreeMap::new();
         while !self.is_over_limit()
             && let Some(mut record) = reader.next(self.deadline).await?
         {

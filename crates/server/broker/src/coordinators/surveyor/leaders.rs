@@ -8,12 +8,12 @@ use milena_base::{BrokerId, ErrorCode, Now};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::list_offsets_request::ListOffsetsPartition;
-use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
+use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str, TopicPartition};
 
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 use crate::survey::next_record::{Lookup, NextRecord, Read};
-use crate::survey::{NamedPartition, Position, Survey};
+use crate::survey::{Position, Survey};
 
 /// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,7 +29,7 @@ const BATCH_BYTES_MAX: i32 = 64 << 10;
 #[derive(Debug)]
 enum Call {
     EndOffsets,
-    Lookups(Lookup, BTreeMap<NamedPartition, i64>),
+    Lookups(Lookup, BTreeMap<TopicPartition, i64>),
 }
 
 /// The in-flight requests.
@@ -47,7 +47,7 @@ impl Calls {
     pub fn request_end_offsets(
         &mut self,
         leader: BrokerId,
-        partitions: Vec<NamedPartition>,
+        partitions: Vec<TopicPartition>,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -143,7 +143,7 @@ impl Calls {
     }
 }
 
-fn list_offsets(partitions: Vec<NamedPartition>, timestamp: i64) -> ListOffsetsRequest {
+fn list_offsets(partitions: Vec<TopicPartition>, timestamp: i64) -> ListOffsetsRequest {
     let topics = by_topic(partitions, |(topic, partition)| {
         let partition = ListOffsetsPartition {
             partition_index: partition,
@@ -155,7 +155,7 @@ fn list_offsets(partitions: Vec<NamedPartition>, timestamp: i64) -> ListOffsetsR
     ListOffsetsRequest::for_consumer(topics)
 }
 
-fn fetch(starts: BTreeMap<NamedPartition, i64>, lookup: Lookup) -> FetchRequest {
+fn fetch(starts: BTreeMap<TopicPartition, i64>, lookup: Lookup) -> FetchRequest {
     let topics = by_topic(starts, |((topic, partition), fetch_offset)| {
         let partition = FetchPartition {
             partition,
@@ -183,7 +183,7 @@ fn fetch(starts: BTreeMap<NamedPartition, i64>, lookup: Lookup) -> FetchRequest 
     }
 }
 
-fn offsets(response: PeerResponse) -> Vec<(NamedPartition, i64)> {
+fn offsets(response: PeerResponse) -> Vec<(TopicPartition, i64)> {
     let mut offsets = Vec::new();
     for topic in response
         .decode::<ListOffsetsRequest>()
@@ -196,7 +196,7 @@ fn offsets(response: PeerResponse) -> Vec<(NamedPartition, i64)> {
     offsets
 }
 
-fn fetched_partitions(response: PeerResponse) -> Vec<(NamedPartition, PartitionData)> {
+fn fetched_partitions(response: PeerResponse) -> Vec<(TopicPartition, PartitionData)> {
     let mut fetched = Vec::new();
     for topic in response
         .decode::<FetchRequest>()

@@ -13,7 +13,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, Instant, Now, Timestamp, TopicIdPartition};
 use milena_group::OffsetTable;
 use milena_metadata::Image;
-use milena_protocol::DescribeShareGroupOffsetsResponse;
+use milena_protocol::{DescribeShareGroupOffsetsResponse, TopicPartition};
 use milena_txn::{State, Transactions};
 
 use crate::broker::Broker;
@@ -23,7 +23,7 @@ use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::events::survey::{SampledGroups, SurveyEvent};
 use crate::survey::load::{LoadHistory, SAMPLE_INTERVAL};
-use crate::survey::{EndOffsetHistory, NamedPartition, SharePosition, Survey};
+use crate::survey::{EndOffsetHistory, SharePosition, Survey};
 use leaders::Calls;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
@@ -188,7 +188,7 @@ impl LagSampler {
         };
         let previous = self.last.take();
         let image = self.broker.view.image();
-        let mut by_leader: BTreeMap<BrokerId, Vec<NamedPartition>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for (name, min_offset) in min_offsets(&survey) {
             let Some((id, leader)) = leader_of(&image, &name) else {
                 continue;
@@ -272,7 +272,7 @@ fn oldest_txn_start(shards: &[Transactions]) -> Option<Timestamp> {
 }
 
 /// The partitions that groups consume, each with the lowest offset that any group still has to read.
-fn min_offsets(survey: &Survey) -> BTreeMap<NamedPartition, i64> {
+fn min_offsets(survey: &Survey) -> BTreeMap<TopicPartition, i64> {
     let mut min_offsets = BTreeMap::new();
     for (name, offset) in survey.positions() {
         let min = min_offsets.entry(name).or_insert(offset);
@@ -284,7 +284,7 @@ fn min_offsets(survey: &Survey) -> BTreeMap<NamedPartition, i64> {
 /// The leader is −1 if the partition has none.
 fn leader_of(
     image: &Image,
-    (topic, partition): &NamedPartition,
+    (topic, partition): &TopicPartition,
 ) -> Option<(TopicIdPartition, BrokerId)> {
     let topic = image.topics.named(topic)?;
     let leader = topic.partitions.get(partition)?.leader;

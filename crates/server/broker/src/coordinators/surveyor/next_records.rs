@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::{BrokerId, Now, Offset, TopicIdPartition};
+use milena_protocol::TopicPartition;
 use milena_replica::{Isolation, PartitionRead, ReadFrom};
 
 use super::leader_of;
@@ -13,7 +14,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::remote::reads::{ConsumerRead, RemoteRead};
 use crate::survey::next_record::{Lookup, NextRecord, Read};
-use crate::survey::{NamedPartition, Position, Survey};
+use crate::survey::{Position, Survey};
 
 /// The limit for locally led partitions in one survey. The next survey continues with the rest.
 const LOCAL_LOOKUPS_MAX: usize = 10_000;
@@ -24,7 +25,7 @@ const READS_PER_LOOKUP_MAX: usize = 32;
 
 /// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
 pub(super) fn carry_over(survey: &Survey, previous: &Survey) -> BTreeMap<Position, NextRecord> {
-    let end = |survey: &Survey, name: &NamedPartition| survey.partitions.get(name)?.end();
+    let end = |survey: &Survey, name: &TopicPartition| survey.partitions.get(name)?.end();
     let retained = survey.positions().filter_map(|position| {
         let next = *previous.next_records.get(&position)?;
         (end(survey, &position.0) >= end(previous, &position.0)).then_some((position, next))
