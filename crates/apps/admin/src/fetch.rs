@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_base::TopicPartition;
 use milena_client::{Address, Client, Connection, Error, Target, now_millis};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 use milena_protocol::describe_configs_request::DescribeConfigsResource;
@@ -218,7 +219,7 @@ async fn log_dirs(connection: &Connection, deadline: Instant) -> Fetched<Describ
 fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
     let replicas = dir.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| StoredReplica {
-            partition: (topic.name.to_string(), partition.partition_index),
+            partition: TopicPartition::new(topic.name.to_string(), partition.partition_index),
             bytes: partition.partition_size.max(0) as u64,
             pending_upload_bytes: partition.pending_upload_size.try_into().ok(),
             is_future: partition.is_future_key,

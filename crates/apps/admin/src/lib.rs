@@ -18,8 +18,5 @@ mod wording;
 
 pub use snapshot::{Fetched, Snapshot};
 
-/// A topic's name and a partition's index.
-pub type TopicPartition = (String, i32);
-
 /// Broker, topic and partition: the order in which Kafka lists replicas.
 pub type Replica = (i32, String, i32);

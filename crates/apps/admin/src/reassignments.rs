@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::ErrorCode;
+use milena_base::{ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -17,7 +17,7 @@ use milena_protocol::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, Str,
 };
 
-use crate::{Replica, TopicPartition, controller};
+use crate::{Replica, controller};
 
 const PREFERRED_ELECTION: i8 = 0;
 
@@ -65,7 +65,11 @@ fn timeout_ms(client: &Client) -> i32 {
 
 fn by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
+    for TopicPartition {
+        topic,
+        partition: index,
+    } in partitions
+    {
         topics.entry(topic).or_default().push(*index);
     }
     topics
@@ -108,7 +112,10 @@ pub(crate) fn from_response(
                 adding: partition.adding_replicas,
                 removing: partition.removing_replicas,
             };
-            all.insert((topic.name.to_string(), partition.partition_index), ongoing);
+            all.insert(
+                TopicPartition::new(topic.name.to_string(), partition.partition_index),
+                ongoing,
+            );
         }
     }
     Ok(all)
@@ -121,7 +128,14 @@ pub async fn alter(
     allow_replication_factor_change: bool,
 ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
-    for ((topic, partition_index), replicas) in targets {
+    for (
+        TopicPartition {
+            topic,
+            partition: partition_index,
+        },
+        replicas,
+    ) in targets
+    {
         topics
             .entry(topic)
             .or_default()
@@ -153,7 +167,7 @@ pub async fn alter(
         for partition in topic.partitions {
             let message = partition.error_message.as_deref();
             if let Err(error) = Error::check(partition.error_code, message) {
-                let tp = (topic.name.to_string(), partition.partition_index);
+                let tp = TopicPartition::new(topic.name.to_string(), partition.partition_index);
                 errors.insert(tp, error);
             }
         }

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::TopicPartition;
 use milena_client::{Address, Error};
 pub use milena_protocol::describe_quorum_response::{Node as QuorumNode, ReplicaState};
 
-use crate::TopicPartition;
 use crate::configs::Configs;
 use crate::reassignments::Reassignments;
 
@@ -147,7 +147,13 @@ impl Snapshot {
         })
     }
 
-    pub fn partition(&self, (topic, index): &TopicPartition) -> Option<&Partition> {
+    pub fn partition(
+        &self,
+        TopicPartition {
+            topic,
+            partition: index,
+        }: &TopicPartition,
+    ) -> Option<&Partition> {
         self.topics.get(topic)?.partitions.get(index)
     }
 

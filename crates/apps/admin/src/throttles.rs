@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::TopicPartition;
+use milena_base::TopicPartition;
+
 use crate::reassignments::{Assignment, Reassignments};
 
 /// Broker keys, in bytes per second.
@@ -57,7 +58,7 @@ pub fn moves(ongoing: &Reassignments, proposed: &Assignment, current: &Assignmen
 /// The throttled replicas of each topic, as `partition:broker` pairs. `select` selects the sources or the targets.
 pub fn throttled(moves: &Moves, select: fn(&Move) -> &BTreeSet<i32>) -> BTreeMap<String, String> {
     let mut topics: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for ((topic, partition), replica_move) in moves {
+    for (TopicPartition { topic, partition }, replica_move) in moves {
         let pairs = select(replica_move)
             .iter()
             .map(|broker| format!("{partition}:{broker}"));
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn moves_are_throttled_at_source_and_destination() {
-        let tp = |p| ("t".to_owned(), p);
+        let tp = |p| TopicPartition::new("t", p);
         let ongoing = Reassignment {
             replicas: vec![1, 2, 3],
             adding: vec![3],

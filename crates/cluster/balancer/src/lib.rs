@@ -29,7 +29,7 @@ mod required;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::BrokerId;
+use milena_base::{BrokerId, TopicPartition};
 
 pub use cluster::{Broker, BrokerState, Cluster, Partition, Topic};
 pub use dir_choice::DirLoad;
@@ -56,9 +56,9 @@ pub struct Plan {
     /// One entry for each broker, in the order of [`Cluster::brokers`].
     pub brokers: Vec<BrokerChange>,
     /// Partitions that the request must move but that are being reassigned. Plan again when that has finished.
-    pub deferred: Vec<(String, i32)>,
+    pub deferred: Vec<TopicPartition>,
     /// Partitions that the request must move but cannot, with the reason.
-    pub skipped: BTreeMap<(String, i32), PlanError>,
+    pub skipped: BTreeMap<TopicPartition, PlanError>,
 }
 
 impl Plan {

@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use milena_base::TopicPartition;
+
 use crate::placement::{BrokerIndex, Placement};
 use crate::replica_set::{PartitionIndex, TopicIndex};
 use crate::{BrokerState, Cluster, Partition, PlanError, Request, Topic};
@@ -10,8 +12,8 @@ use crate::{BrokerState, Cluster, Partition, PlanError, Request, Topic};
 /// The partitions that the request must move and the plan does not.
 #[derive(Debug, Default)]
 pub(crate) struct Unmoved {
-    pub deferred: Vec<(String, i32)>,
-    pub skipped: BTreeMap<(String, i32), PlanError>,
+    pub deferred: Vec<TopicPartition>,
+    pub skipped: BTreeMap<TopicPartition, PlanError>,
 }
 
 /// Drains brokers and changes replication factors.
@@ -35,7 +37,9 @@ pub(crate) fn apply_request(
                 continue;
             }
             if partition.is_reassigning {
-                unmoved.deferred.push((topic.name.clone(), partition.index));
+                unmoved
+                    .deferred
+                    .push(TopicPartition::new(&topic.name, partition.index));
             } else {
                 work.push((topic, partition, index, factor));
             }
@@ -47,7 +51,7 @@ pub(crate) fn apply_request(
         match reassign(placement, topic, partition, index, factor) {
             Err(reason) if request.allows_skipping => {
                 placement.restore(index);
-                let key = (topic.name.clone(), partition.index);
+                let key = TopicPartition::new(&topic.name, partition.index);
                 unmoved.skipped.insert(key, reason);
             }
             result => result?,

@@ -87,7 +87,7 @@ impl fmt::Display for BrokerId {
 }
 
 /// A partition by topic name. Its text form, `topic-partition`, is also its directory's name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     pub topic: String,
     pub partition: i32,

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use milena_balancer::{BrokerState, Move};
-use milena_base::BrokerId;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::log_dirs::DirMove;
 use super::space::Space;
 use super::status::{Sizes, Transfer};
 use super::{State, ids, key, marks, name, proposal, reassignment};
+use crate::Replica;
 use crate::reassignments::Reassignment;
-use crate::{Replica, TopicPartition};
 
 /// This bounds the size of a request and of the controller's batch of records.
 pub(super) const MOVES_MAX: usize = 1000;
@@ -81,7 +81,7 @@ impl<'a> Admission<'a> {
         let transfer = sizes.reassignment(key, &ongoing.adding, &ongoing.removing);
         if transfer.obstacle.is_none() {
             let bytes = transfer.bytes_left() / ongoing.adding.len().max(1) as u64;
-            self.count_copies(&key.0, &ongoing.adding, bytes);
+            self.count_copies(&key.topic, &ongoing.adding, bytes);
         }
     }
 
@@ -93,9 +93,9 @@ impl<'a> Admission<'a> {
     }
 
     fn count_marks(&mut self, key: &TopicPartition, reassignment: &Reassignment) {
-        let remaining = self.mark_chars_left.entry(key.0.clone());
-        let remaining = remaining.or_insert_with(|| self.state.mark_chars_max(&key.0));
-        *remaining = remaining.saturating_sub(marks::chars(key.1, reassignment));
+        let remaining = self.mark_chars_left.entry(key.topic.clone());
+        let remaining = remaining.or_insert_with(|| self.state.mark_chars_max(&key.topic));
+        *remaining = remaining.saturating_sub(marks::chars(key.partition, reassignment));
     }
 
     fn count_copies(&mut self, topic: &str, brokers: &[i32], bytes: u64) {
@@ -148,7 +148,7 @@ impl<'a> Admission<'a> {
     pub fn admit_dir_move(&mut self, planned_move: &DirMove) -> Verdict {
         let (broker, key) = (
             planned_move.replica.0,
-            (planned_move.replica.1.clone(), planned_move.replica.2),
+            TopicPartition::new(planned_move.replica.1.clone(), planned_move.replica.2),
         );
         let in_flight = self.between_dirs.get(&broker);
         if self.is_busy(in_flight, DIR_COPIES_MIN, planned_move.bytes)
@@ -196,7 +196,7 @@ pub(super) fn has_future_copy(state: &State, replica: &Replica) -> bool {
     let dirs = broker.and_then(|broker| broker.log_dirs.as_ref().ok());
     let mut stored = dirs.into_iter().flatten().flat_map(|dir| &dir.replicas);
     stored.any(|copy| {
-        copy.is_future && copy.partition.0 == replica.1 && copy.partition.1 == replica.2
+        copy.is_future && copy.partition.topic == replica.1 && copy.partition.partition == replica.2
     })
 }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use milena_base::TopicPartition;
 use milena_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -79,7 +80,11 @@ pub(super) fn decide(state: &State, settings: &Settings, stable_for: Duration) -
         .partitions()
         .filter(|(.., partition)| partition.isr.len() < partition.replicas.len());
     if goal == Goal::Balance
-        && lagging.any(|(topic, index, _)| !state.ongoing.contains_key(&(topic.to_owned(), index)))
+        && lagging.any(|(topic, index, _)| {
+            !state
+                .ongoing
+                .contains_key(&TopicPartition::new(topic, index))
+        })
     {
         return Decision::Hold("some partitions are under-replicated".into());
     }

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_base::ErrorCode;
+use milena_base::{ErrorCode, TopicPartition};
 use milena_client::{Client, Error};
 use tokio::time::Instant;
 
 use super::marks::{self, Owner};
 use super::{Failure, State};
-use crate::{Replica, TopicPartition, reassignments};
+use crate::{Replica, reassignments};
 
 /// A running execution can start moves until it notices the cancellation. Those are cancelled for this long.
 const QUIET_TIME: Duration = Duration::from_secs(2);
@@ -107,9 +107,11 @@ async fn cancel_round(
         }
     }
     let reverted = reassignments::move_dirs(client, &dirs).await?;
-    cancelled
-        .partitions
-        .extend(reverted.into_iter().map(|(_, topic, index)| (topic, index)));
+    cancelled.partitions.extend(
+        reverted
+            .into_iter()
+            .map(|(_, topic, index)| TopicPartition::new(topic, index)),
+    );
     Ok(true)
 }
 
@@ -121,7 +123,7 @@ pub(super) fn check_revert(
     adding: &[i32],
 ) -> Result<(), Error> {
     let (Some(topic), Some(partition)) = (
-        state.snapshot.topics.get(&key.0),
+        state.snapshot.topics.get(&key.topic),
         state.snapshot.partition(key),
     ) else {
         return Ok(());
@@ -152,7 +154,11 @@ fn original_dirs(state: &State) -> BTreeMap<Replica, String> {
     current
         .map(|(broker, dir, stored)| {
             (
-                (broker, stored.partition.0.clone(), stored.partition.1),
+                (
+                    broker,
+                    stored.partition.topic.clone(),
+                    stored.partition.partition,
+                ),
                 dir.path.clone(),
             )
         })

@@ -136,7 +136,7 @@ fn hidden_topic(state: &State, broker: i32) -> Option<String> {
     let stored = snapshot
         .stored_replicas()
         .filter(|(id, ..)| *id == broker || !is_listed);
-    let mut topics = stored.map(|(.., replica)| &replica.partition.0);
+    let mut topics = stored.map(|(.., replica)| &replica.partition.topic);
     topics
         .find(|topic| !snapshot.topics.contains_key(*topic))
         .cloned()

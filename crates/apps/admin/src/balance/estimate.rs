@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::TopicPartition;
+
 use super::admission::{DIR_MOVES_PER_BROKER_MAX, INTERNAL_MOVES_MAX, MOVES_MAX};
 use super::status::Transfer;
 use super::{Proposal, State, key, marks, reassignment};
-use crate::TopicPartition;
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
 
 /// A throttle limits the average over this time, so an idle broker copies that much at once.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use milena_balancer::Move;
+use milena_base::TopicPartition;
 use milena_client::{Client, Error, Target};
 use milena_protocol::{AlterPartitionReassignmentsRequest, Request};
 use tokio::time::Instant;
@@ -17,8 +18,8 @@ use super::{
     Event, Failure, OUTAGE_MAX, Progress, State, ids, key, name, notes, obsolete_moves,
     reassignment,
 };
+use crate::Replica;
 use crate::reassignments::{self, Reassignment};
-use crate::{Replica, TopicPartition};
 
 /// Sizes keep changing under load, so balancing ends after this many plans even if another would move something.
 const BALANCE_PLANS_MAX: usize = 3;
@@ -313,7 +314,7 @@ impl Execution {
     ) -> Result<(), Failure> {
         let mut finished = Vec::new();
         for (replica, started) in &mut self.started_dirs {
-            let key = (replica.1.clone(), replica.2);
+            let key = TopicPartition::new(replica.1.clone(), replica.2);
             let dirs = state
                 .snapshot
                 .brokers
@@ -525,7 +526,7 @@ impl Execution {
         for ((broker, topic, index), error) in
             reassignments::prefer_dirs(client, &targets.collect()).await?
         {
-            let key = (topic, index);
+            let key = TopicPartition::new(topic, index);
             self.last_refusal = format!(
                 "broker {broker} refused the directory for {}: {error}",
                 name(&key)

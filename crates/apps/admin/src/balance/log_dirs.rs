@@ -135,7 +135,11 @@ fn plan_broker(state: &State, broker: &Broker) -> Vec<DirMove> {
     let dir_move = |planned: planner::DirMove| {
         let stored = dirs[planned.from].1[planned.replica];
         DirMove {
-            replica: (broker.id, stored.partition.0.clone(), stored.partition.1),
+            replica: (
+                broker.id,
+                stored.partition.topic.clone(),
+                stored.partition.partition,
+            ),
             to: dirs[planned.to].0.path.clone(),
             bytes: stored.bytes,
             is_required: required[planned.from],

@@ -20,14 +20,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::TopicPartition;
 use milena_client::{Client, Error};
 
 use super::{Failure, State};
+use crate::Replica;
 use crate::configs::{self, Change, Changes, Level, Resource};
 use crate::reassignments::Reassignment;
 use crate::snapshot::Broker;
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS};
-use crate::{Replica, TopicPartition};
 
 const RATES: [&str; 3] = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
 const LISTS: [&str; 2] = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
@@ -78,7 +79,7 @@ impl Mark {
         let (zeros, index) = split_zeros(partition)?;
         let kinds = [Kind::BetweenBrokers, Kind::BetweenDirs];
         let mark = Mark {
-            partition: (topic.to_owned(), index.try_into().ok()?),
+            partition: TopicPartition::new(topic, index.try_into().ok()?),
             kind: kinds.into_iter().find(|kind| *kind as usize == zeros)?,
             key,
             broker: broker.parse().ok()?,
@@ -90,7 +91,7 @@ impl Mark {
         format!(
             "{}{}:{}",
             "0".repeat(self.kind as usize),
-            self.partition.1,
+            self.partition.partition,
             self.broker
         )
     }
@@ -190,7 +191,7 @@ impl State {
         ];
         let lists = lists
             .into_iter()
-            .filter(|(key, _)| self.accepts_marks(&partition.0, key));
+            .filter(|(key, _)| self.accepts_marks(&partition.topic, key));
         let marks = lists.flat_map(|(key, brokers)| {
             brokers.iter().map(move |broker| Mark {
                 partition: partition.clone(),
@@ -204,7 +205,7 @@ impl State {
 
     pub(super) fn mark_for_dir_move(&self, (broker, topic, index): &Replica) -> Option<Mark> {
         self.accepts_marks(topic, LEADER_REPLICAS).then(|| Mark {
-            partition: (topic.clone(), *index),
+            partition: TopicPartition::new(topic.clone(), *index),
             kind: Kind::BetweenDirs,
             key: LEADER_REPLICAS,
             broker: *broker,
@@ -243,7 +244,11 @@ impl State {
         futures
             .map(|(broker, dir, stored)| {
                 (
-                    (broker, stored.partition.0.clone(), stored.partition.1),
+                    (
+                        broker,
+                        stored.partition.topic.clone(),
+                        stored.partition.partition,
+                    ),
                     dir.path.clone(),
                 )
             })
@@ -374,7 +379,7 @@ fn by_list<'a>(
     let mut lists: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for mark in marks {
         lists
-            .entry((mark.partition.0.as_str(), mark.key))
+            .entry((mark.partition.topic.as_str(), mark.key))
             .or_default()
             .push(mark.item());
     }

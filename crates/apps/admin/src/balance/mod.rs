@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use milena_balancer::PlanError;
 pub use milena_balancer::{BrokerChange, Load, Move};
-use milena_base::{BrokerId, ErrorCode};
+use milena_base::{BrokerId, ErrorCode, TopicPartition};
 use milena_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
@@ -36,8 +36,8 @@ pub use marks::{is_draining, is_our_rate};
 pub use proposal::{Goal, Proposal, propose};
 pub use status::{Obstacle, Status, Transfer};
 
+use crate::Snapshot;
 use crate::reassignments::{DirMoveError, Reassignment, Reassignments};
-use crate::{Snapshot, TopicPartition};
 
 /// The replication throttle of each broker if none is given, in bytes per second.
 pub const DEFAULT_THROTTLE: u64 = 50 << 20;
@@ -244,17 +244,17 @@ impl State {
         let partitions = self.snapshot.partitions();
         partitions
             .filter(move |(.., partition)| partition.replicas.contains(&broker))
-            .map(|(topic, index, _)| (topic.to_owned(), index))
+            .map(|(topic, index, _)| TopicPartition::new(topic, index))
     }
 }
 
 /// A partition as Kafka prints it.
-pub fn name((topic, index): &TopicPartition) -> String {
-    format!("{topic}-{index}")
+pub fn name(partition: &TopicPartition) -> String {
+    partition.to_string()
 }
 
 fn key(planned_move: &Move) -> TopicPartition {
-    (planned_move.topic.clone(), planned_move.partition)
+    TopicPartition::new(planned_move.topic.clone(), planned_move.partition)
 }
 
 fn ids(brokers: &[BrokerId]) -> Vec<i32> {

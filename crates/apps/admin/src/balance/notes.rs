@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_balancer::{BrokerState, Move, Plan, PlanError};
+use milena_base::TopicPartition;
 
 use super::proposal::broker_state;
 use super::{Goal, State, Status, ids, key, log_dirs, marks, name};
-use crate::TopicPartition;
 use crate::racks::{count_racks, crowding};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
 use crate::wording::{abbreviated, pluralize};

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use milena_base::TopicPartition;
+
 use super::cancel::check_revert;
 use super::proposal::{self, Goal};
 use super::{Failure, State};
-use crate::TopicPartition;
 use crate::reassignments::Reassignment;
 
 /// Those of `our_moves` that copy to the drained broker. They are wasted, and they never end if it is dead.
@@ -57,8 +58,8 @@ pub(super) fn reverted<'a>(state: &'a State, keys: &BTreeSet<TopicPartition>) ->
     for key in keys {
         let state = state.to_mut();
         let adding = state.ongoing.remove(key).unwrap_or_default().adding;
-        let topic = state.snapshot.topics.get_mut(&key.0);
-        if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&key.1)) {
+        let topic = state.snapshot.topics.get_mut(&key.topic);
+        if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(&key.partition)) {
             partition.replicas.retain(|id| !adding.contains(id));
             partition.isr.retain(|id| !adding.contains(id));
         }

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_balancer::{self as planner, BrokerChange, BrokerState, Move, Plan, PlanError, Request};
-use milena_base::BrokerId;
+use milena_base::{BrokerId, TopicPartition};
 
 use super::log_dirs::{self, DirMove, capacity, usable_dirs};
 use super::marks::is_draining;
 use super::status::{Status, Transfer};
 use super::{DEFAULT_THROTTLE, Failure, State, estimate, name, notes, obsolete_moves};
-use crate::TopicPartition;
 use crate::reassignments::Reassignment;
 use crate::throttles::FOLLOWER_RATE;
 
@@ -40,7 +39,7 @@ impl Goal {
     pub(super) fn concerns(&self, key: &TopicPartition, reassignment: &Reassignment) -> bool {
         match self {
             Goal::Balance => true,
-            Goal::ReplicationFactor { topic, .. } => *topic == key.0,
+            Goal::ReplicationFactor { topic, .. } => *topic == key.topic,
             Goal::Drain(broker) | Goal::Replace(broker) => reassignment.replicas.contains(broker),
         }
     }
@@ -213,10 +212,10 @@ fn topics(state: &State) -> Result<Vec<planner::Topic>, Failure> {
     let sizes = state.snapshot.partition_bytes();
     let mut topics = Vec::new();
     for (name, topic) in &state.snapshot.topics {
-        let mut key = (name.clone(), 0);
+        let mut key = TopicPartition::new(name.clone(), 0);
         let mut partitions = Vec::new();
         for (index, partition) in &topic.partitions {
-            key.1 = *index;
+            key.partition = *index;
             let ongoing = state.ongoing.get(&key);
             let replicas =
                 ongoing.map_or_else(|| partition.replicas.clone(), |ongoing| ongoing.target());
@@ -242,9 +241,9 @@ fn topics(state: &State) -> Result<Vec<planner::Topic>, Failure> {
 /// Refuses a move that would take in-sync replicas from a partition and leave it below `min.insync.replicas`. New
 /// replicas count as in sync, because the controller completes a reassignment only when they are.
 pub(super) fn check_in_sync(state: &State, planned_move: &Move) -> Result<(), Failure> {
-    let key = (planned_move.topic.clone(), planned_move.partition);
+    let key = TopicPartition::new(planned_move.topic.clone(), planned_move.partition);
     let (Some(topic), Some(partition)) = (
-        state.snapshot.topics.get(&key.0),
+        state.snapshot.topics.get(&key.topic),
         state.snapshot.partition(&key),
     ) else {
         return Ok(());

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use milena_base::TopicPartition;
+
 use super::marks::Owner;
 use super::{State, name};
+use crate::Replica;
 use crate::wording::pluralize;
-use crate::{Replica, TopicPartition};
 
 /// Why a move does not finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -111,7 +113,7 @@ impl<'a> Sizes<'a> {
     }
 
     pub fn dir_move(&self, (broker, topic, index): &Replica, dir: &str) -> Transfer {
-        let partition = (topic.clone(), *index);
+        let partition = TopicPartition::new(topic.clone(), *index);
         let bytes = self.stored(&partition, *broker, false);
         Transfer {
             adding: vec![*broker],

@@ -33,7 +33,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
     let broker = |id: i32| {
         let stored = partitions().filter(|(replicas, _)| replicas.contains(&id));
         let stored = stored.map(|(_, index)| StoredReplica {
-            partition: ("t".into(), index),
+            partition: TopicPartition::new("t", index),
             bytes: GIB,
             ..StoredReplica::default()
         });
@@ -143,7 +143,7 @@ fn reassign(snapshot: &mut Snapshot, target: i32) {
         adding: vec![target],
         removing: vec![1],
     };
-    snapshot.reassignments = Ok(BTreeMap::from([(("t".into(), 0), ongoing)]));
+    snapshot.reassignments = Ok(BTreeMap::from([(TopicPartition::new("t", 0), ongoing)]));
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop()
     assert!(is_safe(&snapshot));
     let mut hidden = snapshot.clone();
     dirs(&mut hidden, 3)[0].replicas.push(StoredReplica {
-        partition: ("secret".into(), 0),
+        partition: TopicPartition::new("secret", 0),
         ..Default::default()
     });
     assert!(!is_safe(&hidden));
@@ -322,7 +322,7 @@ fn a_move_is_not_cancelled_if_the_partition_depends_on_its_new_replicas() {
     let is_allowed = |isr: &[i32], adding: &[i32]| {
         let mut snapshot = cluster(4, &[&[3, 4, 1, 2]]);
         partition(&mut snapshot, 0).isr = isr.to_vec();
-        super::cancel::check_revert(&state(&snapshot), &("t".to_owned(), 0), adding).is_ok()
+        super::cancel::check_revert(&state(&snapshot), &TopicPartition::new("t", 0), adding).is_ok()
     };
     assert!(is_allowed(&[1, 2, 3], &[3, 4]));
     assert!(is_allowed(&[1], &[3, 4]), "no in-sync replica is dropped");
@@ -656,7 +656,7 @@ fn continuous_repairs_what_it_can_and_reports_the_rest() {
     let repair = propose(&state(&snapshot), &Goal::Replace(2), None).unwrap();
     assert_eq!(
         Vec::from_iter(repair.moves.iter().map(key)),
-        [("t".to_owned(), 1)]
+        [TopicPartition::new("t", 1)]
     );
     partition(&mut snapshot, 1).replicas = vec![1, 3];
     let message = "1 partition cannot be repaired (t-0): topic t needs 3 replicas, but only 2 brokers can hold them.";

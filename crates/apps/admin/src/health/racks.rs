@@ -1,5 +1,7 @@
 //! Partitions whose replicas are in fewer racks than they could be.
 
+use milena_base::TopicPartition;
+
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, replication};
 use crate::Snapshot;
@@ -22,7 +24,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     let [mut exposed, mut crowded] = [const { Vec::new() }; 2];
     for (topic, index, partition) in snapshot.partitions() {
         let ongoing = snapshot.reassignments.as_ref().ok();
-        let ongoing = ongoing.and_then(|all| all.get(&(topic.to_owned(), index)));
+        let ongoing = ongoing.and_then(|all| all.get(&TopicPartition::new(topic, index)));
         let replicas = ongoing.map_or_else(|| partition.replicas.clone(), |it| it.target());
         if let Some(in_one_rack) = crowding(snapshot, &replicas, racks) {
             let required = replication::required_isr(snapshot, topic, partition).unwrap_or(1);

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::TopicPartition;
+
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, brokers, quorum};
+use crate::Snapshot;
 use crate::balance::{State, Status, is_our_rate, name};
 use crate::configs::{Configs, Level};
 use crate::reassignments::Reassignments;
 use crate::throttles::{FOLLOWER_RATE, LEADER_RATE};
-use crate::{Snapshot, TopicPartition};
 
 const CHECK: &str = "reassignments";
 

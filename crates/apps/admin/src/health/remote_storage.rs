@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::TopicPartition;
+
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated};
 use crate::Snapshot;
@@ -73,7 +75,10 @@ fn uploads(snapshot: &Snapshot, report: &mut Report) {
     let pending: BTreeMap<_, _> = snapshot
         .stored_replicas()
         .filter_map(|(broker, _, replica)| {
-            let (topic, index) = &replica.partition;
+            let TopicPartition {
+                topic,
+                partition: index,
+            } = &replica.partition;
             Some((
                 (broker, topic.as_str(), *index),
                 replica.pending_upload_bytes?,

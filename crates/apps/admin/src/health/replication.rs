@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use milena_base::TopicPartition;
+
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, brokers, pluralize, quorum};
 use crate::snapshot::Partition;
@@ -55,7 +57,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
 pub(super) fn incomplete_topics(snapshot: &Snapshot, report: &mut Report) {
     let stored = snapshot
         .stored_replicas()
-        .map(|(_, _, replica)| replica.partition.0.as_str());
+        .map(|(_, _, replica)| replica.partition.topic.as_str());
     let is_hidden =
         |name: &&str| !snapshot.topics.contains_key(*name) && *name != "__cluster_metadata";
     let hidden: BTreeSet<&str> = stored.filter(is_hidden).collect();
@@ -88,7 +90,7 @@ pub fn under_replicated(
 ) -> bool {
     let is_adding = |id: &i32| {
         let all = snapshot.reassignments.as_ref().ok();
-        let ongoing = all.and_then(|all| all.get(&(topic.to_owned(), index)));
+        let ongoing = all.and_then(|all| all.get(&TopicPartition::new(topic, index)));
         ongoing.is_some_and(|ongoing| ongoing.adding.contains(id))
     };
     partition

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ErrorCode, TopicPartition, Uuid};
 use milena_client::{Address, Error};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
@@ -230,7 +230,7 @@ fn a_reassignment_is_a_problem_only_if_its_target_is_offline() {
         adding: vec![3],
         removing: Vec::new(),
     };
-    snapshot.reassignments = Ok(BTreeMap::from([(("t".into(), 0), ongoing)]));
+    snapshot.reassignments = Ok(BTreeMap::from([(TopicPartition::new("t", 0), ongoing)]));
     assert!(run_checks(&snapshot).is_healthy());
     broker(&mut snapshot, 3).is_fenced = true;
     let expected = [
@@ -391,7 +391,7 @@ fn uploads_are_healthy_only_if_the_leader_reports_a_small_or_intended_lag() {
         configs.0.extend(config("remote.storage.enable", "true").0);
         configs.0.extend(config(key, value).0);
         dir(&mut snapshot, 1).replicas.push(StoredReplica {
-            partition: ("t".into(), 0),
+            partition: TopicPartition::new("t", 0),
             pending_upload_bytes,
             ..StoredReplica::default()
         });

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{ErrorCode, Uuid};
+use milena_base::{ErrorCode, TopicIdPartition, Uuid};
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str,
@@ -20,16 +20,13 @@ use crate::{Error, Target};
 const LEAVE_EPOCH: i32 = -1;
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// A partition by its topic's id.
-type IdAndPartition = (Uuid, i32);
-
 /// The state that this member has reported to the coordinator, and its assignment.
 #[derive(Debug, Default)]
 pub struct HeartbeatState {
     /// A new assignment that has not been applied yet.
     target: Option<Vec<consumer_group_heartbeat_response::TopicPartitions>>,
     /// The partitions that this member owns.
-    owned: BTreeSet<IdAndPartition>,
+    owned: BTreeSet<TopicIdPartition>,
     /// The state sent in the last successful heartbeat. If `None`, the next heartbeat must be a full one.
     reported: Option<Reported>,
     /// The contents of the heartbeat in flight.
@@ -39,12 +36,16 @@ pub struct HeartbeatState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Reported {
     topics: BTreeSet<Str>,
-    owned: BTreeSet<IdAndPartition>,
+    owned: BTreeSet<TopicIdPartition>,
 }
 
-fn grouped(owned: &BTreeSet<IdAndPartition>) -> Vec<TopicPartitions> {
+fn grouped(owned: &BTreeSet<TopicIdPartition>) -> Vec<TopicPartitions> {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for (topic_id, partition) in owned {
+    for TopicIdPartition {
+        topic_id,
+        partition,
+    } in owned
+    {
         topics.entry(*topic_id).or_default().push(*partition);
     }
     let topic = |(topic_id, partitions)| TopicPartitions {
@@ -207,15 +208,16 @@ impl Consumer {
         let Some(target) = group.and_then(|group| group.heartbeat.target.take()) else {
             return Ok(());
         };
-        let mut partitions: BTreeMap<IdAndPartition, TopicPartition> = BTreeMap::new();
+        let mut partitions: BTreeMap<TopicIdPartition, TopicPartition> = BTreeMap::new();
         let mut unknown = false;
         for topic in &target {
             match self.client.name_of_topic(topic.topic_id).cloned() {
-                Some(name) => {
-                    partitions.extend(topic.partitions.iter().map(|partition| {
-                        ((topic.topic_id, *partition), (name.clone(), *partition))
-                    }))
-                }
+                Some(name) => partitions.extend(topic.partitions.iter().map(|partition| {
+                    (
+                        TopicIdPartition::new(topic.topic_id, *partition),
+                        (name.clone(), *partition),
+                    )
+                })),
                 None => unknown = true,
             }
         }

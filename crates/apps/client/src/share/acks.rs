@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use milena_base::Uuid;
+use milena_base::TopicIdPartition;
 
 use crate::Error;
 use crate::consumer::TopicPartition;
-
-/// A partition by its topic's id.
-pub(super) type TopicIdPartition = (Uuid, i32);
 
 /// The type of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

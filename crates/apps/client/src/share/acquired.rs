@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
+use milena_base::TopicIdPartition;
 use milena_protocol::share_fetch_response::AcquiredRecords;
 
-use super::acks::{Acks, TopicIdPartition};
+use super::acks::Acks;
 use super::{Acknowledge, Delivery};
 use crate::Error;
 use crate::consumer::{ConsumerRecord, Fetched, PART_BYTES};
@@ -113,7 +114,10 @@ mod tests {
 
     use super::*;
 
-    const PART: TopicIdPartition = (Uuid::ZERO, 0);
+    const PART: TopicIdPartition = TopicIdPartition {
+        topic_id: Uuid::ZERO,
+        partition: 0,
+    };
 
     /// `batches` has the base offset and the number of records of each batch.
     fn acquired(

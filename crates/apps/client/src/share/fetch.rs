@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use milena_base::Uuid;
+use milena_base::{TopicIdPartition, Uuid};
 use milena_protocol::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use milena_protocol::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
@@ -15,7 +15,7 @@ use milena_protocol::{
 };
 use tokio::time::{Duration, Instant};
 
-use super::acks::{Acks, TopicIdPartition, runs};
+use super::acks::{Acks, runs};
 use super::{AckResult, Acknowledge, Event, ShareConsumer};
 use crate::consumer::Fetched;
 use crate::{Error, Target};
@@ -42,8 +42,9 @@ fn by_topic<T>(
     parts: impl IntoIterator<Item = (TopicIdPartition, T)>,
 ) -> BTreeMap<Uuid, Vec<(i32, T)>> {
     let mut topics: BTreeMap<Uuid, Vec<(i32, T)>> = BTreeMap::new();
-    for ((topic, partition), value) in parts {
-        topics.entry(topic).or_default().push((partition, value));
+    for (id, value) in parts {
+        let partitions = topics.entry(id.topic_id).or_default();
+        partitions.push((id.partition, value));
     }
     topics
 }
@@ -57,8 +58,8 @@ impl ShareConsumer {
         }
         let mut by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>> = BTreeMap::new();
         for part in &self.member.assigned {
-            let name = self.client.name_of_topic(part.0);
-            let leader = name.and_then(|name| self.client.leader(name, part.1).ok());
+            let name = self.client.name_of_topic(part.topic_id);
+            let leader = name.and_then(|name| self.client.leader(name, part.partition).ok());
             match leader {
                 Some(leader) => drop(by_leader.entry(leader.node).or_default().insert(*part)),
                 None => {
@@ -195,7 +196,7 @@ impl ShareConsumer {
         let mut errors = BTreeMap::new();
         for topic in response.responses {
             for data in topic.partitions {
-                let part = (topic.topic_id, data.partition_index);
+                let part = TopicIdPartition::new(topic.topic_id, data.partition_index);
                 let message = data.acknowledge_error_message.as_deref();
                 if let Err(error) = Error::check(data.acknowledge_error_code, message) {
                     errors.insert(part, error);
@@ -225,12 +226,12 @@ impl ShareConsumer {
             }
             Err(error) => return Err(error),
         }
-        let name = self.client.name_of_topic(part.0).cloned();
+        let name = self.client.name_of_topic(part.topic_id).cloned();
         let (Some(name), Records::Bytes(records)) = (name, data.records) else {
             return Ok(());
         };
         let check = self.config.check_crcs;
-        let fetched = Fetched::new((name, part.1), detached(&records), 0, None, check);
+        let fetched = Fetched::new((name, part.partition), detached(&records), 0, None, check);
         self.acquired
             .push(node, part, fetched, &data.acquired_records);
         Ok(())
@@ -330,7 +331,7 @@ impl ShareConsumer {
         let results: BTreeMap<TopicIdPartition, Result<(), Error>> = parts
             .map(|(id, p)| {
                 let result = Error::check(p.error_code, p.error_message.as_deref());
-                ((id, p.partition_index), result)
+                (TopicIdPartition::new(id, p.partition_index), result)
             })
             .collect();
         self.complete_acks(acks, &|part| results.get(part).cloned().unwrap_or(Ok(())));
@@ -348,10 +349,10 @@ impl ShareConsumer {
                 let renewed = self.renewing.remove(&(part, *offset));
                 self.ready.extend(renewed.filter(|_| result.is_ok()));
             }
-            let name = self.client.name_of_topic(part.0).cloned();
+            let name = self.client.name_of_topic(part.topic_id).cloned();
             let acknowledged = offsets.into_iter().filter(|(_, w)| *w != Acknowledge::Gap);
             let ack_result = AckResult {
-                partition: (name.unwrap_or_default(), part.1),
+                partition: (name.unwrap_or_default(), part.partition),
                 offsets: acknowledged.collect(),
                 result,
             };

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::ErrorCode;
+use milena_base::{ErrorCode, TopicIdPartition};
 use milena_protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 use tokio::time::Instant;
 
-use super::acks::TopicIdPartition;
 use super::{Event, ShareConsumer};
 use crate::{Error, Target};
 
@@ -111,7 +110,11 @@ impl ShareConsumer {
         self.member.next_heartbeat = Instant::now() + interval;
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.iter();
-            let parts = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, *p)));
+            let parts = topics.flat_map(|t| {
+                t.partitions
+                    .iter()
+                    .map(|p| TopicIdPartition::new(t.topic_id, *p))
+            });
             self.member.assigned = parts.collect();
         }
         Ok(())

@@ -12,7 +12,7 @@ mod member;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use milena_base::Uuid;
+use milena_base::{TopicIdPartition, Uuid};
 use milena_protocol::{ShareFetchResponse, ShareGroupHeartbeatResponse, Str};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -24,7 +24,7 @@ pub use config::ShareConfig;
 use crate::consumer::ConsumerRecord;
 use crate::metrics::Sensor;
 use crate::{Client, Error, Metric};
-use acks::{Acks, TopicIdPartition};
+use acks::Acks;
 use acquired::Acquired;
 use fetch::Session;
 use member::Membership;

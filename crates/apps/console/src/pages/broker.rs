@@ -152,7 +152,7 @@ fn partitions<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a Hosted<'a>>)
     let mut stored = BTreeMap::new();
     for dir in broker.log_dirs.iter().flatten() {
         for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {
-            let (topic, index) = &replica.partition;
+            let (topic, index) = (&replica.partition.topic, &replica.partition.partition);
             stored.insert((topic.as_str(), *index), (&dir.path, replica.bytes as i64));
         }
     }

@@ -73,7 +73,10 @@ fn progress(directories: &Directories, moves: &Reassignments) -> Progress {
     let mut progress = Progress::new();
     for (broker, partition, reported) in replicas(directories) {
         let is_adding = moves
-            .get(&(partition.0.to_string(), partition.1))
+            .get(&milena_base::TopicPartition::new(
+                partition.0.as_str(),
+                partition.1,
+            ))
             .is_some_and(|reassignment| reassignment.adding.contains(&broker));
         if reported.is_future_key || is_adding {
             let total = full_sizes[&partition];
@@ -140,7 +143,8 @@ fn rows(ctx: &PageContext, moves: &Reassignments) -> Markup {
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let row = |((topic, partition), reassignment): (&(String, i32), &Reassignment)| {
+    let row = |(key, reassignment): (&milena_base::TopicPartition, &Reassignment)| {
+        let (topic, partition) = (&key.topic, key.partition);
         let fields =
             html! { (hidden("topic", topic)) (hidden("partition", &partition.to_string())) };
         vec![
@@ -175,7 +179,8 @@ async fn cancel(ctx: &mut PageContext) -> Result<PageResponse, PageError> {
     let partition_index = partition
         .parse()
         .map_err(|_| PageError::bad_request(format!("{partition} is not a partition number.")))?;
-    let target = BTreeMap::from([((topic.clone(), partition_index), None)]);
+    let key = milena_base::TopicPartition::new(&topic, partition_index);
+    let target = BTreeMap::from([(key, None)]);
     let mut errors = reassignments::alter(&mut ctx.client, &target, true).await?;
     if let Some((_, error)) = errors.pop_first() {
         return Err(error.into());

@@ -1,9 +1,8 @@
 //! The output of `milena balance` and `milena decommission` for scripts. Each object is one line and has a `type`.
 
-use milena_admin::TopicPartition;
 use milena_admin::balance::decommission::DecommissionStatus;
 use milena_admin::balance::{Cancelled, Event, Failure, Load, Proposal, Status};
-use milena_base::BrokerId;
+use milena_base::{BrokerId, TopicPartition};
 use serde_json::{Value, json};
 
 fn line(object: Value) -> String {
@@ -13,7 +12,7 @@ fn line(object: Value) -> String {
 fn partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Value {
     partitions
         .into_iter()
-        .map(|(topic, index)| json!({"topic": topic, "partition": index}))
+        .map(|tp| json!({"topic": tp.topic, "partition": tp.partition}))
         .collect()
 }
 
@@ -58,7 +57,7 @@ pub fn proposal(proposal: &Proposal) -> String {
 pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>) -> String {
     let moves = status.transfers.iter().map(|transfer| {
         json!({
-            "topic": transfer.partition.0, "partition": transfer.partition.1,
+            "topic": transfer.partition.topic, "partition": transfer.partition.partition,
             "adding": transfer.adding, "removing": transfer.removing, "log_dir": transfer.dir,
             "bytes_done": transfer.bytes_done, "bytes": transfer.bytes,
             "stalled": transfer.obstacle.map(|obstacle| obstacle.to_string()),
@@ -85,7 +84,7 @@ pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>
 
 pub fn cancelled(cancelled: &Cancelled) -> String {
     let rejected = cancelled.refused.iter();
-    let rejected = rejected.map(|((topic, index), error)| json!({"topic": topic, "partition": index, "error": error.to_string()}));
+    let rejected = rejected.map(|(tp, error)| json!({"topic": tp.topic, "partition": tp.partition, "error": error.to_string()}));
     line(json!({
         "type": "cancelled",
         "partitions": partitions(&cancelled.partitions),
@@ -100,7 +99,13 @@ pub fn event(event: &Event) -> String {
             "type": "progress",
             "moves_done": progress.moves_done, "moves": progress.moves, "bytes_done": progress.bytes_done, "bytes": progress.bytes,
         }),
-        Event::Stalled((topic, index), obstacle) => {
+        Event::Stalled(
+            TopicPartition {
+                topic,
+                partition: index,
+            },
+            obstacle,
+        ) => {
             json!({"type": "stalled", "topic": topic, "partition": index, "reason": obstacle.to_string()})
         }
         Event::WaitingFor(others) => json!({"type": "waiting", "partitions": partitions(others)}),

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use milena_admin::TopicPartition;
 use milena_admin::balance::decommission::DecommissionStatus;
 use milena_admin::balance::{
     BrokerChange, Cancelled, Event, Progress, Proposal, Status, Transfer, name,
 };
+use milena_base::TopicPartition;
 
 use crate::pretty::table;
 

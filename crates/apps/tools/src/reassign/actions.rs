@@ -7,15 +7,14 @@ use milena_admin::reassignments::{self, Reassignments};
 use milena_admin::throttles::{
     self, DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Move,
 };
+use milena_base::TopicPartition;
 use milena_client::{Client, Error};
 use milena_metadata::ConfigResource;
 use tokio::time::{Instant, sleep};
 
 use super::Failure;
 use super::placement::{self, Candidate, Start};
-use super::plan::{
-    self, Assignment, Plan, Replica, TopicPartition, joined, partition_name, plural, replica_name,
-};
+use super::plan::{self, Assignment, Plan, Replica, joined, plural, replica_name};
 use super::{cluster, states};
 use crate::configs::resources;
 use crate::output::out;
@@ -125,7 +124,7 @@ impl Reassigner {
         out(format_args!(
             "Successfully started partition reassignment{} for {}\n",
             plural(targets.len()),
-            joined(targets.keys().map(partition_name))
+            joined(targets.keys())
         ));
         self.move_dirs(plan.dirs.clone(), execution.timeout_ms)
             .await
@@ -133,7 +132,7 @@ impl Reassigner {
 
     /// The replicas of these partitions. It is an error if one does not exist.
     async fn current_assignment(&mut self, assignment: &Assignment) -> Result<Assignment, Error> {
-        let topics = assignment.keys().map(|(topic, _)| topic.as_str()).collect();
+        let topics = assignment.keys().map(|tp| tp.topic.as_str()).collect();
         let mut found = cluster::replicas(&mut self.client, &topics, false).await?;
         found.retain(|tp, _| assignment.contains_key(tp));
         let mut missing = assignment
@@ -256,7 +255,7 @@ impl Reassigner {
         let ongoing = reassignments::list(&mut self.client, None).await?;
         let settled = plan.targets.iter().map(|(tp, _)| tp);
         let settled = settled.filter(|tp| !ongoing.contains_key(*tp));
-        let topics = settled.map(|(topic, _)| topic.as_str()).collect();
+        let topics = settled.map(|tp| tp.topic.as_str()).collect();
         let current = cluster::replicas(&mut self.client, &topics, true).await?;
         out(states::partitions(&plan.targets, &ongoing, &current) + "\n");
         let found = self.dirs_of_plan(plan).await?;
@@ -288,7 +287,7 @@ impl Reassigner {
             out(format_args!(
                 "Successfully cancelled partition reassignment{} for: {}\n",
                 plural(targets.len()),
-                joined(targets.keys().map(partition_name))
+                joined(targets.keys())
             ));
         }
         let found = self.dirs_of_plan(plan).await?;
@@ -341,8 +340,7 @@ impl Reassigner {
 }
 
 fn error_lines(rejected: &BTreeMap<TopicPartition, Error>) -> String {
-    let line =
-        |(tp, reason): (&TopicPartition, &Error)| format!("{}: {reason}", partition_name(tp));
+    let line = |(tp, reason): (&TopicPartition, &Error)| format!("{tp}: {reason}");
     rejected.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 

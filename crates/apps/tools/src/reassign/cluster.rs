@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use milena_base::ErrorCode;
+use milena_base::{ErrorCode, TopicPartition};
 use milena_client::{Client, Error, Target};
 use milena_protocol::{DescribeLogDirsRequest, Str};
 
 use super::placement::Candidate;
-use super::plan::{Assignment, TopicPartition, partition_name};
+use super::plan::Assignment;
 use super::states::Dirs;
 
 /// The replicas of topics. It is an error if a topic does not exist, unless `lenient` is set.
@@ -35,7 +35,7 @@ pub async fn replicas(
         Error::check_topic(&name, topic.error_code)?;
         for partition in topic.partitions {
             all.insert(
-                (name.clone(), partition.partition_index),
+                TopicPartition::new(name.clone(), partition.partition_index),
                 partition.replica_nodes,
             );
         }
@@ -88,7 +88,7 @@ pub async fn dirs(client: &mut Client, brokers: &BTreeSet<i32>) -> Result<Dirs, 
 
 /// Kafka's message for partitions that do not exist.
 pub fn unknown_partitions_error<'a>(missing: impl Iterator<Item = &'a TopicPartition>) -> Error {
-    let names: Vec<String> = missing.map(partition_name).collect();
+    let names: Vec<String> = missing.map(ToString::to_string).collect();
     let text = format!("Unable to find partition: {}", names.join(", "));
     Error::refused(ErrorCode::UnknownTopicOrPartition, Some(&text))
 }

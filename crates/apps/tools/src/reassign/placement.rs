@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_base::TopicPartition;
+
 use super::Failure;
 use super::plan::Assignment;
 
@@ -23,7 +25,7 @@ pub fn propose(
     mut start: impl FnMut() -> Start,
 ) -> Result<Assignment, Failure> {
     let mut topics: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-    for ((topic, _), replicas) in current {
+    for (TopicPartition { topic, .. }, replicas) in current {
         topics.entry(topic).or_default().push(replicas.len());
     }
     let mut proposed = Assignment::new();
@@ -44,7 +46,7 @@ pub fn propose(
         let start = start();
         for partition in 0..partitions.len() {
             let picked = pick(&order, partition, replicas, start);
-            proposed.insert((topic.to_owned(), partition as i32), picked);
+            proposed.insert(TopicPartition::new(topic, partition as i32), picked);
         }
     }
     Ok(proposed)
@@ -101,7 +103,7 @@ mod tests {
     const START: Start = Start { first: 0, shift: 0 };
 
     fn three_partitions() -> Assignment {
-        let partitions = (0..3).map(|p| (("t".to_owned(), p), vec![9, 8]));
+        let partitions = (0..3).map(|p| (TopicPartition::new("t", p), vec![9, 8]));
         partitions.collect()
     }
 

@@ -3,18 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+pub use milena_admin::Replica;
 pub use milena_admin::reassignments::Assignment;
-pub use milena_admin::{Replica, TopicPartition};
+use milena_base::TopicPartition;
 use serde_json::Value;
 
 use super::Failure;
 
 /// In a plan: the broker chooses the log directory.
 pub const ANY_DIR: &str = "any";
-
-pub fn partition_name(tp: &TopicPartition) -> String {
-    format!("{}-{}", tp.0, tp.1)
-}
 
 /// `topic-partition-broker`.
 pub fn replica_name((broker, topic, partition): &Replica) -> String {
@@ -63,7 +60,7 @@ impl Plan {
         if !repeated.is_empty() {
             return invalid(format!(
                 "Partition reassignment contains duplicate topic partitions: {}",
-                joined(repeated.iter().map(|tp| partition_name(tp)))
+                joined(repeated.iter())
             ));
         }
         let mut texts = Vec::new();
@@ -72,7 +69,7 @@ impl Plan {
             if !repeated.is_empty() {
                 texts.push(format!(
                     "{} contains multiple entries for {}",
-                    partition_name(tp),
+                    tp,
                     joined(repeated)
                 ));
             }
@@ -117,7 +114,8 @@ impl Plan {
                 self.dirs.insert((*broker, topic.clone(), partition), dir);
             }
         }
-        self.targets.push(((topic, partition), replicas));
+        self.targets
+            .push((TopicPartition::new(topic, partition), replicas));
         Ok(())
     }
 
@@ -217,7 +215,7 @@ fn malformed(row: &Value, key: &str) -> Failure {
 /// The JSON of an assignment, as Kafka prints it. Replicas without a known log directory have `any`.
 pub fn json(assignment: &Assignment, dirs: &BTreeMap<Replica, String>) -> String {
     let mut out = String::from("{\"version\":1,\"partitions\":[");
-    for (i, ((topic, partition), replicas)) in assignment.iter().enumerate() {
+    for (i, (TopicPartition { topic, partition }, replicas)) in assignment.iter().enumerate() {
         let comma = if i == 0 { "" } else { "," };
         let dir = |broker: &i32| {
             let dir = dirs.get(&(*broker, topic.clone(), *partition));

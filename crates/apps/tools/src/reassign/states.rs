@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use milena_admin::reassignments::Reassignments;
+use milena_base::TopicPartition;
 
-use super::plan::{Assignment, Replica, TopicPartition, joined, partition_name, replica_name};
+use super::plan::{Assignment, Replica, joined, replica_name};
 
 /// For each replica: its log directory, and the one to which it is being moved.
 pub type Dirs = BTreeMap<Replica, (Option<String>, Option<String>)>;
@@ -18,7 +19,7 @@ pub fn partitions(
     let mut lines = vec!["Status of partition reassignment:".to_owned()];
     let sorted: BTreeMap<_, _> = targets.iter().map(|(tp, to)| (tp, to)).collect();
     for (tp, target) in sorted {
-        let name = partition_name(tp);
+        let name = tp.to_string();
         let nothing = Vec::new();
         let replicas = current.get(tp).unwrap_or(&nothing);
         lines.push(if ongoing.contains_key(tp) {
@@ -82,11 +83,7 @@ pub fn ongoing(all: &Reassignments) -> String {
     }
     let mut text = "Current partition reassignments:".to_owned();
     for (tp, reassignment) in all {
-        text += &format!(
-            "\n{}: replicas: {}.",
-            partition_name(tp),
-            joined(&reassignment.replicas)
-        );
+        text += &format!("\n{}: replicas: {}.", tp, joined(&reassignment.replicas));
         for (label, ids) in [
             ("adding", &reassignment.adding),
             ("removing", &reassignment.removing),
@@ -107,7 +104,7 @@ mod tests {
 
     #[test]
     fn status_lines_match_kafka() {
-        let tp = |p| ("t".to_owned(), p);
+        let tp = |p| TopicPartition::new("t", p);
         let reassignment = Reassignment {
             replicas: vec![1, 2, 3],
             adding: vec![3],

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_balancer::{
     BrokerState, Cluster, DirLoad, Load, Partition, Plan, PlanError, Request, plan,
 };
-use milena_base::{BrokerId, Prng};
+use milena_base::{BrokerId, Prng, TopicPartition};
 use synthetic::{MIB, Shape};
 
 const SEEDS: u64 = 60;
@@ -404,7 +404,7 @@ fn a_partition_that_is_being_reassigned_is_not_moved() {
         },
     )
     .unwrap();
-    assert_eq!(drained.deferred, [("topic-0".to_owned(), 0)]);
+    assert_eq!(drained.deferred, [TopicPartition::new("topic-0", 0)]);
     assert!(
         drained
             .moves
