@@ -259,7 +259,8 @@ mod tests {
         let loggers = Loggers::new("info".into(), Box::new(|_| panic!("nothing changes")));
         let error_of = |name: &str, operation: i8, level: Option<&str>| {
             let altered = loggers.alter(&resource(name, operation, level), false);
-            altered.expect_err("it is refused")
+            let error = altered.expect_err("it is refused");
+            (error.code, error.message.unwrap())
         };
         let config = ErrorCode::InvalidConfig;
         assert_eq!(
