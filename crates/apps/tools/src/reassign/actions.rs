@@ -324,7 +324,11 @@ impl Reassigner {
             self.delete_configs(ConfigResource::BROKER, &broker, &keys)
                 .await?;
         }
-        let topics: BTreeSet<&str> = plan.targets.iter().map(|((t, _), _)| t.as_str()).collect();
+        let topics: BTreeSet<&str> = plan
+            .targets
+            .iter()
+            .map(|(tp, _)| tp.topic.as_str())
+            .collect();
         out(format_args!(
             "Clearing topic-level throttles on topic{} {}\n",
             plural(topics.len()),
