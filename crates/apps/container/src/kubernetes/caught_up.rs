@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_admin::Snapshot;
 use milena_admin::snapshot::Partition;
+use milena_base::TopicPartition;
 
 use super::founding::Volume;
 use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, error_text, quorum};
@@ -47,7 +48,7 @@ fn check_replicas(release: &Release, node: i32) -> Result<(), String> {
     }
     let moves = snapshot.reassignments.as_ref().map_err(error_text)?;
     let lagging = snapshot.partitions().filter(|(topic, index, partition)| {
-        let ongoing = moves.get(&((*topic).to_owned(), *index));
+        let ongoing = moves.get(&TopicPartition::new(*topic, *index));
         is_lagging(node, partition, ongoing.map_or(&[], |it| &it.adding))
     });
     match lagging.count() {

@@ -7,6 +7,7 @@ use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{Event, Failure, State, name};
 use milena_admin::configs::{Change, Resource, alter_one};
 use milena_admin::snapshot::ReplicaState;
+use milena_base::TopicPartition;
 use milena_client::Client;
 
 use super::record::Record;
@@ -104,7 +105,7 @@ fn check_replication_factors(state: &State, leaving: &BTreeSet<i32>) -> Result<(
         .count();
     let moves = snapshot.reassignments.as_ref().map_err(error_text)?;
     for (topic, index, partition) in snapshot.partitions() {
-        let ongoing = moves.get(&(topic.to_owned(), index));
+        let ongoing = moves.get(&TopicPartition::new(topic, index));
         let removing = ongoing.map_or(0, |it| it.removing.len());
         let factor = partition.replicas.len().saturating_sub(removing);
         if factor > staying {
