@@ -6,7 +6,7 @@
 
 pub mod balance;
 pub mod configs;
-mod controller;
+pub mod controller;
 mod fetch;
 pub mod health;
 pub mod quorum;
@@ -17,9 +17,6 @@ pub mod throttles;
 mod wording;
 
 pub use snapshot::{Fetched, Snapshot};
-
-/// A topic's name and a partition's index.
-pub type TopicPartition = (String, i32);
 
 /// Broker, topic and partition: the order in which Kafka lists replicas.
 pub type Replica = (i32, String, i32);

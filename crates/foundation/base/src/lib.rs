@@ -4,10 +4,13 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
+pub mod address;
+mod api_error;
 mod digest;
 mod error;
 mod ids;
 pub mod java;
+pub mod list_offsets;
 mod log_limit;
 pub mod percent;
 mod plant;
@@ -19,6 +22,7 @@ mod token;
 mod utc;
 mod uuid;
 
+pub use api_error::ApiError;
 pub use digest::Digest;
 pub use error::ErrorCode;
 pub use ids::{BrokerId, Epoch, Offset, TopicIdPartition, TopicPartition};

@@ -16,6 +16,7 @@ pub mod arbitrary;
 pub mod dynamic;
 mod error;
 mod json;
+mod list_offsets;
 mod message;
 mod reader;
 mod records;
@@ -33,6 +34,10 @@ pub use refusal::{ErrorResponse, Failable, authorization_message};
 pub use schema::{Field, Preset, Schema, Type};
 pub use str::Str;
 pub use writer::{Encoded, ErrorCounts, Hole, Records, Writer};
+
+/// A topic's name and a partition's index. Use it instead of [`milena_base::TopicPartition`] on paths that clone the
+/// key for each record or fetch, because cloning a [`Str`] does not allocate.
+pub type TopicPartition = (Str, i32);
 
 /// Imports for the generated modules.
 mod generated_prelude {

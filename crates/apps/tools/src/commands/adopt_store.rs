@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use milena_admin::configs::{Change, Resource, alter_one};
+use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use milena_base::{BrokerId, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_client::consumer::{ConsumerConfig, Start, Subscription, TopicPartition};
 use milena_client::producer::{ProducerConfig, Record};
@@ -17,7 +18,7 @@ use milena_tiered::catalog::{MetadataRecord, Shard, TOPIC};
 use milena_tiered::storage::MARKER_ID;
 use milena_tiered::{SegmentMetadata, SegmentState};
 
-use crate::shared::offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, look_up};
+use crate::shared::offsets::look_up;
 use crate::shared::options::{CONFIG_SHORT, HELP, Spec, switch, value};
 use crate::shared::output::{self, Stop, out};
 use crate::shared::{connect, delete_records, settings};

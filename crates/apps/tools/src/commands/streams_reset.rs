@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::ErrorCode;
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use crate::shared::offsets::{self, EARLIEST, LATEST};
+use crate::offsets;
 use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{self, Stop, out};
+use crate::shared::output::{Stop, out};
 use crate::shared::reset_offsets::{Failure, Plan, Strategy};
 use crate::shared::streams_topics::is_internal;
 use crate::shared::{connect, topics};

@@ -5,7 +5,6 @@ pub(crate) mod api_versions;
 pub(crate) mod config_resources;
 pub(crate) mod connect;
 pub(crate) mod consuming;
-pub(crate) mod controllers;
 pub(crate) mod delete_records;
 pub(crate) mod exceptions;
 pub(crate) mod failed_records;

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use milena_base::list_offsets::LATEST;
 use milena_base::{BrokerId, ErrorCode, Now, Offset, TopicIdPartition};
 use milena_coordinator::Owner;
 use milena_group::{ShareProgress, StateOperation, StateTask, StateTaskId, StateTaskResults};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as Summary;
 use milena_protocol::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ListOffsetsRequest,
@@ -28,8 +29,6 @@ use crate::events::share_state::request_state;
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for fetching an end offset from a partition leader.
 const END_OFFSET_TIMEOUT: Duration = Duration::from_secs(10);
-/// The ListOffsets timestamp that selects the latest offset.
-const LATEST: i64 = -1;
 
 type Result<T> = std::result::Result<T, ErrorCode>;
 
@@ -213,18 +212,12 @@ impl GroupStates {
                 Err(ErrorCode::UnknownTopicOrPartition),
             );
         };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name,
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: partition.partition,
-                    timestamp: LATEST,
-                    ..Default::default()
-                }],
-            }],
+        let latest = ListOffsetsPartition {
+            partition_index: partition.partition,
+            timestamp: LATEST,
             ..Default::default()
         };
+        let request = ListOffsetsRequest::for_consumer([(name, vec![latest])]);
         let (tag, to) = (self.tags.next_tag(), PeerAddress::Broker(leader));
         self.end_offset_lookups.insert(tag, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;

@@ -7,14 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use milena_base::ErrorCode;
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
+use crate::offsets;
 use crate::shared::connect;
-use crate::shared::offsets::{self, EARLIEST, LATEST};
 use crate::shared::options::Options;
-use crate::shared::output::{self, out};
+use crate::shared::output::out;
 
 /// New offsets by partition.
 pub type Plan = BTreeMap<TopicPartition, i64>;

@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use milena_base::list_offsets::{EARLIEST, LATEST};
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Offset};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, ProduceRequest, Records, Request};
 use milena_records::ValidBatch;
@@ -20,8 +21,6 @@ use crate::events::reply::Outbox;
 const REPLICATION_TIMEOUT_MS: i32 = 15_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES_MAX: i32 = 16 << 20;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// A request in flight.
 #[derive(Debug)]
@@ -69,14 +68,8 @@ impl MetadataTopic {
             current_leader_epoch: query.epoch.0,
             timestamp: query.ticket.map_or(EARLIEST, |_| LATEST),
         };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![ListOffsetsTopic {
-                name: TOPIC.into(),
-                partitions: queries.iter().map(partition).collect(),
-            }],
-            ..ListOffsetsRequest::default()
-        };
+        let partitions = queries.iter().map(partition).collect();
+        let request = ListOffsetsRequest::for_consumer([(TOPIC.into(), partitions)]);
         self.call(leader, request, Call::Lookup(queries), now, out);
     }
 

@@ -12,10 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use milena_base::list_offsets::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_config::keys;
 use milena_log::RemoteState;
-use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use milena_protocol::list_offsets_request::ListOffsetsPartition;
 use milena_protocol::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -33,9 +34,6 @@ use crate::remote_reads::spawn::spawn;
 use crate::remote_reads::state::state_after;
 use crate::view::View;
 
-/// The ListOffsets timestamps of the local start offset and of the first offset that is not uploaded.
-const EARLIEST_LOCAL: i64 = -4;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// The maximum number of concurrent downloads of one fetcher.
 const DOWNLOADS_MAX: usize = 16;
 /// How often running downloads are checked.
@@ -196,14 +194,7 @@ impl RemoteStarts {
                 topics: topics.collect(),
             })
         } else {
-            let topics = offsets
-                .into_iter()
-                .map(|(name, partitions)| ListOffsetsTopic { name, partitions });
-            StartRequest::Offsets(ListOffsetsRequest {
-                replica_id,
-                topics: topics.collect(),
-                ..ListOffsetsRequest::default()
-            })
+            StartRequest::Offsets(ListOffsetsRequest::for_replica(replica_id, offsets))
         })
     }
 
