@@ -3,6 +3,7 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
+mod dead_letter;
 mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,12 +19,12 @@ use self::replica::{
     check_log_start, check_monotonic, check_offset_order, check_single_copy, check_survives_restart,
 };
 use crate::bucket::Bucket;
-use crate::clients::jobs::DeadLetter;
 use crate::node::{Corruption, Node};
 use crate::plan::{KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
 use crate::table::{RetainedRecords, Table, retained_records};
 use crate::tier_checks::TierChecks;
+use dead_letter::DeadLetter;
 
 /// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,10 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use milena_records::Record;
-
 use super::admin::NewTopic;
-use crate::partition_checks::{PartitionChecks, value_of};
+use crate::partition_checks::PartitionChecks;
 use crate::plan::Shape;
 
 const DEAD_LETTER_TOPIC: &str = "dlq.jobs";
@@ -58,31 +56,6 @@ pub fn headers(value: u64) -> &'static [(&'static [u8], Option<&'static [u8]>)] 
         &[(b"not-before", Some(b"1795440035000"))]
     } else {
         &[]
-    }
-}
-
-/// A committed dead letter.
-#[derive(Debug)]
-pub struct DeadLetter {
-    /// The name of the original's partition.
-    partition: String,
-    offset: i64,
-    value: Option<u64>,
-}
-
-impl DeadLetter {
-    /// Returns `None` for any other record.
-    pub fn from_record(record: &Record) -> Option<DeadLetter> {
-        let header = |key: &str| {
-            let header = record.headers.iter().find(|h| h.key == key.as_bytes())?;
-            std::str::from_utf8(header.value.as_ref()?).ok()
-        };
-        let topic = header("__dlq.errors.topic")?;
-        Some(DeadLetter {
-            partition: format!("{topic}-{}", header("__dlq.errors.partition")?),
-            offset: header("__dlq.errors.offset")?.parse().ok()?,
-            value: value_of(record.value.as_ref()),
-        })
     }
 }
 
