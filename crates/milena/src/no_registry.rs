@@ -1,7 +1,6 @@
 //! Replaces `registry.rs` in a build without the feature `schema-registry`.
 
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_console::{NodeListener, SchemaSource};
 use milena_node::Ready;
 

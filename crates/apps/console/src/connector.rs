@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use milena_auth::{ForwardedClient, LocalBroker, PLAIN, Principal};
 use milena_client::{Address, Client, ClientConfig, Error, Forwarding};
-use milena_config::keys;
 use milena_config::{
     LOGIN_LISTENER, NoLoginListener, NodeConfig, PASSWORD_MECHANISMS, SecurityProtocol, TLS_STORES,
+    keys,
 };
 use milena_tls::ServerTls;
 use milena_web::CurrentTls;

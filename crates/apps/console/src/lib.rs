@@ -30,8 +30,7 @@ use std::io;
 use std::sync::Arc;
 
 use milena_auth::LocalBroker;
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_web::{Address, Options, Pairs, Server};
 
 pub use connector::{Connector, NodeListener};

@@ -3,8 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use milena_base::acl::AclHost;
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_web::Request;
 
 use crate::page_error::PageError;

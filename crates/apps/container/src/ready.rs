@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use milena_config::keys;
-use milena_config::{Endpoint, NodeConfig};
+use milena_config::{Endpoint, NodeConfig, keys};
 
 use crate::prepare;
 

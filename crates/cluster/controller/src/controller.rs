@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{ApiError, ErrorCode, Instant, Now, Offset, Prng};
-use milena_config::keys;
-use milena_config::{Layers, NodeConfig};
+use milena_config::{Layers, NodeConfig, keys};
 use milena_metadata::{ConfigResource, Image, ReplayError, VersionedRecord};
 use milena_protocol::MetadataRecord;
 use milena_quota::Allowance;

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{ApiError, ErrorCode, Uuid};
-use milena_config::alter;
-use milena_config::keys;
+use milena_config::{alter, keys};
 use milena_metadata::Partition;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicResult;

@@ -6,8 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use milena_auth::Session;
 use milena_base::{LogLimit, Prng, WhenFull};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_metadata::{ConfigResource, Configs, Image};
 use milena_telemetry::{Client, ClientMetrics};
 use tracing::warn;

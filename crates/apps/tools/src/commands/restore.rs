@@ -9,8 +9,7 @@ use milena_backup::restore::{
     Backup, PartitionPlan, Plan, Source, Target, choose, remove, restore,
 };
 use milena_base::{Timestamp, TopicIdPartition};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_disk::OsDisk;
 use milena_metadata::Topic;
 use milena_object_store::Opened;

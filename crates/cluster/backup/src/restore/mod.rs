@@ -20,8 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use milena_base::{Prng, Uuid};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_disk::Disk;
 use milena_log::LogDir;
 use milena_log::meta_properties::MetaProperties;

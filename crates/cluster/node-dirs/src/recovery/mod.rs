@@ -17,8 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use milena_base::{Digest, Timestamp, Uuid};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_disk::{DirLock, Disk, OpenMode, open_empty};
 use milena_metadata::{Image, MetadataVersion, VersionedRecord};
 use milena_raft::{

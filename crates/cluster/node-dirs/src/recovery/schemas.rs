@@ -2,8 +2,7 @@
 //! topic, and a new one would start at epoch 0, so the recovery creates it.
 
 use milena_base::{Prng, Timestamp, Uuid};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_metadata::{ConfigResource, Image};
 use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord, Str, TopicRecord};
 use milena_raft::Fault;

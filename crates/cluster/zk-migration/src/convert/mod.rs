@@ -20,8 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_base::Timestamp;
-use milena_config::keys;
-use milena_config::{NodeConfig, Secret};
+use milena_config::{NodeConfig, Secret, keys};
 use milena_metadata::{FEATURES, KRAFT_VERSION};
 use milena_node_dirs::format::OldMetadata;
 use milena_protocol::{MetadataRecord, ProducerIdsRecord};

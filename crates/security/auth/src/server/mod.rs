@@ -16,8 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{ScramMechanism, TokenSecret};
-use milena_config::keys;
-use milena_config::{NodeConfig, is_default_login_class};
+use milena_config::{NodeConfig, is_default_login_class, keys};
 
 use crate::jaas::{Entry, JaasError, parse_line, reject_disallowed};
 use crate::kerberos::{self as krb, Identity, Kerberos, Replays, ShortNames};

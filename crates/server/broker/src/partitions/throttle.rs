@@ -5,8 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use milena_base::{BrokerId, Now};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_quota::{Rate, Windows};
 
 use super::hosted::Hosted;

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_config::keys;
-use milena_config::{GroupSettings, OffsetReset};
+use milena_config::{GroupSettings, OffsetReset, keys};
 use milena_metadata::ConfigResource;
 use milena_protocol::Str;
 use milena_replica::{Isolation, ReadFrom};

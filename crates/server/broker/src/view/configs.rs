@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{TopicIdPartition, Uuid};
-use milena_config::keys;
 use milena_config::{
-    ExtensionKey, Layers, NodeConfig, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings,
+    ExtensionKey, Layers, NodeConfig, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, keys,
     switch,
 };
 use milena_log::{LogOptions, RetentionPermit, Tiering};

@@ -25,8 +25,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, Guard};
 use milena_auth::{Authorizer, Principal, Session, StandardAuthorizer};
 use milena_base::{BrokerId, ErrorCode, Offset, Plant, TopicIdPartition, Uuid, planted};
-use milena_config::keys;
-use milena_config::{Layers, NodeConfig};
+use milena_config::{Layers, NodeConfig, keys};
 use milena_metadata::{Image, Security};
 use milena_protocol::Str;
 

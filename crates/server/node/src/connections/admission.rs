@@ -5,8 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 
 use crate::connections::host_names::HostNames;
 use crate::os::limits::OpenFiles;

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_connection::{Input, READ_AHEAD_BYTES};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

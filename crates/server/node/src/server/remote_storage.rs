@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_broker::storage::{BACKUP_INTERVAL, start_backups};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_object_store::{Opened, Settings, environment};
 use milena_tiered::RemoteStorage;
 use milena_tiered::storage::ReadLimits;

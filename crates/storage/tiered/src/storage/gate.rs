@@ -6,8 +6,7 @@
 use std::sync::Mutex;
 
 use milena_base::{Plant, Uuid, planted};
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 
 use super::{RemoteStorage, Shared};
 use crate::StoreError;

@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use milena_base::Offset;
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 use milena_disk::{Disk, OsDisk};
 use milena_log::names::DirectoryKind;
 use milena_metadata::{ConfigResource, Image, Loader};

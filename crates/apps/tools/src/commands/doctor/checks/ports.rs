@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use milena_base::address::split_host_port;
-use milena_config::NodeConfig;
-use milena_config::keys;
+use milena_config::{NodeConfig, keys};
 
 use crate::commands::doctor::machine::Server;
 use milena_admin::health::Report;
