@@ -10,9 +10,9 @@ use milena_client::groups as collect;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use crate::offsets;
+use crate::shared::offsets;
 use crate::shared::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::shared::output::{Stop, out};
+use crate::shared::output::{self, Stop, out};
 use crate::shared::reset_offsets::{Failure, Plan, Strategy};
 use crate::shared::streams_topics::is_internal;
 use crate::shared::{connect, topics};

@@ -9,7 +9,7 @@ use milena_client::{Client, Error, Node, Target};
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
 
-use crate::offsets;
+use crate::shared::offsets;
 
 /// A streams group as its coordinator describes it.
 #[derive(Clone, Debug, Default, PartialEq)]

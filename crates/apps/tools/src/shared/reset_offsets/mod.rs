@@ -12,10 +12,10 @@ use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use crate::offsets;
 use crate::shared::connect;
+use crate::shared::offsets;
 use crate::shared::options::Options;
-use crate::shared::output::out;
+use crate::shared::output::{self, out};
 
 /// New offsets by partition.
 pub type Plan = BTreeMap<TopicPartition, i64>;

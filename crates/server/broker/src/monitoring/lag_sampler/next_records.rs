@@ -12,7 +12,7 @@ use super::leaders::Calls;
 use crate::broker::Broker;
 use crate::events::reply::Outbox;
 use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
-use crate::monitoring::lag::{NamedPartition, Position, Survey};
+use crate::monitoring::lag::{Position, Survey};
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 
