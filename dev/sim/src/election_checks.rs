@@ -33,7 +33,7 @@ fn is_ready_for_election(image: &Image, partition: &Partition) -> bool {
 }
 
 impl World {
-    /// [20]: a replica in a failed log directory does not block an election.
+    /// \[20\]: a replica in a failed log directory does not block an election.
     pub fn elections_end(&mut self) -> Check {
         let before = std::mem::take(&mut self.pending_elections);
         // If a disk has lost records, the controller may wait for all replicas on purpose.

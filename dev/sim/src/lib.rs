@@ -9,7 +9,7 @@
 //! invariants of the partitions and of the quorum, independently of the faults. A run ends by healing all faults and
 //! waiting, in virtual time, for the cluster to converge.
 //!
-//! Start at [`world::World`], then see [`steps`] and [`serve`] for event handling, and [`faults`] for fault injection.
+//! Start at [`world::World`], then see `steps` and `serve` for event handling, and `faults` for fault injection.
 #![forbid(unsafe_code)]
 
 mod backup_checks;

@@ -400,7 +400,7 @@ impl PartitionChecks {
         self.locations.len()
     }
 
-    /// [13]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
+    /// \[13\]: after convergence all replicas are byte-identical, as is their derived state. Compacted replicas must
     /// agree on the records that compaction may not remove.
     pub fn check_replicas_equal(&mut self, nodes: &[Node]) -> Check {
         for (id, known) in &mut self.partitions {

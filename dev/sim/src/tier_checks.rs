@@ -238,7 +238,7 @@ fn deletion_has_a_reason(log: &mut TieredLog, segment: &Segment) -> Check {
 }
 
 impl World {
-    /// [56]: the objects of every finished segment exist.
+    /// \[56\]: the objects of every finished segment exist.
     pub fn objects_exist(&self) -> Check {
         let Some(bucket) = &self.bucket else {
             return Ok(());
@@ -251,7 +251,7 @@ impl World {
         }
     }
 
-    /// [60]: describes an upload or a deletion that is outstanding, or an object or a part without a segment.
+    /// \[60\]: describes an upload or a deletion that is outstanding, or an object or a part without a segment.
     pub fn unsettled_in_bucket(&self) -> Option<String> {
         let (store, logs) = (
             &self.bucket.as_ref()?.store,

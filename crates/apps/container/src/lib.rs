@@ -2,11 +2,11 @@
 //! the data directory on first use, and replaces itself with the server.
 //!
 //! It accepts compose files that were written for wurstmeister/kafka, bitnami/kafka, confluentinc/cp-kafka and
-//! apache/kafka, and the start sequences of Testcontainers. A start has two stages: [`prepare`] runs as the container's
+//! apache/kafka, and the start sequences of Testcontainers. A start has two stages: `prepare` runs as the container's
 //! user, usually root, and then restarts this program as the owner of the data directory, which does everything else.
 //! Only variables that are defined as commands are passed to a shell.
 //!
-//! The Helm chart does not use these stages. Its commands are in [`kubernetes`].
+//! The Helm chart does not use these stages. Its commands are in `kubernetes`.
 #![forbid(unsafe_code)]
 
 mod binary;

@@ -109,7 +109,7 @@ impl<R, A> Write<R, A> {
         self
     }
 
-    /// Calls [`Shard::follow_up`] when the records are committed or have failed.
+    /// Calls [`Shard::on_write_complete`] when the records are committed or have failed.
     #[must_use]
     pub fn follow_up(mut self, follow_up: A) -> Write<R, A> {
         self.follow_up = Some(follow_up);

@@ -76,7 +76,7 @@ impl Input {
     }
 
     /// The buffer to append received bytes to, with room for a sensible read. The room exceeds what the peer
-    /// has sent by at most [`TRUSTED_BYTES_MAX`].
+    /// has sent by at most `TRUSTED_BYTES_MAX`.
     pub fn buffer(&mut self) -> &mut BytesMut {
         let (needed, desired) = self.read_capacity();
         let has_capacity = self.buffer.capacity() - self.buffer.len() >= needed;

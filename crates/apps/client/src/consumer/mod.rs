@@ -1,5 +1,5 @@
 //! A consumer that reads manually assigned partitions or joins a group with either protocol. Each request in flight is
-//! a separate task whose response arrives as an [`Event`], so no response is lost when a consumer call times out.
+//! a separate task whose response arrives as an `Event`, so no response is lost when a consumer call times out.
 
 mod assignor;
 mod classic;

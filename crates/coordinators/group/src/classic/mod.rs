@@ -4,9 +4,9 @@
 //! written when a generation becomes stable, the group becomes empty, or a static member changes its id. Source:
 //! Kafka's `ClassicGroup` and the classic half of `GroupMetadataManager`.
 //!
-//! When a member joins or leaves ([`join`], [`leave`]), the group prepares a rebalance and waits for all members
-//! ([`rebalance`]). A new generation then starts, and all parked JoinGroup requests are completed. The leader sends the
-//! assignment in its SyncGroup, which is written and distributed ([`sync`]), and the group becomes stable.
+//! When a member joins or leaves (`join`, `leave`), the group prepares a rebalance and waits for all members
+//! (`rebalance`). A new generation then starts, and all parked JoinGroup requests are completed. The leader sends the
+//! assignment in its SyncGroup, which is written and distributed (`sync`), and the group becomes stable.
 
 mod group;
 mod join;

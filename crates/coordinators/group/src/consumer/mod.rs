@@ -2,11 +2,11 @@
 //! through heartbeats. Source: Kafka's `ConsumerGroup` and the consumer half of `GroupMetadataManager`.
 //!
 //! There are three epochs. The group epoch is bumped when members, subscriptions or topics change. The assignment epoch
-//! is the group epoch that the target was computed for ([`target`]). A member's epoch is that of the target it has
-//! reached ([`reconcile`]). A member keeps a partition as long as it is in its target, so a rebalance does not stop
+//! is the group epoch that the target was computed for (`target`). A member's epoch is that of the target it has
+//! reached (`reconcile`). A member keeps a partition as long as it is in its target, so a rebalance does not stop
 //! unaffected members.
 //!
-//! Every change is written as records and replayed ([`group`]). The only soft state is timers and data that can be
+//! Every change is written as records and replayed (`group`). The only soft state is timers and data that can be
 //! recomputed.
 
 pub(crate) mod assignment;

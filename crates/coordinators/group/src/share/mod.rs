@@ -3,7 +3,7 @@
 //! coordinator stores their delivery state. Source: Kafka's `ShareGroup` and the share half of `GroupMetadataManager`.
 //!
 //! Epochs work as in consumer groups, but a member moves to its target immediately, without revocation. A partition is
-//! assigned only after the share coordinator has initialized its state ([`state_requests`]).
+//! assigned only after the share coordinator has initialized its state (`state_requests`).
 
 mod group;
 mod heartbeat;

@@ -3,9 +3,9 @@
 //! `GroupMetadataManager`.
 //!
 //! Epochs work as in consumer groups. The group epoch is bumped when members, topology or topics change; the target has
-//! the group epoch that it was computed for; a member has the epoch of the target it has reached ([`reconcile`]).
+//! the group epoch that it was computed for; a member has the epoch of the target it has reached (`reconcile`).
 //!
-//! A topology is ready once all its topics exist with matching partition counts ([`configure`]). Until then, each
+//! A topology is ready once all its topics exist with matching partition counts (`configure`). Until then, each
 //! heartbeat response reports the problem in its status.
 //!
 //! Warm-up tasks are recorded, reported and revoked, but never assigned, as in Kafka 4.4.0.

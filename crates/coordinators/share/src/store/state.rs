@@ -133,7 +133,7 @@ impl ShareState {
         self.current.delivery_complete_count
     }
 
-    /// See [`Snapshot::dead`].
+    /// See `Snapshot::dead`.
     pub fn dead(&self) -> RecordCount {
         self.current.dead
     }

@@ -47,7 +47,7 @@ macro_rules! actions {
             Deferred(Box<dyn Deferred>),
             /// A response that is expensive to build.
             LargeReply(Box<LargeReply>),
-            /// A request to another node; see [`crate::events::peers`].
+            /// A request to another node; see `crate::events::peers`.
             Call(Box<PeerCall>),
             /// Work that waits for the object store.
             Remote(RemoteTask),

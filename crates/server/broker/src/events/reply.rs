@@ -46,7 +46,7 @@ impl ReplyTo {
         Duration::from_millis(self.throttle_time_ms.max(0) as u64)
     }
 
-    /// Sets the throttle time of a response. [`ReplyTo::respond_dyn`] is the only other place that does.
+    /// Sets the throttle time of a response. `ReplyTo::respond_dyn` is the only other place that does.
     pub fn throttled<B: Clone>(self, body: &B, set: fn(&mut B, i32)) -> Cow<'_, B> {
         let mut body = Cow::Borrowed(body);
         if self.throttle_time_ms > 0 {

@@ -1,6 +1,6 @@
 //! `milena doctor` finds common problems of a node or a cluster, and prints how to fix them.
 //!
-//! [`cluster::inspect`] queries all nodes concurrently. [`milena_admin::health`] and the files in `checks` then
+//! `cluster::inspect` queries all nodes concurrently. [`milena_admin::health`] and the files in `checks` then
 //! evaluate the results. A properties file adds checks of that file and of the local machine.
 
 mod checks;

@@ -59,7 +59,7 @@ pub fn build(node: &mut impl Node) -> String {
     table.text
 }
 
-/// See [`of`].
+/// See [`build`].
 pub struct Table<'a, N> {
     node: &'a mut N,
     text: String,
