@@ -4,7 +4,8 @@ FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
-RUN cargo rustc --profile dist --package milena -- -C lto=fat && strip target/dist/milena
+RUN cargo xtask licenses /licenses
+RUN cargo rustc --locked --profile dist --package milena -- -C lto=fat && strip target/dist/milena
 
 FROM debian:bookworm-slim
 RUN apt-get update \
@@ -13,6 +14,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 1000 --gid 0 --no-create-home --shell /bin/bash kafka
 COPY --from=build /source/target/dist/milena /usr/bin/milena
+COPY --from=build /licenses /usr/share/doc/milena
 RUN milena install-tools --image /
 ENV PATH=/opt/kafka/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin KAFKA_HOME=/opt/kafka
 # An anonymous volume survives a container's recreation only if the image declares its path. These are the four images' paths.

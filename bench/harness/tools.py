@@ -42,7 +42,7 @@ def _rust_program(package: str, name: str) -> Path:
     target = CACHE / f"{package}-{source_hash(BENCH / package)}"
     program = target / "release" / name
     if not program.exists():
-        subprocess.run(["cargo", "build", "-q", "--release", "--target-dir", target], cwd=BENCH / package, check=True)
+        subprocess.run(["cargo", "build", "-q", "--locked", "--release", "--target-dir", target], cwd=BENCH / package, check=True)
     return program
 
 

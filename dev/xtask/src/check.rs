@@ -12,8 +12,12 @@ pub fn run(_: &[String]) -> Result<(), String> {
     format(&["--check".into()])?;
     tidy::run(&[])?;
     arrows::run(&[])?;
-    let lints = ["clippy", "--workspace", "--all-targets", "--quiet", "--"];
-    succeeds("cargo", &[&lints[..], &["-D", "warnings"]].concat())?;
+    // Cargo does not pass its own `--locked` on to clippy.
+    let lints = ["clippy", "--locked", "--workspace", "--all-targets"];
+    succeeds(
+        "cargo",
+        &[&lints[..], &["--quiet", "--", "-D", "warnings"]].concat(),
+    )?;
     let packages = changed_packages()?;
     if packages.is_empty() {
         return Ok(());

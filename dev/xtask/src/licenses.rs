@@ -12,7 +12,7 @@ use crate::release::cargo;
 
 /// The names of the files that [`write()`] creates.
 pub const FILES: [&str; 4] = ["LICENSE", "NOTICE", THIRD_PARTY, STANDARD_LIBRARY];
-const THIRD_PARTY: &str = "THIRD-PARTY-NOTICES.txt";
+pub(crate) const THIRD_PARTY: &str = "THIRD-PARTY-NOTICES.txt";
 const STANDARD_LIBRARY: &str = "THIRD-PARTY-NOTICES-RUST.html";
 
 /// One list serves all platforms of a release.
@@ -43,7 +43,7 @@ modified. Each address leads to the component's source code, which is available 
 applies in particular to the crates under the Mozilla Public License. `cargo vendor --locked` in Milena's source tree
 downloads the exact versions.
 
-The notices of the crates and the C code in Rust's standard library are in THIRD-PARTY-NOTICES-RUST.html.
+The Rust project's own notices for its standard library are in THIRD-PARTY-NOTICES-RUST.html.
 ";
 
 /// Third-party work in the binary.
@@ -83,13 +83,25 @@ pub fn write_own(dir: &Path) -> Result<(), String> {
         .try_for_each(|name| write_file(&dir.join(name), &files::read(name)?))
 }
 
+/// Returns shell commands that fail unless `dir` has all the files, with notices of each kind of component.
+pub fn check_script(dir: &str) -> String {
+    let exist = FILES.map(|name| format!("test -s {dir}/{name}\n"));
+    let listed = [
+        "Mozilla Public License Version 2.0",
+        "^zstd-sys .*: zstd/LICENSE$",
+        "^JSON Schema meta-schemas: LICENSE$",
+    ];
+    let listed = listed.map(|pattern| format!("grep -q '{pattern}' {dir}/{THIRD_PARTY}\n"));
+    exist.concat() + &listed.concat()
+}
+
 /// The third-party crates that are linked into the binary on any platform.
 fn crates() -> Result<Vec<Component>, String> {
     let mut tree = cargo();
-    tree.args(["tree", "--locked", "--package=milena", "--prefix=none"]);
+    tree.args(["tree", "--package=milena", "--prefix=none"]);
     tree.args(["--edges=normal,no-proc-macro", "--format={p}|{l}|{r}|"]);
     let tree = output(tree.args(TARGETS.map(|target| format!("--target={target}"))))?;
-    let metadata = output(cargo().args(["metadata", "--locked", "--format-version=1"]))?;
+    let metadata = output(cargo().args(["metadata", "--format-version=1"]))?;
     let dirs = package_dirs(&metadata);
     let component = |[name, license, source]: [&str; 3]| {
         let dir = dirs

@@ -62,7 +62,7 @@ fn build(profile: &str, settings: &[&str]) -> Result<PathBuf, String> {
     check_compilers()?;
     let mut cargo = command("cargo-zigbuild");
     cargo.args(["rustc", "--package", "milena", "--bin", "milena"]);
-    cargo.args(["--target", TARGET]);
+    cargo.args(["--locked", "--target", TARGET]);
     cargo.args((profile == "dist").then_some("--profile=dist"));
     cargo.args(settings.iter().flat_map(|setting| ["--config", setting]));
     // Another compiler would replace the build scripts in the usual directory.

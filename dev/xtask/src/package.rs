@@ -6,8 +6,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
-use crate::files;
 use crate::release::{Binaries, Platform, run_checked, version};
+use crate::{files, licenses};
 
 /// Project files and their paths in the package.
 const FILES: &[(&str, &str)] = &[
@@ -16,7 +16,6 @@ const FILES: &[(&str, &str)] = &[
         "debian/milena.service",
         "usr/lib/systemd/system/milena.service",
     ),
-    ("LICENSE", "usr/share/doc/milena/copyright"),
     ("debian/postinst", "DEBIAN/postinst"),
     ("debian/prerm", "DEBIAN/prerm"),
     ("debian/postrm", "DEBIAN/postrm"),
@@ -80,6 +79,7 @@ pub fn make(built: &Binaries, compression: &str, dir: &Path) -> Result<PathBuf, 
     for (from, to) in FILES {
         copy_file(&files::root().join(from), &root.join(to))?;
     }
+    write_licenses(&root.join("usr/share/doc/milena"))?;
     copy_file(
         &root.join(CONFIGURATION),
         &root.join(PRISTINE_CONFIGURATION),
@@ -106,6 +106,16 @@ pub fn make(built: &Binaries, compression: &str, dir: &Path) -> Result<PathBuf, 
     build.args(["--root-owner-group", "-Z", compression, "--build"]);
     run_checked(build.args([&root, &package]))?;
     Ok(package)
+}
+
+/// Minimal systems install only the file `copyright` of a package's documentation, so it repeats the text files.
+fn write_licenses(dir: &Path) -> Result<(), String> {
+    licenses::write(dir)?;
+    output(
+        &format!("cat NOTICE LICENSE {} > copyright", licenses::THIRD_PARTY),
+        dir,
+    )
+    .map(drop)
 }
 
 /// Runs a script under systemd on a temporary copy of this machine, which has the package at `/milena.deb` and no

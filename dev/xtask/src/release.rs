@@ -163,12 +163,15 @@ pub fn version() -> Result<String, String> {
 }
 
 /// A `cargo` command without the variables that `cargo run` set for this process. Build scripts such as ring's watch
-/// them, so a nested cargo would otherwise rebuild those crates and everything above them.
+/// them, so a nested cargo would otherwise rebuild those crates and everything above them. It fails
+/// instead of changing `Cargo.lock`.
 pub fn cargo() -> Command {
-    without_package_variables("cargo")
+    let mut cargo = without_package_variables("cargo");
+    cargo.arg("--locked");
+    cargo
 }
 
-/// Like [`cargo`], for a program that runs cargo.
+/// Removes the same variables as [`cargo`], for a program that runs cargo.
 pub fn without_package_variables(program: &str) -> Command {
     let mut cargo = Command::new(program);
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -207,5 +210,29 @@ pub fn run_checked(command: &mut Command) -> Result<(), String> {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{program}: {status}")),
         Err(error) => Err(format!("{program}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_chart_and_the_documents_have_the_version() {
+        let version = version().unwrap();
+        for (path, text) in [
+            (
+                "helm/milena/Chart.yaml",
+                "\nversion: VERSION\nappVersion: VERSION\n",
+            ),
+            ("CHANGELOG.md", "\n## VERSION\n"),
+            ("docs/installed.md", "milena-VERSION-linux-amd64.tar.gz"),
+        ] {
+            let text = text.replace("VERSION", &version);
+            assert!(
+                files::read(path).unwrap().contains(&text),
+                "{path} lacks {text:?}"
+            );
+        }
     }
 }

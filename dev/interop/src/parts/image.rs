@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use milena_xtask::files;
 use milena_xtask::release::run_checked;
+use milena_xtask::{files, licenses};
 
 use super::server::milena;
 use super::testcontainers;
@@ -296,6 +296,13 @@ pub fn build_root(temp_dir: &Path) -> Result<PathBuf, String> {
     if !built.as_ref().is_ok_and(|status| status.success()) {
         return Err(format!("docker/image: {built:?}"));
     }
+    let licenses = licenses::check_script("$0/milena") + "test -s $0/libc6/copyright";
+    run_checked(
+        Command::new("sh")
+            .args(["-ec", &licenses])
+            .arg(root.join("usr/share/doc")),
+    )
+    .map_err(|reason| format!("the image lacks a license file: {reason}"))?;
     // Download it now, because a container has no network access.
     run_checked(
         Command::new(files::root().join("dev/interop/zookeeper")).args(["3.4.13", "fetch"]),

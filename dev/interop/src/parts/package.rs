@@ -23,6 +23,7 @@ ip link set lo up
 
 install
 systemd-analyze verify milena.service
+grep -q 'Mozilla Public License Version 2.0' /usr/share/doc/milena/copyright
 timeout 20 kafka-topics.sh --create $at --topic test --replication-factor 1 --partitions 1
 echo it-works | timeout 20 kafka-console-producer.sh $at --topic test
 

@@ -1,5 +1,5 @@
-//! The archive for one platform: the binary, the tools, completions and a sample configuration. It works wherever it
-//! is unpacked.
+//! The archive for one platform: the binary, the tools, completions, a sample configuration and the licenses. It
+//! works wherever it is unpacked.
 
 use std::fs;
 use std::io;
@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::Scratch;
-use crate::files;
 use crate::release::{run_checked, version};
+use crate::{files, licenses};
 
 /// Where the scripts in `bin/` look for the binary in the source tree, and where it is in an archive.
 const BINARY: (&str, &str) = ("$here/../target/release/milena", "$here/milena");
@@ -25,6 +25,7 @@ pub fn make(platform: &str, binary: &Path, tools: &Path, dir: &Path) -> Result<P
     let scratch = Scratch::new()?;
     let root = scratch.0.join(&name);
     fill(&root, binary, tools).map_err(|error| format!("{name}: {error}"))?;
+    licenses::write(&root)?;
     run_checked(
         Command::new("chmod")
             .args(["-R", "+x"])
@@ -55,7 +56,6 @@ fn fill(root: &Path, binary: &Path, tools: &Path) -> io::Result<()> {
         fs::create_dir_all(root.join(dir))?;
     }
     fs::copy(binary, root.join("bin/milena"))?;
-    fs::copy(project.join("LICENSE"), root.join("LICENSE"))?;
     for script in fs::read_dir(project.join("bin"))? {
         let script = script?;
         let path = root.join("bin").join(script.file_name());

@@ -128,15 +128,13 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
 
 fn chart(dir: &Path) -> Result<PathBuf, String> {
     let version = version()?;
+    let scratch = Scratch::new()?;
+    let copy = scratch.0.join("milena");
+    run_checked(Command::new("cp").args(["-R", CHART]).arg(&copy))?;
+    crate::licenses::write_own(&copy)?;
     let mut helm = Command::new("helm");
-    helm.args([
-        "package",
-        CHART,
-        "--version",
-        &version,
-        "--app-version",
-        &version,
-    ]);
+    helm.arg("package").arg(copy);
+    helm.args(["--version", &version, "--app-version", &version]);
     run_checked(helm.arg("--destination").arg(dir))?;
     Ok(dir.join(format!("milena-{version}.tgz")))
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use super::{CHECKSUMS, Scratch};
 use crate::release::{Platform, run_checked};
-use crate::{files, package};
+use crate::{files, licenses, package};
 
 /// The last line of a successful check.
 const PASSED: &str = "the-commands-work";
@@ -43,6 +43,7 @@ inside="env -i $(jq -r '.config.Env[]' "$config") $(command -v chroot) root"
 $inside $(jq -r '.config.Cmd[]' "$config") &
 $inside bash -c "$commands"
 $inside $(jq -r '.config.Healthcheck.Test[1:][]' "$config")
+test -s root/usr/share/doc/libc6/copyright
 "#;
 
 /// Checks the artifacts that `dir`'s list of checksums names.
@@ -67,22 +68,32 @@ fn check(name: &str, artifact: &Path, commands: &str) -> Result<String, String> 
     let arch = Platform::host().arch;
     let scratch = Scratch::new()?;
     let output = if name.ends_with(&format!("-linux-{arch}.tar.gz")) {
-        isolated(ARCHIVE, artifact, commands, &scratch.0)?
+        let script = ARCHIVE.to_owned() + &licenses::check_script(".");
+        isolated(&script, artifact, commands, &scratch.0)?
     } else if name.ends_with(&format!("_{arch}.deb")) {
+        // This machine's dpkg may be configured to leave out documentation.
+        let licenses = licenses::check_script("/unpacked/usr/share/doc/milena");
         let script = format!(
-            "set -ex\nip link set lo up\ndpkg --install /milena.deb\n{commands}echo {PASSED}\n"
+            "set -ex\nip link set lo up\ndpkg --install /milena.deb\n{commands}\
+             dpkg --extract /milena.deb /unpacked\n{licenses}echo {PASSED}\n"
         );
         package::boot(artifact, &script, &scratch.0)?
     } else if name.ends_with("-image.tar") && has_architecture(artifact, arch)? {
-        isolated(IMAGE, artifact, commands, &scratch.0)?
+        let script = IMAGE.to_owned() + &licenses::check_script("root/usr/share/doc/milena");
+        isolated(&script, artifact, commands, &scratch.0)?
     } else if name.ends_with(".tgz") {
         run_checked(Command::new("helm").args(["lint", "--quiet"]).arg(artifact))?;
+        let mut tar = Command::new("tar");
+        tar.arg("-tf").arg(artifact).stdout(Stdio::null());
+        run_checked(tar.args(["milena/LICENSE", "milena/NOTICE"]))?;
         return Ok("passes helm lint".into());
     } else {
         return Ok(format!("NOT RUN, because this machine is linux/{arch}"));
     };
     if !output.lines().any(|line| line == PASSED) {
-        return Err(format!("the README's commands failed:\n{output}"));
+        return Err(format!(
+            "the README's commands or the check of the licenses failed:\n{output}"
+        ));
     }
     Ok(format!("runs the README's commands on linux/{arch}"))
 }

@@ -18,6 +18,7 @@ pub fn run() -> Result<(), String> {
     node_on_minio()?;
     let tests = [
         "test",
+        "--locked",
         "-p",
         "milena-object-store",
         "--test",
