@@ -1,0 +1,71 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  binary:
+    name: Binary for ${{ matrix.platform }}
+    strategy:
+      matrix:
+        # The Linux binaries must not need a newer glibc than that of the image, which is Debian 12.
+        include:
+          - { platform: linux-amd64, runner: ubuntu-24.04, container: "rust:1.95-bookworm" }
+          - { platform: linux-arm64, runner: ubuntu-24.04-arm, container: "rust:1.95-bookworm" }
+          - { platform: darwin-arm64, runner: macos-15, container: "" }
+    runs-on: ${{ matrix.runner }}
+    container: ${{ matrix.container }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Compare the tag with the version
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: rustup toolchain install
+      - run: cargo rustc --locked --profile dist --package milena --bin milena -- -C lto=fat
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.platform }}
+          path: target/dist/milena
+          if-no-files-found: error
+
+  dist:
+    name: Build, check and attach the files
+    needs: binary
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          path: binaries
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - name: Install the prerequisites
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes binutils-aarch64-linux-gnu debian-archive-keyring jq mmdebstrap python3-venv \
+            systemd-container
+          rustup toolchain install
+      - name: Build and check the files
+        run: |
+          chmod +x binaries/*/milena
+          sudo --preserve-env env "PATH=$PATH" cargo xtask dist \
+            --binary linux/amd64=binaries/linux-amd64/milena \
+            --binary linux/arm64=binaries/linux-arm64/milena \
+            --binary darwin/arm64=binaries/darwin-arm64/milena \
+            files
+      - name: Create a draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file CHANGELOG.md files/*
