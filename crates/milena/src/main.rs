@@ -143,6 +143,7 @@ fn help() -> String {
         "{}\n\n  milena                                       a broker with defaults: localhost:9092, data in ./{}\n  \
          milena --port PORT --data DIR                the same on other ports, with its data in DIR\n  \
          milena --nodes 3                             a local cluster; also accepts --port, --data and --override\n  \
+         milena --temporary --port 0 --json           a cluster for a test; also accepts --exit-on-stdin-close\n  \
          milena cluster-node DIR ID                   restart one node of a local cluster\n  \
          milena {SERVER_START} server.properties [--override key=value]…\n  \
          milena --schema-registry                     the default broker, with a schema registry on localhost:8081\n  \

@@ -31,6 +31,9 @@ pub const DEFAULTS: &str = include_str!("default.properties");
 const EMPTY_NAME: &str =
     "the name of the properties file is empty; omit the argument to start a default broker";
 const DEFAULT_REGISTRY: &str = "schema.registry.listener=localhost:8081";
+/// The beginnings of the lines from which a local cluster reads the state of the schema registry.
+pub const REGISTRY_SERVES: &str = "The schema registry serves on ";
+pub const REGISTRY_FAILED: &str = "cannot start the schema registry: ";
 const USAGE: &str = "USAGE: kafka-server-start [-daemon] [server.properties] [--schema-registry] [--override key=value]*";
 
 /// Runs a server until it is stopped.
@@ -46,7 +49,7 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    if let Some(nodes) = arguments.local.nodes {
+    if let Some(nodes) = arguments.local.cluster_size() {
         return local::cluster::start(nodes, &arguments.local, &arguments.overrides);
     }
     let log = Log::init();
@@ -94,6 +97,7 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
         overrides: Vec::new(),
         local: local::Options::default(),
     };
+    let mut has_registry = false;
     let mut args = args.into_iter();
     while let Some(arg) = args.next() {
         let text = arg.to_string_lossy().into_owned();
@@ -111,7 +115,7 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
                     .overrides
                     .push(flag["--override=".len()..].to_owned());
             }
-            "--schema-registry" => arguments.overrides.insert(0, DEFAULT_REGISTRY.into()),
+            "--schema-registry" => has_registry = true,
             "" => return Err(EMPTY_NAME.into()),
             flag if flag.starts_with('-') => return Err(format!("unknown option {flag}")),
             _ if arguments.file.is_some() => return Err(format!("unexpected argument {text}")),
@@ -121,10 +125,18 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
     if arguments.file.is_some() {
         arguments.local.refuse_with_file()?;
     }
+    if has_registry && arguments.local.has_free_ports {
+        arguments.local.has_registry_on_free_port = true;
+    } else if has_registry {
+        arguments.overrides.insert(0, DEFAULT_REGISTRY.into());
+    }
     Ok(Some(arguments))
 }
 
 fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
+    if arguments.local.exits_on_stdin_close {
+        local::parent::watch_stdin(true, drop)?;
+    }
     let mut properties = match &arguments.file {
         Some(path) => settings::read(path)?,
         None => arguments.local.default_broker(&arguments.overrides)?,
@@ -185,9 +197,7 @@ fn serve(
         let url = console.as_ref().map(|console| &*console.url);
         announce(&ready_line(&node_config, ready, &data, url));
         match &registry {
-            Ok(Some(registry)) => {
-                announce(&format!("The schema registry serves on {}", registry.url))
-            }
+            Ok(Some(registry)) => announce(&format!("{REGISTRY_SERVES}{}", registry.url)),
             // A local cluster shows only the standard output of its nodes.
             Err(error) if has_separate_streams() => announce(error),
             Ok(None) | Err(_) => {}
@@ -233,7 +243,7 @@ fn start_apps(
         .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
     let own_listeners: Vec<NodeListener> = own_listeners.collect();
     let registry = registry::start(config, &own_listeners, ready)
-        .map_err(|reason| format!("cannot start the schema registry: {reason}"))
+        .map_err(|reason| format!("{REGISTRY_FAILED}{reason}"))
         .inspect_err(|error| tracing::error!("{error}"));
     let schemas = registry.iter().flatten().next().map(registry::source);
     let console = Console::start(config, &own_listeners, ready.broker.clone(), schemas).transpose();

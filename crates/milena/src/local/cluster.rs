@@ -1,27 +1,41 @@
 //! `milena --nodes N`: starts the nodes of a local cluster as child processes, and supervises them.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use milena_base::{Prng, Uuid};
+use milena_config::Properties;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use super::addresses::Addresses;
 use super::cluster_files::{self, ClusterDir, with_path};
-use super::ports::Ports;
-use super::{Options, cluster_node};
+use super::json_session::{self, Session};
+use super::{Options, cluster_node, parent};
 
 const DEFAULT_DIR: &str = "milena-cluster";
 /// Nodes that have not stopped after this time are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// An error quotes this many lines of a temporary node's log, because the file is deleted.
+const TEMPORARY_LOG_LINES_MAX: usize = 10;
+/// The defaults of a temporary cluster. Creating 50 partitions for each internal topic would dominate a short test.
+const TEMPORARY_DEFAULTS: [(&str, &str); 3] = [
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+];
 
-enum Event {
+pub enum Event {
     /// A line on a node's standard output.
-    Output(String),
+    Output(u16, String),
+    /// A line on standard input.
+    Command(String),
     /// A node has closed its standard output, so it is exiting.
     Exited(u16),
     Signal,
@@ -32,44 +46,54 @@ pub fn start(nodes: u16, options: &Options, overrides: &[String]) -> ExitCode {
     match milena_client::run(run(nodes, options, overrides)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            milena_tools::err(format_args!("milena: {}\n", super::with_port_hint(reason)));
+            let reason = super::with_port_hint(reason);
+            if options.is_json {
+                json_session::print_error(&reason);
+            }
+            milena_tools::err(format_args!("milena: {reason}\n"));
             ExitCode::FAILURE
         }
     }
 }
 
 async fn run(nodes: u16, options: &Options, overrides: &[String]) -> Result<(), String> {
-    let started = Instant::now();
-    let overrides = super::parse_overrides(overrides)?;
-    cluster_files::check_overrides(&overrides)?;
-    let dir = ClusterDir(options.data_dir(DEFAULT_DIR)?);
-    dir.create()?;
-    let lock = dir.open_lock()?;
-    lock.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => format!(
-            "the cluster in {} is already running; a second one needs its own --data DIR and --port PORT",
-            dir.0.display()
-        ),
-        TryLockError::Error(error) => with_path(&dir.0)(error),
-    })?;
-    let ports = options.ports.unwrap_or_default();
-    for warning in dir.prepare(nodes, ports, &overrides)? {
-        milena_tools::err(format_args!("Warning: {warning}\n"));
-    }
+    // Signals are handled before a temporary directory exists, so that none can leave it behind.
     let (sender, mut events) = unbounded_channel();
     forward_signals(&sender)?;
-    let mut cluster = Cluster {
-        dir,
-        ports,
-        lock,
-        children: Vec::new(),
-    };
-    let mut result = (1..=nodes).try_for_each(|node| cluster.spawn(node, sender.clone()));
-    if result.is_ok() {
-        result = cluster.supervise(&mut events, started).await;
+    if options.is_json || options.exits_on_stdin_close {
+        let sender = sender.clone();
+        let forward = move |line| drop(sender.send(Event::Command(line)));
+        parent::watch_stdin(options.exits_on_stdin_close, forward)?;
     }
-    let stopped = cluster.stop(&mut events).await;
-    result.and(stopped)
+    let dir = create_dir(options)?;
+    let path = dir.0.clone();
+    let result = match Cluster::new(dir, nodes, options, sender) {
+        Ok(cluster) => cluster.run(nodes, options, overrides, &mut events).await,
+        Err(reason) => Err(reason),
+    };
+    if options.is_temporary {
+        return result.and(fs::remove_dir_all(&path).map_err(with_path(&path)));
+    }
+    result
+}
+
+fn create_dir(options: &Options) -> Result<ClusterDir, String> {
+    if !options.is_temporary {
+        let dir = ClusterDir(options.data_dir(DEFAULT_DIR)?);
+        return dir.create().map(|()| dir);
+    }
+    if options.data.is_some() {
+        return Err(
+            "--temporary cannot be combined with --data; TMPDIR selects its location".into(),
+        );
+    }
+    let seed = milena_node::seed().map_err(|error| format!("no randomness: {error}"))?;
+    let name = format!("milena-{}", Uuid::random(&mut Prng::new(seed)));
+    let path = options.data_dir(std::env::temp_dir().join(name))?;
+    // This fails if the directory exists, so only a directory of this process is ever deleted.
+    let created = DirBuilder::new().mode(0o700).create(&path);
+    created.map_err(with_path(&path))?;
+    Ok(ClusterDir(path))
 }
 
 fn forward_signals(events: &UnboundedSender<Event>) -> Result<(), String> {
@@ -84,17 +108,86 @@ fn forward_signals(events: &UnboundedSender<Event>) -> Result<(), String> {
     Ok(())
 }
 
-struct Cluster {
-    dir: ClusterDir,
-    ports: Ports,
+pub struct Cluster {
+    pub dir: ClusterDir,
+    pub addresses: Addresses,
     /// Every node stops when this lock is released.
     lock: File,
-    /// The process of node 1 is first.
-    children: Vec<Child>,
+    /// The latest process of each node. That of node 1 is first.
+    pub children: Vec<Child>,
+    events: UnboundedSender<Event>,
+    is_temporary: bool,
 }
 
 impl Cluster {
-    fn spawn(&mut self, node: u16, events: UnboundedSender<Event>) -> Result<(), String> {
+    fn new(
+        dir: ClusterDir,
+        nodes: u16,
+        options: &Options,
+        events: UnboundedSender<Event>,
+    ) -> Result<Cluster, String> {
+        let lock = dir.open_lock()?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => format!(
+                "the cluster in {} is already running; a second one needs its own --data DIR and --port PORT",
+                dir.0.display()
+            ),
+            TryLockError::Error(error) => with_path(&dir.0)(error),
+        })?;
+        let addresses = if options.has_free_ports {
+            Addresses::free(nodes).map_err(|error| format!("cannot reserve a port: {error}"))?
+        } else {
+            Addresses::fixed(options.ports.unwrap_or_default(), nodes)
+        };
+        Ok(Cluster {
+            dir,
+            addresses,
+            lock,
+            children: Vec::new(),
+            events,
+            is_temporary: options.is_temporary,
+        })
+    }
+
+    async fn run(
+        mut self,
+        nodes: u16,
+        options: &Options,
+        overrides: &[String],
+        events: &mut UnboundedReceiver<Event>,
+    ) -> Result<(), String> {
+        let started = Instant::now();
+        let overrides = self.settings(options, overrides)?;
+        let warnings = self.dir.prepare(nodes, &self.addresses, &overrides)?;
+        let mut result = (1..=nodes).try_for_each(|node| self.spawn(node));
+        if result.is_ok() && options.is_json {
+            result = Session::new(&mut self, events, warnings).run().await;
+        } else if result.is_ok() {
+            self.describe(&warnings);
+            result = self.supervise(events, started).await;
+            print("Stopping the cluster.");
+        }
+        let stopped = self.stop(events).await;
+        result.and(stopped)
+    }
+
+    /// The properties that the flags imply, and the user's overrides, which take precedence.
+    fn settings(&self, options: &Options, overrides: &[String]) -> Result<Properties, String> {
+        let overrides = super::parse_overrides(overrides)?;
+        cluster_files::check_overrides(&overrides)?;
+        let temporary = TEMPORARY_DEFAULTS.into_iter().filter(|_| self.is_temporary);
+        let registry = self.addresses.registry.as_deref();
+        let registry = registry.filter(|_| options.has_registry_on_free_port);
+        let registry = registry.map(|address| ("schema.registry.listener", address));
+        let mut settings: Properties = temporary.collect();
+        for (key, value) in registry.into_iter().chain(overrides.iter()) {
+            settings.set(key, value);
+        }
+        Ok(settings)
+    }
+
+    /// Starts a process for a node. Its previous process, if any, must have exited.
+    pub fn spawn(&mut self, node: u16) -> Result<(), String> {
         let failed = |error| format!("cannot start node {node}: {error}");
         let path = self.dir.log(node);
         let log = File::options().create(true).append(true).open(&path);
@@ -110,21 +203,33 @@ impl Cluster {
             .spawn()
             .map_err(failed)?;
         let stdout = child.stdout.take().expect("standard output is piped");
-        let (pid, address) = (child.id(), self.ports.client(node));
-        self.children.push(child);
-        print(&format!(
-            "Node {node}: {address}, pid {pid}. Restart: {}",
-            self.restart_command(node)
-        ));
+        match self.children.get_mut(usize::from(node) - 1) {
+            Some(previous) => *previous = child,
+            None => self.children.push(child),
+        }
+        let events = self.events.clone();
         let forward = move || {
             // Sending fails only if the supervisor is exiting.
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                let _ = events.send(Event::Output(message(line)));
+                let _ = events.send(Event::Output(node, message(line)));
             }
             let _ = events.send(Event::Exited(node));
         };
         thread::Builder::new().spawn(forward).map_err(failed)?;
         Ok(())
+    }
+
+    fn describe(&self, warnings: &[String]) {
+        for warning in warnings {
+            milena_tools::err(format_args!("Warning: {warning}\n"));
+        }
+        for (node, child) in (1..).zip(&self.children) {
+            let (pid, address) = (child.id(), &self.addresses.node(node).client);
+            print(&format!(
+                "Node {node}: {address}, pid {pid}. Restart: {}",
+                self.restart_command(node)
+            ));
+        }
     }
 
     fn restart_command(&self, node: u16) -> String {
@@ -143,8 +248,8 @@ impl Cluster {
         let mut console = None;
         loop {
             match events.recv().await {
-                Some(Event::Output(line)) if line.starts_with("Milena serves on ") => {
-                    if let Some((_, url)) = line.rsplit_once(" Console: ") {
+                Some(Event::Output(_, line)) if line.starts_with("Milena serves on ") => {
+                    if let Some(url) = console_url(&line) {
                         console = Some(url.to_owned());
                     }
                     starting -= 1;
@@ -153,8 +258,9 @@ impl Cluster {
                     }
                 }
                 // The nodes' logs have this line. The cluster has not started when the first node has.
-                Some(Event::Output(line)) if line.ends_with("Kafka Server started") => {}
-                Some(Event::Output(line)) => print(&line),
+                Some(Event::Output(_, line)) if is_started_line(&line) => {}
+                Some(Event::Output(_, line)) => print(&line),
+                Some(Event::Command(_)) => {}
                 Some(Event::Exited(node)) => {
                     let status = self.wait(node)?;
                     if starting > 0 {
@@ -171,9 +277,7 @@ impl Cluster {
     }
 
     fn announce(&self, after: Duration, console: Option<&str>) {
-        let nodes = (1..).zip(&self.children);
-        let addresses: Vec<String> = nodes.map(|(node, _)| self.ports.client(node)).collect();
-        let addresses = addresses.join(",");
+        let addresses = self.addresses.bootstrap_servers();
         let console = match console {
             Some(url) => format!("Console: {url}"),
             None => format!("There is no console; see {}", self.dir.log(1).display()),
@@ -187,26 +291,38 @@ impl Cluster {
         ));
     }
 
-    fn wait(&mut self, node: u16) -> Result<ExitStatus, String> {
-        let child = &mut self.children[usize::from(node) - 1];
-        child
-            .wait()
-            .map_err(|error| format!("cannot wait for node {node}: {error}"))
+    pub fn child(&mut self, node: u16) -> &mut Child {
+        &mut self.children[usize::from(node) - 1]
     }
 
-    fn start_failure(&self, node: u16, status: ExitStatus) -> String {
+    pub fn wait(&mut self, node: u16) -> Result<ExitStatus, String> {
+        let status = self.child(node).wait();
+        status.map_err(|error| format!("cannot wait for node {node}: {error}"))
+    }
+
+    pub fn start_failure(&self, node: u16, status: ExitStatus) -> String {
+        let log = self.end_of_log(node);
+        format!("node {node} exited during the start ({status}). {log}")
+    }
+
+    pub fn end_of_log(&self, node: u16) -> String {
         let path = self.dir.log(node);
         let log = fs::read_to_string(&path).unwrap_or_default();
-        let last = log.lines().last().unwrap_or_default();
-        format!(
-            "node {node} exited during the start ({status}). {} ends with: {last}",
-            path.display()
-        )
+        let lines: Vec<&str> = log.lines().collect();
+        if self.is_temporary {
+            let last = &lines[lines.len().saturating_sub(TEMPORARY_LOG_LINES_MAX)..];
+            return format!("Its log ends with:\n{}", last.join("\n"));
+        }
+        let last = lines.last().unwrap_or(&"");
+        format!("{} ends with: {last}", path.display())
     }
 
     /// Stops all nodes, including those that a user restarted. Another signal kills the child processes.
     async fn stop(&mut self, events: &mut UnboundedReceiver<Event>) -> Result<(), String> {
-        print("Stopping the cluster.");
+        if self.is_temporary {
+            // The data is about to be deleted, so a clean shutdown would only cost time.
+            self.kill_all();
+        }
         self.lock.unlock().map_err(with_path(&self.dir.0))?;
         let deadline = Instant::now() + STOP_TIMEOUT;
         while Instant::now() < deadline {
@@ -220,12 +336,25 @@ impl Cluster {
                 break;
             }
         }
+        self.kill_all();
+        Err("not all nodes stopped cleanly; they recover their logs at the next start".into())
+    }
+
+    fn kill_all(&mut self) {
         for child in &mut self.children {
             // Both calls succeed for a child that has already exited.
             let _ = child.kill().and_then(|()| child.wait());
         }
-        Err("not all nodes stopped cleanly; they recover their logs at the next start".into())
     }
+}
+
+/// Whether this is the last line that a node prints at its start.
+pub fn is_started_line(line: &str) -> bool {
+    line.ends_with("Kafka Server started")
+}
+
+pub fn console_url(line: &str) -> Option<&str> {
+    line.rsplit_once(" Console: ").map(|(_, url)| url)
 }
 
 /// The text of a node's output line, which is a JSON object if `MILENA_LOG_FORMAT` is `json`.
@@ -246,7 +375,7 @@ fn quote(word: &str) -> String {
     }
 }
 
-fn print(line: &str) {
+pub fn print(line: &str) {
     // The cluster keeps running if standard output is closed.
     let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -13,7 +13,7 @@ use milena_node::Clock;
 use milena_node_dirs::format::{FormatRequest, format};
 use milena_tools::settings;
 
-use super::ports::Ports;
+use super::addresses::Addresses;
 
 pub const MANIFEST: &str = "cluster.properties";
 const MANIFEST_VERSION: &str = "1";
@@ -102,7 +102,7 @@ impl ClusterDir {
     pub fn prepare(
         &self,
         nodes: u16,
-        ports: Ports,
+        addresses: &Addresses,
         overrides: &Properties,
     ) -> Result<Vec<String>, String> {
         let seed = milena_node::seed().map_err(|error| format!("no randomness: {error}"))?;
@@ -123,7 +123,7 @@ impl ClusterDir {
         let mut prepared = Vec::new();
         let mut warnings = Vec::new();
         for node in 1..=nodes {
-            let properties = self.node_properties(&manifest, node, ports, overrides)?;
+            let properties = self.node_properties(&manifest, node, addresses, overrides)?;
             let mut resolved = properties.clone();
             settings::resolve(&mut resolved)?;
             let (config, found) =
@@ -153,7 +153,7 @@ impl ClusterDir {
         &self,
         manifest: &Manifest,
         node: u16,
-        ports: Ports,
+        addresses: &Addresses,
         overrides: &Properties,
     ) -> Result<Properties, String> {
         let replicas = manifest.initial_nodes.min(REPLICAS_MAX);
@@ -167,10 +167,14 @@ impl ClusterDir {
         let is_shared =
             |(key, _): &(&str, &str)| !PER_NODE_KEYS.contains(key) && *key != "console.listener";
         let mut properties: Properties = defaults.iter().filter(is_shared).collect();
-        let mut listeners = format!("PLAINTEXT://{}", ports.client(node));
+        let mut listeners = format!("PLAINTEXT://{}", addresses.node(node).client);
         properties.set("process.roles", "broker");
         if node <= controllers {
-            let _ = write!(listeners, ",CONTROLLER://{}", ports.controller(node));
+            let _ = write!(
+                listeners,
+                ",CONTROLLER://{}",
+                addresses.node(node).controller
+            );
             properties.set("process.roles", "broker,controller");
             properties.set("default.replication.factor", replicas.to_string());
         }
@@ -178,7 +182,7 @@ impl ClusterDir {
         properties.set("advertised.listeners", &listeners);
         properties.set("listeners", listeners);
         // A static quorum stores no addresses in the metadata log, so `--port` may change between starts.
-        let voters = (1..=controllers).map(|id| format!("{id}@{}", ports.controller(id)));
+        let voters = (1..=controllers).map(|id| format!("{id}@{}", addresses.node(id).controller));
         properties.set(
             "controller.quorum.voters",
             voters.collect::<Vec<_>>().join(","),
@@ -190,7 +194,7 @@ impl ClusterDir {
             "log.dirs",
             self.node(node).join("data").display().to_string(),
         );
-        properties.set("metrics.listener", ports.metrics(node));
+        properties.set("metrics.listener", &addresses.node(node).metrics);
         properties.set("balancer.mode", "on-join");
         for prefix in [
             "offsets.topic",
@@ -207,7 +211,7 @@ impl ClusterDir {
             properties.set(key, (replicas - 1).max(1).to_string());
         }
         if node == 1 {
-            properties.set("console.listener", ports.console());
+            properties.set("console.listener", &addresses.console);
         }
         // Only one process can bind an HTTP listener such as the console's.
         for (key, value) in overrides
@@ -276,13 +280,15 @@ fn render(properties: &Properties) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::local::ports::Ports;
 
     #[test]
     fn a_cluster_grows_by_brokers_and_does_not_shrink() {
         let temp_dir = tempfile::tempdir().unwrap();
         let dir = ClusterDir(temp_dir.path().join("données \\ 数"));
         dir.create().unwrap();
-        let prepare = |nodes| dir.prepare(nodes, Ports::default(), &Properties::default());
+        let addresses = Addresses::fixed(Ports::default(), 4);
+        let prepare = |nodes| dir.prepare(nodes, &addresses, &Properties::default());
         prepare(3).unwrap();
         prepare(4).unwrap();
         let read = |node| settings::read(&dir.properties(node)).unwrap();

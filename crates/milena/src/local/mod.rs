@@ -1,8 +1,11 @@
 //! Servers without a properties file: the default broker (`--port`, `--data`) and the local cluster (`--nodes`).
 
+mod addresses;
 pub mod cluster;
 mod cluster_files;
 pub mod cluster_node;
+mod json_session;
+pub mod parent;
 mod ports;
 
 use std::ffi::OsString;
@@ -14,22 +17,35 @@ use milena_config::Properties;
 use self::ports::Ports;
 use crate::server::{DEFAULT_DATA_DIR, DEFAULTS};
 
-pub const USAGE: &str = "Without a properties file: [--port PORT] [--data DIR] [--nodes N]";
+pub const USAGE: &str = "\
+Without a properties file: [--port PORT] [--data DIR] [--nodes N]
+
+For tests. The first three start a local cluster, by default of one node.
+  --port 0               selects free loopback ports for all listeners
+  --temporary            keeps the data in a new temporary directory, and deletes it at the end
+  --json                 prints the ready message as JSON, and reads `kill ID…` and `restart ID…` from standard input
+  --exit-on-stdin-close  stops when standard input is closed, as it is when the parent process exits";
 const FLAGS: [&str; 3] = ["--port", "--data", "--nodes"];
+const SWITCHES: [&str; 3] = ["--temporary", "--json", "--exit-on-stdin-close"];
 const NODES_MAX: u16 = 9;
 
 /// Whether a first argument starts a server without a properties file.
 pub fn is_flag(argument: &str) -> bool {
     let name = argument.split('=').next().unwrap_or_default();
-    FLAGS.contains(&name) || name == "--override"
+    FLAGS.contains(&name) || SWITCHES.contains(&name) || name == "--override"
 }
 
-/// The values of `--port`, `--data` and `--nodes`.
-#[derive(Default, PartialEq)]
+/// The values of the flags in [`USAGE`].
+#[derive(Default)]
 pub struct Options {
     ports: Option<Ports>,
     data: Option<PathBuf>,
-    pub nodes: Option<u16>,
+    nodes: Option<u16>,
+    pub has_free_ports: bool,
+    pub has_registry_on_free_port: bool,
+    is_temporary: bool,
+    is_json: bool,
+    pub exits_on_stdin_close: bool,
 }
 
 impl Options {
@@ -39,6 +55,10 @@ impl Options {
         argument: &str,
         rest: &mut impl Iterator<Item = OsString>,
     ) -> Result<bool, String> {
+        if let Some(switch) = self.switch(argument) {
+            *switch = true;
+            return Ok(true);
+        }
         let (flag, value) = match argument.split_once('=') {
             Some((flag, value)) => (flag, Some(value.into())),
             None => (argument, None),
@@ -50,7 +70,8 @@ impl Options {
         let value = value.filter(|value| !value.is_empty() && !value.starts_with("--"));
         let value = value.ok_or_else(|| format!("{flag} requires a value"))?;
         match flag {
-            "--port" => self.ports = Some(Ports::parse(&value)?),
+            "--port" if value == "0" => (self.ports, self.has_free_ports) = (None, true),
+            "--port" => (self.ports, self.has_free_ports) = (Some(Ports::parse(&value)?), false),
             "--data" => self.data = Some(value.into()),
             _ => {
                 let nodes = value.parse().ok().filter(|n| (1..=NODES_MAX).contains(n));
@@ -61,16 +82,36 @@ impl Options {
         Ok(true)
     }
 
-    /// Fails if any of these flags was given, because a properties file has its own listeners and directories.
-    pub fn refuse_with_file(&self) -> Result<(), String> {
-        if *self == Options::default() {
-            return Ok(());
+    fn switch(&mut self, flag: &str) -> Option<&mut bool> {
+        match flag {
+            "--temporary" => Some(&mut self.is_temporary),
+            "--json" => Some(&mut self.is_json),
+            "--exit-on-stdin-close" => Some(&mut self.exits_on_stdin_close),
+            _ => None,
         }
-        Err("--port, --data and --nodes cannot be combined with a properties file".into())
+    }
+
+    /// The number of nodes, if the flags select a local cluster.
+    pub fn cluster_size(&self) -> Option<u16> {
+        let needs_supervisor = self.has_free_ports || self.is_temporary || self.is_json;
+        self.nodes.or(needs_supervisor.then_some(1))
+    }
+
+    /// Fails if a flag selects listeners or directories, because a properties file has its own.
+    pub fn refuse_with_file(&self) -> Result<(), String> {
+        if self.is_temporary || self.is_json {
+            return Err("--temporary and --json cannot be combined with a properties file".into());
+        }
+        if self.ports.is_some() || self.data.is_some() || self.cluster_size().is_some() {
+            return Err(
+                "--port, --data and --nodes cannot be combined with a properties file".into(),
+            );
+        }
+        Ok(())
     }
 
     /// The absolute path of the data directory.
-    fn data_dir(&self, default: &str) -> Result<PathBuf, String> {
+    fn data_dir(&self, default: impl Into<PathBuf>) -> Result<PathBuf, String> {
         let dir = self.data.clone().unwrap_or_else(|| default.into());
         let dir =
             std::path::absolute(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
@@ -203,7 +244,7 @@ mod tests {
     #[test]
     fn invalid_values_name_their_flag() {
         for line in [
-            "--port 0",
+            "--port 1",
             "--port 65535",
             "--port x",
             "--nodes 0",

@@ -9,7 +9,7 @@ const MIN: u16 = 1024 + CONSOLE_BELOW;
 const MAX: u16 = 65_000;
 
 /// The client port of node 1. Node ids start at 1.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 pub struct Ports(u16);
 
 impl Default for Ports {
@@ -21,8 +21,9 @@ impl Default for Ports {
 impl Ports {
     pub fn parse(text: &str) -> Result<Ports, String> {
         let port = text.parse().ok().filter(|port| (MIN..=MAX).contains(port));
-        port.map(Ports)
-            .ok_or_else(|| format!("--port must be from {MIN} to {MAX}, not {text}"))
+        port.map(Ports).ok_or_else(|| {
+            format!("--port must be from {MIN} to {MAX}, or 0 for free ports, not {text}")
+        })
     }
 
     pub fn client(self, node: u16) -> String {

@@ -1,0 +1,204 @@
+//! `--json`: a local cluster that another program controls. `docs/testing.md` specifies the messages.
+//!
+//! The start and each command on standard input produce exactly one line on standard output, in order.
+
+use std::collections::VecDeque;
+use std::process::ExitStatus;
+
+use serde_json::{Value, json};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::cluster::{Cluster, Event, console_url, is_started_line, print};
+use crate::server::{REGISTRY_FAILED, REGISTRY_SERVES};
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Starting,
+    Ready,
+    Exited(ExitStatus),
+}
+
+pub struct Session<'a> {
+    cluster: &'a mut Cluster,
+    events: &'a mut UnboundedReceiver<Event>,
+    /// The state of node 1 is first.
+    states: Vec<State>,
+    /// The commands that arrived during an earlier one.
+    commands: VecDeque<String>,
+    is_stopping: bool,
+    console: Option<String>,
+    registry: Result<Option<String>, String>,
+    warnings: Vec<String>,
+}
+
+pub fn print_error(reason: &str) {
+    print(&json!({"event": "error", "message": reason}).to_string());
+}
+
+impl<'a> Session<'a> {
+    /// All nodes of `cluster` must have been spawned.
+    pub fn new(
+        cluster: &'a mut Cluster,
+        events: &'a mut UnboundedReceiver<Event>,
+        warnings: Vec<String>,
+    ) -> Session<'a> {
+        Session {
+            states: vec![State::Starting; cluster.children.len()],
+            cluster,
+            events,
+            commands: VecDeque::new(),
+            is_stopping: false,
+            console: None,
+            registry: Ok(None),
+            warnings,
+        }
+    }
+
+    /// Returns after a signal. Fails if the cluster does not start.
+    pub async fn run(mut self) -> Result<(), String> {
+        let all: Vec<u16> = self.node_ids().collect();
+        print(&self.wait_until_ready(&all).await?.to_string());
+        while !self.is_stopping {
+            match self.commands.pop_front() {
+                Some(command) => match self.execute(&command).await {
+                    Ok(response) => print(&response.to_string()),
+                    Err(reason) => print_error(&reason),
+                },
+                None => self.handle_next_event().await?,
+            }
+        }
+        Ok(())
+    }
+
+    fn node_ids(&self) -> impl Iterator<Item = u16> {
+        (1..).take(self.states.len())
+    }
+
+    fn state(&self, node: u16) -> State {
+        self.states[usize::from(node) - 1]
+    }
+
+    fn set_state(&mut self, node: u16, state: State) {
+        self.states[usize::from(node) - 1] = state;
+    }
+
+    fn is_running(&self, node: u16) -> bool {
+        !matches!(self.state(node), State::Exited(_))
+    }
+
+    async fn execute(&mut self, command: &str) -> Result<Value, String> {
+        let mut words = command.split_whitespace();
+        let verb = words
+            .next()
+            .filter(|verb| ["kill", "restart"].contains(verb));
+        let verb = verb.ok_or_else(|| format!("{command:?} is neither kill nor restart"))?;
+        let nodes = self.parse_nodes(words)?;
+        self.kill(&nodes).await?;
+        if verb == "kill" {
+            return Ok(json!({"event": "killed"}));
+        }
+        for &node in &nodes {
+            self.cluster.spawn(node)?;
+            self.set_state(node, State::Starting);
+        }
+        self.wait_until_ready(&nodes).await
+    }
+
+    fn parse_nodes<'w>(&self, words: impl Iterator<Item = &'w str>) -> Result<Vec<u16>, String> {
+        let count = self.states.len();
+        let parse = |word: &str| {
+            let node = self.node_ids().find(|node| node.to_string() == word);
+            node.ok_or_else(|| format!("there is no node {word}; the ids are 1 to {count}"))
+        };
+        let mut nodes = words.map(parse).collect::<Result<Vec<_>, _>>()?;
+        if nodes.is_empty() {
+            return Err("the command requires at least one node id".into());
+        }
+        nodes.sort_unstable();
+        nodes.dedup();
+        Ok(nodes)
+    }
+
+    /// Waits for the last event of each process, so that none of its events is attributed to its successor.
+    async fn kill(&mut self, nodes: &[u16]) -> Result<(), String> {
+        for &node in nodes {
+            let killed = self.cluster.child(node).kill();
+            killed.map_err(|error| format!("cannot kill node {node}: {error}"))?;
+        }
+        while nodes.iter().any(|node| self.is_running(*node)) {
+            self.handle_next_event().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the ready message.
+    async fn wait_until_ready(&mut self, nodes: &[u16]) -> Result<Value, String> {
+        loop {
+            let mut starting = None;
+            for &node in nodes.iter().rev() {
+                match self.state(node) {
+                    State::Exited(status) => return Err(self.cluster.start_failure(node, status)),
+                    State::Starting => starting = Some(node),
+                    State::Ready => {}
+                }
+            }
+            let Some(node) = starting else {
+                return self.ready_message();
+            };
+            if self.is_stopping {
+                let log = self.cluster.end_of_log(node);
+                return Err(format!(
+                    "node {node} was stopped before it was ready. {log}"
+                ));
+            }
+            self.handle_next_event().await?;
+        }
+    }
+
+    async fn handle_next_event(&mut self) -> Result<(), String> {
+        match self.events.recv().await {
+            Some(Event::Output(node, line)) => self.handle_output(node, line),
+            Some(Event::Exited(node)) => {
+                let status = self.cluster.wait(node)?;
+                self.set_state(node, State::Exited(status));
+            }
+            Some(Event::Command(command)) => self.commands.push_back(command),
+            Some(Event::Signal) | None => self.is_stopping = true,
+        }
+        Ok(())
+    }
+
+    fn handle_output(&mut self, node: u16, line: String) {
+        if is_started_line(&line) {
+            self.set_state(node, State::Ready);
+        } else if let Some(url) = console_url(&line) {
+            self.console = Some(url.to_owned());
+        } else if let Some(url) = line.strip_prefix(REGISTRY_SERVES) {
+            self.registry = Ok(Some(url.to_owned()));
+        } else if line.starts_with(REGISTRY_FAILED) {
+            self.registry = Err(line);
+        }
+    }
+
+    fn ready_message(&self) -> Result<Value, String> {
+        let cluster = &*self.cluster;
+        let describe = |(node, child): (u16, &std::process::Child)| {
+            json!({
+                "id": node,
+                "address": cluster.addresses.node(node).client,
+                "pid": self.is_running(node).then(|| child.id()),
+                "metrics_url": format!("http://{}/metrics", cluster.addresses.node(node).metrics),
+                "log_file": cluster.dir.log(node).to_string_lossy(),
+            })
+        };
+        Ok(json!({
+            "event": "ready",
+            "bootstrap_servers": cluster.addresses.bootstrap_servers(),
+            "schema_registry_url": self.registry.clone()?,
+            "console_url": self.console,
+            "directory": cluster.dir.0.to_string_lossy(),
+            "nodes": (1..).zip(&cluster.children).map(describe).collect::<Vec<_>>(),
+            "warnings": self.warnings,
+        }))
+    }
+}
