@@ -5,6 +5,7 @@ pub mod dist;
 mod executable;
 pub mod files;
 pub mod image;
+pub mod licenses;
 pub mod macos;
 pub mod package;
 pub mod release;

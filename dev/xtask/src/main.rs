@@ -19,7 +19,7 @@ mod tidy;
 
 use std::process::ExitCode;
 
-use milena_xtask::{dist, image, macos, package};
+use milena_xtask::{dist, image, licenses, macos, package};
 
 /// A task, which receives the remaining command-line arguments.
 type Task = fn(&[String]) -> Result<(), String>;
@@ -87,6 +87,11 @@ const TASKS: &[(&str, &str, Task)] = &[
         "package",
         "[--platform linux/amd64,linux/arm64] [DIR]  builds a Debian package with a systemd unit",
         package::run,
+    ),
+    (
+        "licenses",
+        "DIR  writes LICENSE, NOTICE and the third-party notices that accompany the binary",
+        licenses::run,
     ),
     (
         "macos",
