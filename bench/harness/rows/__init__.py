@@ -21,6 +21,7 @@ SUITES = {
         minutes=19,
         rows=(
             "cold-start",
+            "first-record",
             "produce-smallbatch",
             "json-none",
             "json-lz4",

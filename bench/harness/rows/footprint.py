@@ -41,6 +41,18 @@ def cold_start(session: Session) -> Figures:
     return {**figures, "ready_s": ready}
 
 
+def first_record(session: Session) -> Figures:
+    """Includes the creation of the topic and of the 50 partitions of `__consumer_offsets`, and the first rebalance."""
+    cluster = session.cluster
+    cluster.erase()
+    begun = time.time()
+    for node in cluster.nodes:
+        cluster.launch(node)
+    for node in cluster.nodes:
+        cluster.await_node(node)
+    return {"secs": session.generate("first-record", topic=session.name())["at"] - begun}
+
+
 def used_kib(session: Session) -> float:
     """Milena's resident memory, or a JVM's live heap, since its resident memory does not show what is in use."""
     cluster = session.cluster
@@ -150,6 +162,16 @@ ROWS = [
         warm_up=False,
         seconds=40,
         headline=("ready_s", "rss_mb"),
+    ),
+    Row(
+        "first-record",
+        SECTION,
+        "Cold start until a consumer group has read its first record",
+        (DURATION,),
+        first_record,
+        DEFAULT_JVM,
+        warm_up=False,
+        seconds=40,
     ),
     Row(
         "idle-connections",

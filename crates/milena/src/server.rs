@@ -31,9 +31,10 @@ pub const DEFAULTS: &str = include_str!("default.properties");
 const EMPTY_NAME: &str =
     "the name of the properties file is empty; omit the argument to start a default broker";
 const DEFAULT_REGISTRY: &str = "schema.registry.listener=localhost:8081";
-/// The beginnings of the lines from which a local cluster reads the state of the schema registry.
+/// The beginnings of the lines from which a local cluster reads the state of the schema registry and the console.
 pub const REGISTRY_SERVES: &str = "The schema registry serves on ";
 pub const REGISTRY_FAILED: &str = "cannot start the schema registry: ";
+pub const CONSOLE_FAILED: &str = "cannot start the console: ";
 const USAGE: &str = "USAGE: kafka-server-start [-daemon] [server.properties] [--schema-registry] [--override key=value]*";
 
 /// Runs a server until it is stopped.
@@ -247,7 +248,7 @@ fn start_apps(
         .inspect_err(|error| tracing::error!("{error}"));
     let schemas = registry.iter().flatten().next().map(registry::source);
     let console = Console::start(config, &own_listeners, ready.broker.clone(), schemas).transpose();
-    let console = console.inspect_err(|reason| warn!("cannot start the console: {reason}"));
+    let console = console.inspect_err(|reason| warn!("{CONSOLE_FAILED}{reason}"));
     (console.ok().flatten(), registry)
 }
 

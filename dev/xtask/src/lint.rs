@@ -1,5 +1,5 @@
-//! `cargo xtask lint`: runs ruff, mypy and go vet on the Python and Go code that is newer than these checks, and
-//! the tests of the benchmark harness.
+//! `cargo xtask lint`: runs ruff, mypy, ESLint, tsc and go vet on the code that is newer than these checks, and the
+//! tests of the benchmark harness and of the wheel's builder.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,17 @@ use std::process::Command;
 use milena_xtask::files;
 use milena_xtask::release::{run_checked, target_dir};
 
-const PYTHON_TOOLS: &[&str] = &["ruff==0.17.8", "mypy==2.5.0"];
+/// mypy reads pytest's types for the fixture.
+const PYTHON_TOOLS: &[&str] = &["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0"];
+const NODE_TOOLS: &[&str] = &[
+    "eslint@10.17.0",
+    "@eslint/js@10.0.1",
+    "typescript@5.9.3",
+    "@types/node@20.19.0",
+];
+/// The published Python package, which mypy checks as a whole and strictly.
+const PYTHON_PACKAGE: &str = "packages/python/milena";
+const JAVASCRIPT_DIRS: [&str; 2] = ["packages", "dev/interop/embedded"];
 /// The files that are older than the checks. The list may only shrink.
 const EXEMPT: &str = "dev/xtask/lint-exceptions.txt";
 
@@ -20,8 +30,11 @@ pub fn run(_: &[String]) -> Result<(), String> {
         .iter()
         .filter(|file| is_python(&file.path, &file.text));
     lint_python(&python.map(|file| &*file.path).collect::<Vec<_>>())?;
-    let harness_tests = ["-m", "unittest", "discover", "-s", "bench", "-t", "bench"];
-    run_checked(Command::new("python3").args(harness_tests))?;
+    lint_javascript()?;
+    for dir in ["bench", "packages/python"] {
+        let tests = ["-m", "unittest", "discover", "-s", dir, "-t", dir];
+        run_checked(Command::new("python3").args(tests))?;
+    }
     let go = files.iter().filter(|file| file.path.ends_with(".go"));
     let packages: BTreeSet<&Path> = go
         .filter_map(|file| Path::new(&file.path).parent())
@@ -50,7 +63,11 @@ fn lint_python(paths: &[&str]) -> Result<(), String> {
             .args(["check", "--no-cache"])
             .args(paths),
     )?;
-    for path in paths.iter().filter(|path| !is_test(path)) {
+    let mut strict = Command::new(tools.join("mypy"));
+    strict.args(["--strict", PYTHON_PACKAGE, "--cache-dir"]);
+    run_checked(strict.arg(target_dir().join("mypy-strict")))?;
+    let is_script = |path: &&&str| !is_test(path) && !path.starts_with(PYTHON_PACKAGE);
+    for path in paths.iter().filter(is_script) {
         let mut mypy = Command::new(tools.join("mypy"));
         mypy.args([
             "--disallow-untyped-defs",
@@ -64,6 +81,38 @@ fn lint_python(paths: &[&str]) -> Result<(), String> {
         )?;
     }
     Ok(())
+}
+
+/// Runs ESLint, and checks the npm package's code against its declarations.
+fn lint_javascript() -> Result<(), String> {
+    let prefix = target_dir().join("lint-js");
+    let mut npm = Command::new("npm");
+    npm.args([
+        "install",
+        "--loglevel=error",
+        "--no-audit",
+        "--no-fund",
+        "--save-exact",
+        "--prefix",
+    ]);
+    run_checked(npm.arg(&prefix).args(NODE_TOOLS))?;
+    let modules = prefix.join("node_modules");
+    let mut eslint = Command::new(modules.join(".bin/eslint"));
+    eslint.args(["--config", "packages/eslint.config.js", "--max-warnings=0"]);
+    run_checked(eslint.args(JAVASCRIPT_DIRS).env("NODE_PATH", &modules))?;
+    let mut tsc = Command::new(modules.join(".bin/tsc"));
+    tsc.args([
+        "--noEmit",
+        "--strict",
+        "--allowJs",
+        "--checkJs",
+        "--module",
+        "node16",
+        "--lib",
+        "es2022",
+    ]);
+    tsc.arg("--typeRoots").arg(modules.join("@types"));
+    run_checked(tsc.args(["--types", "node", "packages/node/index.js"]))
 }
 
 /// Returns the directory of the tools' programs.

@@ -47,7 +47,7 @@ const TASKS: &[(&str, &str, Task)] = &[
     ),
     (
         "lint",
-        "runs ruff, mypy and go vet on new Python and Go code",
+        "runs ruff, mypy, ESLint, tsc and go vet on new Python, JavaScript and Go code",
         lint::run,
     ),
     (

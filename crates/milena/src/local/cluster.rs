@@ -59,7 +59,7 @@ pub fn start(nodes: u16, options: &Options, overrides: &[String]) -> ExitCode {
 async fn run(nodes: u16, options: &Options, overrides: &[String]) -> Result<(), String> {
     // Signals are handled before a temporary directory exists, so that none can leave it behind.
     let (sender, mut events) = unbounded_channel();
-    forward_signals(&sender)?;
+    forward_signals(options, &sender)?;
     if options.is_json || options.exits_on_stdin_close {
         let sender = sender.clone();
         let forward = move |line| drop(sender.send(Event::Command(line)));
@@ -96,8 +96,11 @@ fn create_dir(options: &Options) -> Result<ClusterDir, String> {
     Ok(ClusterDir(path))
 }
 
-fn forward_signals(events: &UnboundedSender<Event>) -> Result<(), String> {
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+fn forward_signals(options: &Options, events: &UnboundedSender<Event>) -> Result<(), String> {
+    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+    // A closed terminal ends the parent too. Other clusters must keep ignoring this signal under `nohup`.
+    kinds.extend(options.exits_on_stdin_close.then(SignalKind::hangup));
+    for kind in kinds {
         let mut signals =
             signal(kind).map_err(|error| format!("cannot handle signals: {error}"))?;
         let events = events.clone();

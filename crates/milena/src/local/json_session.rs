@@ -3,13 +3,14 @@
 //! The start and each command on standard input produce exactly one line on standard output, in order.
 
 use std::collections::VecDeque;
-use std::process::ExitStatus;
+use std::fs;
+use std::process::{Child, ExitStatus};
 
 use serde_json::{Value, json};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::cluster::{Cluster, Event, console_url, is_started_line, print};
-use crate::server::{REGISTRY_FAILED, REGISTRY_SERVES};
+use crate::server::{CONSOLE_FAILED, REGISTRY_FAILED, REGISTRY_SERVES};
 
 #[derive(Clone, Copy, PartialEq)]
 enum State {
@@ -180,9 +181,18 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// A node serves without its console, and reports the reason only in its log.
+    fn console_failure(&self) -> Option<String> {
+        let is_missing = self.console.is_none();
+        let log = is_missing.then(|| fs::read_to_string(self.cluster.dir.log(1)).ok())??;
+        let reason = log[log.rfind(CONSOLE_FAILED)?..].lines().next()?;
+        Some(reason.to_owned())
+    }
+
     fn ready_message(&self) -> Result<Value, String> {
         let cluster = &*self.cluster;
-        let describe = |(node, child): (u16, &std::process::Child)| {
+        let warnings = self.warnings.iter().cloned().chain(self.console_failure());
+        let describe = |(node, child): (u16, &Child)| {
             json!({
                 "id": node,
                 "address": cluster.addresses.node(node).client,
@@ -198,7 +208,7 @@ impl<'a> Session<'a> {
             "console_url": self.console,
             "directory": cluster.dir.0.to_string_lossy(),
             "nodes": (1..).zip(&cluster.children).map(describe).collect::<Vec<_>>(),
-            "warnings": self.warnings,
+            "warnings": warnings.collect::<Vec<_>>(),
         }))
     }
 }

@@ -23,6 +23,7 @@ mod first_run;
 mod foreign_files;
 mod generations;
 mod history;
+mod json_session;
 mod keys;
 mod librdkafka;
 mod limits;

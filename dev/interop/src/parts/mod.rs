@@ -11,6 +11,7 @@ mod console;
 mod dashboards;
 mod dirs;
 mod doctor;
+mod embedded;
 mod examples;
 mod first_run;
 mod formats;
@@ -168,6 +169,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "archive",
         "the release archive, unpacked outside the checkout: the README's commands and the sample configuration",
         archive::run,
+    ),
+    (
+        "embedded",
+        "the wheel and the npm package, installed outside the checkout: their libraries and the README's commands",
+        embedded::run,
     ),
     (
         "zookeeper",
@@ -388,6 +394,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "usage",
         "typical uses of confluent-kafka, aiokafka and kafkajs, on Apache Kafka and on Milena",
         usage::run,
+    ),
+    (
+        "embedded-long",
+        "a broker for each of 100 tests, with confluent-kafka under pytest-xdist and with kafkajs; nothing is left",
+        embedded::run_long,
     ),
     (
         "mirror",

@@ -12,7 +12,7 @@ use crate::files;
 use crate::release::{run_checked, version};
 
 /// Where the scripts in `bin/` look for the binary in the source tree, and where it is in an archive.
-const BINARY: (&str, &str) = ("$here/../target/release/milena", "$here/milena");
+pub const BINARY: (&str, &str) = ("$here/../target/release/milena", "$here/milena");
 const DEFAULTS: &str = "crates/milena/src/default.properties";
 const DATA: &str = "\n# The data directory, relative to the working directory. Format it before the first start:\n\
     # kafka-storage.sh format --standalone -t $(kafka-storage.sh random-uuid) -c config/server.properties\n\

@@ -1,6 +1,7 @@
 //! `cargo xtask dist`: builds everything that a user downloads, and then tries it as a user would.
 
 mod archive;
+pub mod embedded;
 mod options;
 mod verify;
 
@@ -53,6 +54,8 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
         .any(|name| Platform::find(name).is_ok());
     for (kind, test, requirement) in [
         ("chart", "command -v helm", "helm"),
+        ("wheel", embedded::WHEEL_PREREQUISITES, "python3 with venv"),
+        ("npm", "command -v node && command -v npm", "node and npm"),
         (
             "image",
             "[ $(id -u) = 0 ] && command -v mmdebstrap",
@@ -64,7 +67,7 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
             "root, dpkg and systemd-nspawn",
         ),
     ] {
-        let is_built = options.includes(kind) && (has_linux || kind == "chart");
+        let is_built = options.includes(kind) && (has_linux || ["chart", "wheel"].contains(&kind));
         if is_built && package::output(test, &files::root()).is_err() {
             return Err(format!(
                 "the {kind} needs {requirement}; --only selects other artifacts"
@@ -83,7 +86,7 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
     Ok(())
 }
 
-/// Builds the archives, the packages and the image.
+/// Builds the archives, the wheels, the npm and Debian packages, and the image.
 fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
     let (dir, scratch) = (&options.dir, Scratch::new()?);
     let mut binaries = options.prebuilt.clone();
@@ -105,6 +108,12 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
         let binary = binaries[name].clone();
         if options.includes("archive") {
             artifacts.push(archive::make(name, &binary, &tools, dir)?);
+        }
+        if options.includes("wheel") {
+            artifacts.push(embedded::wheel(name, &binary, dir)?);
+        }
+        if options.includes("npm") {
+            artifacts.push(embedded::npm(name, &binary, dir)?);
         }
         if let Ok(Platform { arch, .. }) = Platform::find(name) {
             let tools = tools.clone();

@@ -6,9 +6,9 @@ use std::path::{PathBuf, absolute};
 use crate::release::target_dir;
 
 pub const USAGE: &str = "[--platform linux/amd64,linux/arm64,darwin/arm64] [--binary PLATFORM=FILE]… \
-    [--only archive,package,image,chart] [DIR] | --check DIR";
+    [--only archive,wheel,npm,package,image,chart] [DIR] | --check DIR";
 pub const PLATFORMS: [&str; 3] = ["linux/amd64", "linux/arm64", "darwin/arm64"];
-const KINDS: [&str; 4] = ["archive", "package", "image", "chart"];
+const KINDS: [&str; 6] = ["archive", "wheel", "npm", "package", "image", "chart"];
 
 #[derive(Debug)]
 pub struct Options {

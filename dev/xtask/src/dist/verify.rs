@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{CHECKSUMS, Scratch};
+use super::{CHECKSUMS, Scratch, embedded};
 use crate::release::{Platform, run_checked};
 use crate::{files, package};
 
@@ -45,6 +45,13 @@ $inside bash -c "$commands"
 $inside $(jq -r '.config.Healthcheck.Test[1:][]' "$config")
 "#;
 
+/// Runs the commands with the programs that a wheel or an npm package has installed in the directory `$artifact`.
+const INSTALLED: &str = r#"PATH=$artifact:$PATH
+test "$(command -v milena)" = "$artifact/milena"
+milena &
+bash -c "$commands"
+"#;
+
 /// Checks the artifacts that `dir`'s list of checksums names.
 pub fn all(dir: &Path) -> Result<(), String> {
     let path = dir.join(CHECKSUMS);
@@ -75,7 +82,10 @@ fn check(name: &str, artifact: &Path, commands: &str) -> Result<String, String> 
         package::boot(artifact, &script, &scratch.0)?
     } else if name.ends_with("-image.tar") && has_architecture(artifact, arch)? {
         isolated(IMAGE, artifact, commands, &scratch.0)?
-    } else if name.ends_with(".tgz") {
+    } else if embedded::is_for_host(name) {
+        let bin = embedded::install(artifact, &scratch.0)?;
+        isolated(INSTALLED, &bin, commands, &scratch.0)?
+    } else if name.ends_with(".tgz") && !embedded::is_package(name) {
         run_checked(Command::new("helm").args(["lint", "--quiet"]).arg(artifact))?;
         return Ok("passes helm lint".into());
     } else {

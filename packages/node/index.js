@@ -1,0 +1,204 @@
+// Runs `milena --json`, which owns the nodes, their ports and their directory. types.d.ts documents the interface.
+// This is a CommonJS module whose exports Node also offers to `import`.
+"use strict";
+
+const { spawn } = require("node:child_process");
+const { rm } = require("node:fs/promises");
+const { join } = require("node:path");
+const { createInterface } = require("node:readline");
+const process = require("node:process");
+
+const BINARY = join(__dirname, "bin", "milena");
+const FLAGS = ["--temporary", "--port=0", "--json", "--exit-on-stdin-close", "--schema-registry"];
+// This is longer than the time after which the process kills its nodes.
+const STOP_TIMEOUT_MS = 60_000;
+
+/**
+ * @typedef {import("./types").Cluster} ClusterInterface
+ * @typedef {{id: number, address: string, pid: number | null, metrics_url: string, log_file: string}} NodeMessage
+ * @typedef {object} Ready
+ * @property {string} bootstrap_servers
+ * @property {string | null} schema_registry_url
+ * @property {string | null} console_url
+ * @property {string} directory
+ * @property {NodeMessage[]} nodes
+ * @property {string[]} warnings
+ */
+
+class MilenaError extends Error {
+  name = "MilenaError";
+}
+
+/** The child process, which responds with one line to its start and to each command. */
+class Supervisor {
+  #child;
+  #lines;
+  #timeoutMs;
+  #diagnostics = "";
+  /** @type {Promise<number | string | null>} The exit status or the signal. */
+  #closed;
+  /** @type {Promise<unknown>} */
+  #lastRequest = Promise.resolve();
+
+  /**
+   * @param {string[]} args
+   * @param {number} timeoutMs
+   */
+  constructor(args, timeoutMs) {
+    // In a session of its own, the process survives a signal to this process group and can still clean up.
+    const child = spawn(BINARY, [...FLAGS, ...args], { detached: true });
+    this.#child = child;
+    this.#timeoutMs = timeoutMs;
+    this.#closed = new Promise((resolve) => child.on("close", (status, signal) => resolve(status ?? signal)));
+    this.#lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+    child.on("error", (error) => (this.#diagnostics += error.message));
+    child.stderr.setEncoding("utf8").on("data", (text) => (this.#diagnostics += text));
+    // If the process has exited, the end of its output reports that.
+    child.stdin.on("error", () => {});
+    // Only the timers of pending calls keep the event loop alive, so a missing stop() cannot hang a test run.
+    child.unref();
+    for (const pipe of child.stdio) {
+      /** @type {import("node:net").Socket} */ (pipe).unref();
+    }
+  }
+
+  /**
+   * Returns the response to a command, or to the start.
+   * @param {string} [command]
+   * @returns {Promise<Ready>}
+   */
+  request(command) {
+    const response = this.#lastRequest.then(() => this.#exchange(command));
+    this.#lastRequest = response.catch(() => {});
+    return response;
+  }
+
+  /** @param {string} [command] */
+  async #exchange(command) {
+    if (this.#child.killed) throw new MilenaError("the cluster is stopped");
+    let timedOut = false;
+    const timer = setTimeout(() => {
+      timedOut = true;
+      void this.stop();
+    }, this.#timeoutMs);
+    if (command) this.#child.stdin.write(`${command}\n`);
+    const response = await this.#read().finally(() => clearTimeout(timer));
+    if (timedOut) {
+      await this.stop();
+      throw new MilenaError(`timed out after ${this.#timeoutMs} ms: ${response.message ?? "the cluster is stopped"}`);
+    }
+    if (response.event === "error") throw new MilenaError(response.message);
+    return response;
+  }
+
+  async #read() {
+    const line = await this.#lines.next();
+    if (!line.done) return JSON.parse(line.value);
+    const status = await this.#closed;
+    return { event: "error", message: `milena exited with status ${status}. ${this.#diagnostics}`.trim() };
+  }
+
+  /** Returns whether the process has cleaned up. */
+  async stop() {
+    this.#child.kill("SIGTERM");
+    const timer = setTimeout(() => this.#child.kill("SIGKILL"), STOP_TIMEOUT_MS);
+    const status = await this.#closed;
+    clearTimeout(timer);
+    return status === 0;
+  }
+}
+
+/** @implements {ClusterInterface} */
+class Cluster {
+  #supervisor;
+  #ready;
+
+  /**
+   * @param {Supervisor} supervisor
+   * @param {Ready} ready
+   */
+  constructor(supervisor, ready) {
+    this.#supervisor = supervisor;
+    this.#ready = ready;
+  }
+
+  get bootstrapServers() {
+    return this.#ready.bootstrap_servers;
+  }
+
+  get brokers() {
+    return this.bootstrapServers.split(",");
+  }
+
+  get schemaRegistryUrl() {
+    return required(this.#ready.schema_registry_url, "schema registry");
+  }
+
+  get consoleUrl() {
+    return required(this.#ready.console_url, "console");
+  }
+
+  get directory() {
+    return this.#ready.directory;
+  }
+
+  get nodes() {
+    return this.#ready.nodes.map(({ id, address, pid, metrics_url, log_file }) => ({
+      id,
+      address,
+      pid,
+      metricsUrl: metrics_url,
+      logFile: log_file,
+    }));
+  }
+
+  /** @param {number[]} nodes */
+  async kill(...nodes) {
+    const ids = nodeIds(nodes);
+    await this.#supervisor.request(`kill ${ids.join(" ")}`);
+    for (const node of this.#ready.nodes) {
+      if (ids.includes(node.id)) node.pid = null;
+    }
+  }
+
+  /** @param {number[]} nodes */
+  async restart(...nodes) {
+    this.#ready = await this.#supervisor.request(`restart ${nodeIds(nodes).join(" ")}`);
+  }
+
+  async stop() {
+    const hasCleanedUp = await this.#supervisor.stop();
+    if (!hasCleanedUp) await rm(this.directory, { recursive: true, force: true, maxRetries: 5 });
+  }
+}
+
+/** @param {number[]} nodes */
+function nodeIds(nodes) {
+  return nodes.length > 0 ? nodes.map(Number) : [1];
+}
+
+/**
+ * @param {string | null} url
+ * @param {string} name
+ */
+function required(url, name) {
+  if (url === null) throw new MilenaError(`there is no ${name}, because its listener is disabled or did not start`);
+  return url;
+}
+
+/** @type {typeof import("./types").start} */
+async function start({ nodes = 1, overrides = {}, timeoutMs = 60_000 } = {}) {
+  const settings = Object.entries(overrides).map(([key, value]) => `--override=${key}=${value}`);
+  const supervisor = new Supervisor([`--nodes=${nodes}`, ...settings], timeoutMs);
+  try {
+    const ready = await supervisor.request();
+    for (const warning of ready.warnings) process.emitWarning(warning, "MilenaWarning");
+    return new Cluster(supervisor, ready);
+  } catch (error) {
+    await supervisor.stop();
+    throw error;
+  }
+}
+
+exports.MilenaError = MilenaError;
+exports.start = start;

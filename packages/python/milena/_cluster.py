@@ -1,0 +1,198 @@
+"""Runs `milena --json`, which owns the nodes, their ports and their directory."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+import subprocess
+import threading
+import warnings
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+BIN = Path(__file__).parent / "bin"
+FLAGS = ("--temporary", "--port=0", "--json", "--exit-on-stdin-close", "--schema-registry")
+# This is longer than the time after which the process kills its nodes.
+STOP_TIMEOUT_SECONDS = 60
+
+
+class MilenaError(RuntimeError):
+    """The cluster could not start, or could not execute a command."""
+
+
+class MilenaWarning(UserWarning):
+    """An override has no effect, for example because its key is misspelled."""
+
+
+@dataclass(frozen=True)
+class Node:
+    """One broker. Its address stays the same across restarts, and its `pid` is `None` after `Cluster.kill`."""
+
+    id: int
+    address: str
+    pid: int | None
+    metrics_url: str
+    log_file: Path
+
+
+class Cluster:
+    """A running cluster, as `start` returns it. Leaving its `with` block stops it."""
+
+    def __init__(self, arguments: list[str], timeout: float) -> None:
+        self._timeout = timeout
+        self._lock = threading.Lock()
+        self._ready: dict[str, Any] = {}
+        try:
+            # In a session of its own, the process survives a signal to this process group and can still clean up.
+            self._process = subprocess.Popen(
+                [str(BIN / "milena"), *FLAGS, *arguments],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                start_new_session=True,
+                encoding="utf-8",
+                errors="replace",
+            )
+        except OSError as error:
+            raise MilenaError(f"cannot run milena: {error}") from error
+        try:
+            self._ready = self._request(None)
+            for warning in self._ready["warnings"]:
+                warnings.warn(warning, MilenaWarning, stacklevel=3)
+        except BaseException:
+            self.stop()
+            raise
+
+    @property
+    def bootstrap_servers(self) -> str:
+        """The addresses of all nodes, separated by commas."""
+        return str(self._ready["bootstrap_servers"])
+
+    @property
+    def schema_registry_url(self) -> str:
+        """The schema registry, which runs in node 1."""
+        return self._url("schema_registry_url")
+
+    @property
+    def console_url(self) -> str:
+        """The web console, which runs in node 1."""
+        return self._url("console_url")
+
+    @property
+    def directory(self) -> Path:
+        """The temporary directory with the nodes' data and logs."""
+        return Path(self._ready["directory"])
+
+    @property
+    def nodes(self) -> list[Node]:
+        """The nodes in the order of their ids, which start at 1."""
+        return [
+            Node(node["id"], node["address"], node["pid"], node["metrics_url"], Path(node["log_file"]))
+            for node in self._ready["nodes"]
+        ]
+
+    def kill(self, node: int = 1, *more: int) -> None:
+        """Kills nodes with SIGKILL, and waits until they have exited. Their data and ports are kept."""
+        self._request(_command("kill", node, *more))
+        for described in self._ready["nodes"]:
+            if described["id"] in (node, *more):
+                described["pid"] = None
+
+    def restart(self, node: int = 1, *more: int) -> None:
+        """Starts nodes again, and waits until they serve clients. A node that is running is killed first.
+
+        A node serves clients only while a majority of the controllers runs, so restart such nodes in one call.
+        """
+        self._ready = self._request(_command("restart", node, *more))
+
+    def stop(self) -> None:
+        """Stops all nodes and deletes the directory. A second call does nothing."""
+        # Closing the pipe would not be enough, because a forked process may have inherited it.
+        self._process.terminate()
+        try:
+            self._process.wait(STOP_TIMEOUT_SECONDS)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            self._process.wait()
+        for pipe in filter(None, (self._process.stdin, self._process.stdout)):
+            with contextlib.suppress(BrokenPipeError):
+                pipe.close()
+        if self._ready and self._process.returncode != 0:
+            shutil.rmtree(self.directory, ignore_errors=True)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def _url(self, key: str) -> str:
+        if self._ready[key] is None:
+            raise MilenaError(f"there is no {key}, because its listener is disabled or did not start")
+        return str(self._ready[key])
+
+    def _request(self, command: str | None) -> dict[str, Any]:
+        """Returns the response to a command, or to the start. A timeout stops the cluster."""
+        timed_out = threading.Event()
+
+        def expire() -> None:
+            timed_out.set()
+            self._process.terminate()
+
+        with self._lock:
+            timer = threading.Timer(self._timeout, expire)
+            timer.daemon = True
+            timer.start()
+            try:
+                response = self._exchange(command)
+            except BaseException:
+                # A late response would be mistaken for that of the next command.
+                self.stop()
+                raise
+            finally:
+                timer.cancel()
+        if timed_out.is_set():
+            self.stop()
+            raise MilenaError(f"timed out after {self._timeout} s: {response.get('message', 'the cluster is stopped')}")
+        if response["event"] == "error":
+            raise MilenaError(response["message"])
+        return response
+
+    def _exchange(self, command: str | None) -> dict[str, Any]:
+        stdin, stdout = self._process.stdin, self._process.stdout
+        if stdin is None or stdout is None or stdout.closed:
+            raise MilenaError("the cluster is stopped")
+        if command is not None:
+            # If the process has exited, the end of its output reports that below.
+            with contextlib.suppress(BrokenPipeError):
+                print(command, file=stdin, flush=True)
+        diagnostics = ""
+        for line in stdout:
+            if line.startswith("{"):
+                return dict(json.loads(line))
+            diagnostics += line
+        return {"event": "error", "message": f"milena exited with status {self._process.wait()}. {diagnostics}".strip()}
+
+
+def _command(verb: str, *nodes: int) -> str:
+    return " ".join([verb, *(f"{node:d}" for node in nodes)])
+
+
+def start(
+    *, nodes: int = 1, overrides: Mapping[str, str | int | float | bool] | None = None, timeout: float = 60
+) -> Cluster:
+    """Starts a cluster on free loopback ports, and returns when all its nodes serve clients.
+
+    `nodes` is from 1 to 9, and `overrides` are broker properties. `timeout` limits the start and each restart, in
+    seconds. The cluster ends with this process at the latest. Raises `MilenaError` with the broker's message.
+    """
+    arguments = [f"--nodes={nodes}"]
+    for key, value in (overrides or {}).items():
+        arguments.append(f"--override={key}={str(value).lower() if isinstance(value, bool) else value}")
+    return Cluster(arguments, timeout)
