@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
+    from typing import Self
 
 BIN = Path(__file__).parent / "bin"
 FLAGS = ("--temporary", "--port=0", "--json", "--exit-on-stdin-close", "--schema-registry")
