@@ -57,6 +57,8 @@ pub fn start(nodes: u16, options: &Options, overrides: &[String]) -> ExitCode {
 }
 
 async fn run(nodes: u16, options: &Options, overrides: &[String]) -> Result<(), String> {
+    let overrides = super::parse_overrides(overrides)?;
+    cluster_files::check_overrides(&overrides)?;
     // Signals are handled before a temporary directory exists, so that none can leave it behind.
     let (sender, mut events) = unbounded_channel();
     forward_signals(options, &sender)?;
@@ -68,7 +70,7 @@ async fn run(nodes: u16, options: &Options, overrides: &[String]) -> Result<(), 
     let dir = create_dir(options)?;
     let path = dir.0.clone();
     let result = match Cluster::new(dir, nodes, options, sender) {
-        Ok(cluster) => cluster.run(nodes, options, overrides, &mut events).await,
+        Ok(cluster) => cluster.run(nodes, options, &overrides, &mut events).await,
         Err(reason) => Err(reason),
     };
     if options.is_temporary {
@@ -156,11 +158,11 @@ impl Cluster {
         mut self,
         nodes: u16,
         options: &Options,
-        overrides: &[String],
+        overrides: &Properties,
         events: &mut UnboundedReceiver<Event>,
     ) -> Result<(), String> {
         let started = Instant::now();
-        let overrides = self.settings(options, overrides)?;
+        let overrides = self.settings(options, overrides);
         let warnings = self.dir.prepare(nodes, &self.addresses, &overrides)?;
         let mut result = (1..=nodes).try_for_each(|node| self.spawn(node));
         if result.is_ok() && options.is_json {
@@ -175,9 +177,7 @@ impl Cluster {
     }
 
     /// The properties that the flags imply, and the user's overrides, which take precedence.
-    fn settings(&self, options: &Options, overrides: &[String]) -> Result<Properties, String> {
-        let overrides = super::parse_overrides(overrides)?;
-        cluster_files::check_overrides(&overrides)?;
+    fn settings(&self, options: &Options, overrides: &Properties) -> Properties {
         let temporary = TEMPORARY_DEFAULTS.into_iter().filter(|_| self.is_temporary);
         let registry = self.addresses.registry.as_deref();
         let registry = registry.filter(|_| options.has_registry_on_free_port);
@@ -186,7 +186,7 @@ impl Cluster {
         for (key, value) in registry.into_iter().chain(overrides.iter()) {
             settings.set(key, value);
         }
-        Ok(settings)
+        settings
     }
 
     /// Starts a process for a node. Its previous process, if any, must have exited.
