@@ -167,14 +167,11 @@ impl ClusterDir {
         let is_shared =
             |(key, _): &(&str, &str)| !PER_NODE_KEYS.contains(key) && *key != "console.listener";
         let mut properties: Properties = defaults.iter().filter(is_shared).collect();
-        let mut listeners = format!("PLAINTEXT://{}", addresses.node(node).client);
+        let own = addresses.node(node);
+        let mut listeners = format!("PLAINTEXT://{}", own.client);
         properties.set("process.roles", "broker");
         if node <= controllers {
-            let _ = write!(
-                listeners,
-                ",CONTROLLER://{}",
-                addresses.node(node).controller
-            );
+            let _ = write!(listeners, ",CONTROLLER://{}", own.controller);
             properties.set("process.roles", "broker,controller");
             properties.set("default.replication.factor", replicas.to_string());
         }
@@ -194,7 +191,7 @@ impl ClusterDir {
             "log.dirs",
             self.node(node).join("data").display().to_string(),
         );
-        properties.set("metrics.listener", &addresses.node(node).metrics);
+        properties.set("metrics.listener", &own.metrics);
         properties.set("balancer.mode", "on-join");
         for prefix in [
             "offsets.topic",
