@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{CHECKSUMS, Scratch};
+use super::{CHECKSUMS, Scratch, embedded};
 use crate::release::{Platform, run_checked};
 use crate::{files, licenses, package};
 
@@ -46,6 +46,13 @@ $inside $(jq -r '.config.Healthcheck.Test[1:][]' "$config")
 test -s root/usr/share/doc/libc6/copyright
 "#;
 
+/// Runs the commands with the programs that a wheel or an npm package has installed in the directory `$artifact`.
+const INSTALLED: &str = r#"PATH=$artifact:$PATH
+test "$(command -v milena)" = "$artifact/milena"
+milena &
+bash -c "$commands"
+"#;
+
 /// Checks the artifacts that `dir`'s list of checksums names.
 pub fn all(dir: &Path) -> Result<(), String> {
     let path = dir.join(CHECKSUMS);
@@ -81,7 +88,10 @@ fn check(name: &str, artifact: &Path, commands: &str) -> Result<String, String> 
     } else if name.ends_with("-image.tar") && has_architecture(artifact, arch)? {
         let script = IMAGE.to_owned() + &licenses::check_script("root/usr/share/doc/milena");
         isolated(&script, artifact, commands, &scratch.0)?
-    } else if name.ends_with(".tgz") {
+    } else if embedded::is_for_host(name) {
+        let bin = embedded::install(artifact, &scratch.0)?;
+        isolated(INSTALLED, &bin, commands, &scratch.0)?
+    } else if name.ends_with(".tgz") && !embedded::is_package(name) {
         run_checked(Command::new("helm").args(["lint", "--quiet"]).arg(artifact))?;
         let mut tar = Command::new("tar");
         tar.arg("-tf").arg(artifact).stdout(Stdio::null());
