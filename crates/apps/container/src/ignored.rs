@@ -22,6 +22,14 @@ const HANDLED: &[&str] = &[
     "LOG4J_ROOT_LOGLEVEL",
     "OPTS",
 ];
+/// The variables whose options the other images pass to the broker's JVM.
+const JAVA_OPTIONS: &[&str] = &[
+    "EXTRA_ARGS",
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    KAFKA_OPTS,
+];
+const KAFKA_OPTS: &str = "KAFKA_OPTS";
 /// The directories in which the other images have their configuration.
 const CONFIG_DIRS: &[&str] = &[
     "/bitnami/kafka/conf",
@@ -91,7 +99,35 @@ pub fn variables(
             unused.join(", ")
         ));
     }
+    warnings.extend(java_options(environment));
     warnings
+}
+
+/// Names the options that only a JVM can apply. The server reads the system properties in `KAFKA_OPTS`, and reports
+/// the security settings among them that it does not support.
+fn java_options(environment: &Environment) -> impl Iterator<Item = String> {
+    JAVA_OPTIONS.iter().filter_map(|&variable| {
+        let is_read = |option: &str| {
+            variable == KAFKA_OPTS && option.starts_with("-D") && !is_monitoring(option)
+        };
+        let options = environment.get(variable)?.split_whitespace();
+        let ignored = options.filter(|option| option.starts_with('-') && !is_read(option));
+        // A value can contain a password.
+        let names: Vec<&str> = ignored.filter_map(|word| word.split('=').next()).collect();
+        let advice = match names.iter().any(|name| is_monitoring(name)) {
+            true => {
+                ". There is no JMX: metrics.listener serves the metrics, by default on port 9404"
+            }
+            false => "",
+        };
+        let names = names.join(", ");
+        (!names.is_empty())
+            .then(|| format!("these options in {variable} have no effect: {names}{advice}"))
+    })
+}
+
+fn is_monitoring(option: &str) -> bool {
+    option.starts_with("-javaagent:") || option.starts_with("-Dcom.sun.management.")
 }
 
 /// Whether the server accepts the key without using it, as it does for the sizes of Java's thread pools.
@@ -177,6 +213,32 @@ mod tests {
             &pairs(text),
             &BTreeSet::from(["KAFKA_CLIENT_USERS".into()]),
         )
+    }
+
+    #[test]
+    fn java_options_without_an_effect_are_named() {
+        let warnings = |variable: &str, options: &str| {
+            let environment = Environment::from([(variable.into(), options.into())]);
+            variables(Image::Apache, &environment, &BTreeSet::new())
+        };
+        let jaas = "-Djava.security.auth.login.config=/jaas.conf";
+        assert_eq!(warnings("KAFKA_OPTS", jaas), [""; 0]);
+        let options = format!("-javaagent:/jmx.jar=7071:/kafka.yml {jaas} -Xmx1g");
+        let expected = [
+            "these options in KAFKA_OPTS have no effect: -javaagent:/jmx.jar, -Xmx1g. There is no JMX: \
+             metrics.listener serves the metrics, by default on port 9404",
+        ];
+        assert_eq!(warnings("KAFKA_OPTS", &options), expected);
+        for (variable, option) in [
+            ("KAFKA_OPTS", "-Dcom.sun.management.jmxremote.port=9999"),
+            ("EXTRA_ARGS", "-javaagent:/jmx.jar=7071:/kafka.yml"),
+        ] {
+            assert!(warnings(variable, option)[0].contains("There is no JMX"));
+        }
+        assert_eq!(
+            warnings("JAVA_TOOL_OPTIONS", "-Dpassword=secret"),
+            ["these options in JAVA_TOOL_OPTIONS have no effect: -Dpassword"]
+        );
     }
 
     #[test]
