@@ -1,4 +1,4 @@
-//! Compiles the message schemas to Rust with the `schema` crate.
+//! Compiles the message schemas to Rust with the crate `protocol-gen`.
 
 use std::path::{Path, PathBuf};
 

@@ -2,8 +2,8 @@
 //! tables. This crate has no connection, log or cluster state, and treats record batches as opaque bytes (see
 //! `records`).
 //!
-//! The `schema` crate generates the types from `messages/`: `FetchRequest` is at the root, and its structures are in
-//! [`fetch_request`]. Start at [`Message`], [`ApiKey`] and [`MetadataRecord`].
+//! The crate `protocol-gen` generates the types from `messages/`: `FetchRequest` is at the root, and its structures
+//! are in [`fetch_request`]. Start at [`Message`], [`ApiKey`] and [`MetadataRecord`].
 //!
 //! Decoding allocates at most a fixed multiple of the input size, regardless of declared counts and lengths. Unknown
 //! tagged fields are discarded. A decoded [`Str`], `Bytes` or [`Records`] is a slice that keeps the whole input alive,
