@@ -17,7 +17,7 @@ use crate::value::Value;
 
 /// Keys that Kafka can change while it is running, and this node cannot. For the listeners it would have to open and close
 /// them. Config providers read this machine's files: that is only for values of the properties file.
-const FIXED_WHILE_RUNNING: [&str; 3] = [
+pub const FIXED_WHILE_RUNNING: [&str; 3] = [
     "config.providers",
     "listeners",
     "listener.security.protocol.map",

@@ -3,14 +3,17 @@
 use milena_config::{Key, Scope, Support, keys};
 
 use super::table;
+use crate::parts::configs::is_milena_only;
 use milena_xtask::files::TextFile;
 
-const SCOPES: &[(Scope, &str)] = &[
+pub const SCOPES: &[(Scope, &str)] = &[
     (Scope::Broker, "Broker keys"),
     (Scope::Topic, "Topic keys"),
     (Scope::Group, "Group keys"),
     (Scope::ClientMetrics, "Client metrics keys"),
 ];
+/// Keys that Kafka's authorizer reads, although Kafka's table does not list them.
+const AUTHORIZER_KEYS: &[&str] = &["allow.everyone.if.no.acl.found", "super.users"];
 /// Tests that set keys without running the component that uses them.
 const IGNORED_TESTS: &[&str] = &[
     "crates/server/broker/tests/it/memory.rs",
@@ -30,9 +33,11 @@ const IGNORED_TESTS: &[&str] = &[
 
 const LEGEND: &str = "## Configuration keys
 
+The [configuration reference](docs/configuration-reference.md) has the type, default and meaning of each key.
+
 - **yes**: the key is implemented, and the named test sets it.
 - **partly (untested)**: the key is implemented, but no test sets it by name. A note describes what is missing.
-- **inert**: any value is accepted and has no effect. These keys are listed in a separate section at the end.
+- **inert**: the key has no effect. These keys are listed in a separate section at the end.
 - **no (refused when set)**: the server does not start if the key has a non-default value.
 - **no (accepted, without effect)**: a topic, group or subscription stores and reports the value, but it has no effect.
 ";
@@ -40,11 +45,27 @@ const LEGEND: &str = "## Configuration keys
 const INERT: &str = "
 ## Keys that have no effect
 
-These keys tune a component that Milena does not have, or a disabled feature. They may stay in a properties file.
+These keys tune a component that Milena does not have, or a disabled feature. Unless a note says otherwise, they may
+stay in a properties file with any value.
 ";
+
+const OWN: &str = "
+## Milena's own keys
+
+Apache Kafka does not have these broker keys, and the counts above leave them out.
+";
+
+const NO_CUSTOM_CLASS: &str = "a custom class prevents startup";
 
 /// Explains why commonly used keys have no effect, by key suffix.
 const INERT_REASONS: &[(&str, &str)] = &[
+    ("callback.handler.class", NO_CUSTOM_CLASS),
+    ("principal.builder.class", NO_CUSTOM_CLASS),
+    ("sasl.login.class", NO_CUSTOM_CLASS),
+    (
+        "sasl.jaas.config",
+        "as in Apache Kafka, it needs a listener's prefix",
+    ),
     (
         "assignor.offload.enable",
         "the coordinator's thread computes assignments itself",
@@ -152,6 +173,11 @@ const UNTESTED: &[(&str, &str)] = &[
     ("remote.storage.cache.bytes", "no test sets it on a node"),
 ];
 
+/// Whether Apache Kafka lacks the key.
+pub fn is_own(key: &Key) -> bool {
+    key.scope == Scope::Broker && is_milena_only(key.name) && !AUTHORIZER_KEYS.contains(&key.name)
+}
+
 fn with_reason(mark: &str, reasons: &[(&str, &str)], key: &str) -> String {
     match reasons.iter().find(|(end, _)| key.ends_with(end)) {
         Some((_, reason)) => format!("{mark}: {reason}"),
@@ -159,15 +185,23 @@ fn with_reason(mark: &str, reasons: &[(&str, &str)], key: &str) -> String {
     }
 }
 
+/// Follows `mark` with the reason why the key has no effect, if one is recorded.
+pub fn with_inert_reason(mark: &str, key: &Key) -> String {
+    with_reason(mark, INERT_REASONS, key.name)
+}
+
 pub fn section(files: &[TextFile]) -> String {
     let tests: Vec<TestText> = files.iter().filter_map(test_text).collect();
     let mut text = LEGEND.to_owned();
     for (scope, title) in SCOPES {
-        let all = keys(*scope).iter().count();
-        let (served, rows) = rows(*scope, &tests, |key| key.support != Support::Inert);
+        let all = keys(*scope).iter().filter(|key| !is_own(key)).count();
+        let is_listed = |key: &Key| key.support != Support::Inert && !is_own(key);
+        let (served, rows) = rows(*scope, &tests, is_listed);
         let rows = table(&["Key", "Here"], &rows);
-        text += &format!("\n### {title}\n\n{served} of {all} are implemented.\n\n{rows}");
+        text += &format!("\n### {title}\n\n{served} of Kafka's {all} are implemented.\n\n{rows}");
     }
+    let (_, own) = rows(Scope::Broker, &tests, is_own);
+    text += &format!("{OWN}\n{}", table(&["Key", "Here"], &own));
     text += INERT;
     for (scope, title) in SCOPES {
         let (_, rows) = rows(*scope, &tests, |key| key.support == Support::Inert);
@@ -204,7 +238,7 @@ fn status(key: &Key, tests: &[TestText]) -> String {
     match key.support {
         Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
         Support::NotYet => "no (accepted, without effect)".into(),
-        Support::Inert => with_reason("inert", INERT_REASONS, key.name),
+        Support::Inert => with_inert_reason("inert", key),
         Support::Served => match tests.iter().find_map(|test| test.sets(key.name)) {
             Some(name) => format!("yes ({name})"),
             None => with_reason("partly (untested)", UNTESTED, key.name),
@@ -263,6 +297,13 @@ fn is_set(text: &str, at: usize, key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_keys_that_kafka_lacks_are_milenas_own() {
+        let is_own = |name| is_own(keys(Scope::Broker).get(name).unwrap());
+        assert!(is_own("console.listener"));
+        assert!(!is_own("super.users") && !is_own("log.dirs"));
+    }
 
     #[test]
     fn a_test_that_sets_a_key_is_found() {

@@ -1,6 +1,8 @@
-//! `cargo xtask compat`: generates the compatibility report `KAFKA.md` from the tables that the server uses.
+//! `cargo xtask compat`: generates the compatibility report `KAFKA.md` and the configuration reference from the tables
+//! that the server uses.
 
 mod configs;
+mod reference;
 mod tools;
 
 use std::collections::BTreeMap;
@@ -59,6 +61,7 @@ const DIFFERENCES: &str = "\
 | `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
 | `kafka-configs` changes a listener's `sasl.jaas.config` or `sasl.enabled.mechanisms` | applies after a restart | applies immediately to new connections |
 | `kafka-configs` sets a key that only the properties file can set, such as `rsm.config.*` | stores it | returns INVALID_REQUEST |
+| `kafka-configs` changes `listeners`, `listener.security.protocol.map` or `config.providers` | accepts the change | returns INVALID_REQUEST; change the properties file and restart the node |
 | A listener on `localhost` | binds 127.0.0.1 | binds 127.0.0.1 and ::1 |
 | An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
 | Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
@@ -70,6 +73,7 @@ const DIFFERENCES: &str = "\
 ";
 
 pub fn run(_: &[String]) -> Result<(), String> {
+    files::write(reference::FILE, &reference::generate())?;
     files::write(FILE, &generate()?)
 }
 

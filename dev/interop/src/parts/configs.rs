@@ -119,7 +119,7 @@ const MILENA_ONLY: &[&str] = &[
     "metrics.password",
 ];
 
-fn is_milena_only(key: &str) -> bool {
+pub fn is_milena_only(key: &str) -> bool {
     MILENA_ONLY.contains(&key)
 }
 

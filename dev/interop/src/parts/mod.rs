@@ -6,7 +6,7 @@ mod avro;
 mod batches;
 mod bytes;
 mod chains;
-mod configs;
+pub mod configs;
 mod console;
 mod dashboards;
 mod dirs;
