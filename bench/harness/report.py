@@ -2,6 +2,7 @@
 
 import re
 import statistics
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,15 @@ NO_RESULTS = "No results are recorded. `cargo xtask bench --suite readme` measur
 UNSTABLE = "†"
 UNSTABLE_NOTE = f"{UNSTABLE} The warm-up reached its time limit before this broker's CPU time was stable."
 STANDARD_ROUNDS = 5
+# The rows and metrics of README.md's table. One of them is a loss, as long as Milena has any.
+README_METRICS = (
+    ("json-lz4", "cpu_per_million"),
+    ("replicated-tls", "cpu_per_gb"),
+    ("failover-leader", "resumed_s"),
+    ("cold-start", "ready_s"),
+    ("cold-start", "rss_mb"),
+    ("idle-connections", "kib"),
+)
 FLOOR_STEPS = ("receive", "decrypt", "checksum", "decompress", "write")
 
 
@@ -85,13 +95,18 @@ def _line(label: str, brokers: dict[str, Any], metric: Metric, with_range: bool)
 
 
 def _circumstances(rows: Sequence[Row], results: Results) -> list[str]:
+    builds: dict[str, set[str]] = {}
     releases: dict[str, set[str]] = {}
     for context in (results.rows[row.name]["context"] for row in rows):
-        opening = "Measured on {date} on {cores} cores ({cpu}): Milena {commit}".format(**context)
+        opening = "Measured on {date} on {cores} cores ({cpu}): Milena".format(**context)
+        builds.setdefault(opening, set()).add(context["commit"])
         others = releases.setdefault(opening, set())
         if "kafka" in context:
             others.update(("Apache Kafka {kafka}".format(**context), "Java {java}".format(**context)))
-    return [", ".join([opening, *sorted(others)]) + "." for opening, others in sorted(releases.items())]
+    return [
+        ", ".join([f"{opening} {' and '.join(sorted(builds[opening]))}", *sorted(others)]) + "."
+        for opening, others in sorted(releases.items())
+    ]
 
 
 def _with_note(lines: list[str]) -> list[str]:
@@ -102,13 +117,25 @@ def _headlines(rows: Sequence[Row]) -> list[tuple[Row, Metric]]:
     return [(row, metric) for row in rows for metric in row.metrics if metric.key in row.headline]
 
 
+def _tally(rows: Sequence[Row], results: Results) -> str:
+    """Counts the verdicts of all rows, so that the short table cannot give a better impression than they do."""
+    comparisons = (_compare(results.rows[row.name]["brokers"], metric) for row in rows for metric in row.metrics)
+    verdicts = Counter(comparison.verdict for comparison in comparisons if comparison)
+    return (
+        f"Of [all {verdicts.total()} comparisons](bench/README.md#results), Milena wins {verdicts['better']}, "
+        f"ties {verdicts['tie']} and loses {verdicts['worse']}."
+    )
+
+
 def summary(rows: Sequence[Row], results: Results) -> str:
-    if not _headlines(rows):
+    shown = [(row, metric) for row in rows for metric in row.metrics if (row.name, metric.key) in README_METRICS]
+    if not shown:
         return NO_RESULTS
     lines = list(HEADER)
-    for row, metric in _headlines(rows):
+    for row, metric in shown:
         lines.append(_line(f"{row.title}: {metric.title}", results.rows[row.name]["brokers"], metric, False))
-    return "\n".join([*_with_note(lines), "", *_circumstances([row for row in rows if row.headline], results)])
+    circumstances = _circumstances([row for row, _ in shown], results)
+    return "\n".join([*_with_note(lines), "", _tally(rows, results), "", *circumstances])
 
 
 def floors(rows: Sequence[Row], results: Results) -> list[str]:

@@ -164,5 +164,5 @@ class Row:
     seconds: int = 30
     # Runs after each counted round of Milena, and returns the CPU seconds of the round's unavoidable steps.
     floor: Callable[[Session], Figures] | None = None
-    # The keys of the metrics that README.md and the chart show.
+    # The keys of the metrics that the chart shows.
     headline: tuple[str, ...] = ()

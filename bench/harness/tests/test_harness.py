@@ -125,6 +125,15 @@ class ReportTest(unittest.TestCase):
                 text, report.replace_generated(text, generate(rows, results) if rows else report.NO_RESULTS)
             )
 
+    def test_the_readme_has_a_short_table_with_a_loss(self):
+        results = Results(PUBLISHED)
+        rows = [row for row in catalog() if row.name in results.rows]
+        text = report.summary(rows, results)
+        self.assertEqual(text.count("\n| "), len(report.README_METRICS))
+        details = report.details(rows, results)
+        self.assertEqual("(worse)" in text, "(worse)" in details)
+        self.assertIn(f"ties {details.count('(tie)')} and loses {details.count('(worse)')}.", text)
+
     def test_the_catalog_is_consistent(self):
         names = [row.name for row in catalog()]
         self.assertEqual(len(names), len(set(names)))

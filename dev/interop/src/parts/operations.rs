@@ -16,7 +16,7 @@ const REPLACE: &str = include_str!("../../../../docs/operations/replace.md");
 const RECOVER: &str = include_str!("../../../../docs/operations/recover-quorum.md");
 const SCALING: &str = include_str!("../../../../docs/operations/scaling.md");
 const BACKUP: &str = include_str!("../../../../docs/operations/backup.md");
-const SECURE: &str = include_str!("../../../../docs/operations/secure.md");
+const SECURE: &str = include_str!("../../../../docs/security/running-cluster.md");
 
 const NODES: [usize; 3] = [1, 2, 3];
 const TIMEOUT: Duration = Duration::from_secs(90);
