@@ -114,11 +114,10 @@ fn java_options(environment: &Environment) -> impl Iterator<Item = String> {
         let ignored = options.filter(|option| option.starts_with('-') && !is_read(option));
         // A value can contain a password.
         let names: Vec<&str> = ignored.filter_map(|word| word.split('=').next()).collect();
-        let advice = match names.iter().any(|name| is_monitoring(name)) {
-            true => {
-                ". There is no JMX: metrics.listener serves the metrics, by default on port 9404"
-            }
-            false => "",
+        let advice = if names.iter().any(|name| is_monitoring(name)) {
+            ". There is no JMX: metrics.listener serves the metrics, by default on port 9404"
+        } else {
+            ""
         };
         let names = names.join(", ");
         (!names.is_empty())
