@@ -47,7 +47,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "assignor",
         ],
     ),
-    ("interop", &["compat parts"]),
+    ("interop", &["compat", "parts"]),
     ("log", &["cleaner", "log", "segment", "producers"]),
     (
         "node",
