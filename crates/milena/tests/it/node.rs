@@ -14,6 +14,7 @@ use milena_base::{Prng, Timestamp, Uuid};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, OsDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// The timeout for a node to start, stop or fail. It is generous because test machines are loaded.
@@ -307,10 +308,8 @@ impl Node {
         }
     }
 
-    fn signal(&self, signal: &str) {
-        let pid = self.child.id().to_string();
-        let sent = Command::new("kill").args([signal, &pid]).status();
-        assert!(sent.expect("there is a kill").success());
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).expect("the node exists");
     }
 
     pub fn pid(&self) -> u32 {
@@ -324,17 +323,17 @@ impl Node {
 
     /// Sends SIGSTOP, which pauses the process with its connections open until [`Node::resume`].
     pub fn pause(&self) {
-        self.signal("-STOP");
+        self.signal(Signal::STOP);
     }
 
     /// SIGCONT.
     pub fn resume(&self) {
-        self.signal("-CONT");
+        self.signal(Signal::CONT);
     }
 
     /// Sends SIGTERM and waits for the process to exit.
     pub fn stop(mut self) {
-        self.signal("-TERM");
+        self.signal(Signal::TERM);
         let status = self.wait();
         assert!(status.success(), "a clean stop ends with 0: {status}");
     }

@@ -419,7 +419,10 @@ fn port_of(node_dir: &NodeDir) -> u16 {
 #[test]
 fn containers_may_all_advertise_the_same_address() {
     let Some(namespaces) = Namespaces::create() else {
-        println!("zookeeper: no namespaces may be made here");
+        // The test harness captures `eprintln!` but not this, so the skip is visible.
+        let notice =
+            "skipped containers_may_all_advertise_the_same_address: it needs root and `ip`\n";
+        let _ = std::io::stderr().write_all(notice.as_bytes());
         return;
     };
     let (tree, host_address) = (Tree::default(), namespaces.address(254));

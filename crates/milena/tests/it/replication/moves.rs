@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use milena_protocol::elect_leaders_request::TopicPartitions;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::{ElectLeadersRequest, FindCoordinatorRequest, OffsetFetchRequest, Str};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::Workload;
 use super::cluster::{CLIENT_TIMEOUT, Client, Cluster};
@@ -112,9 +113,7 @@ impl Reader {
 
     /// Sends SIGTERM and returns the consumed records.
     pub fn stop(mut self) -> Read {
-        let pid = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-TERM", &pid]).status();
-        assert!(sent.expect("there is a kill").success());
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the consumer exists");
         assert!(self.child.wait().expect("it ends").success());
         let lines = self.lines.take().map(thread::JoinHandle::join);
         assert!(lines.is_some_and(|read| read.is_ok()), "all lines are read");
