@@ -118,7 +118,9 @@ fn a_request_too_large_for_the_metadata_log_fails_without_a_failover() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let epoch = describe(&node.address).leader_epoch;
-    let throttled: Vec<String> = (0..4000).map(|at| format!("{at}:1")).collect();
+    // Long numbers reach the size with fewer entries to validate.
+    let replica = |at| format!("{}:1000000000", 1_000_000_000 + at);
+    let throttled: Vec<String> = (0..1200).map(replica).collect();
     let throttled = throttled.join(",");
     let many = (0..400).map(|at| CreatableTopic {
         configs: vec![CreatableTopicConfig {

@@ -123,6 +123,16 @@ fn plain_client() -> Keys {
 
 #[test]
 fn stores_in_every_format_are_read() {
+    // Each store is read once, because deriving a key from its password is slow.
+    let clients = [
+        "truststore.location=@trust.jks",
+        "truststore.location=@trust.jks\ntruststore.password=secret",
+        "truststore.location=@trust.p12\ntruststore.password=secret",
+        "truststore.location=@trust-openssl.p12\ntruststore.password=secret",
+        "truststore.location=@ca.pem",
+        "truststore.location=@server.jks\ntruststore.password=secret",
+    ]
+    .map(|trust| (trust, keys(trust).client().expect(trust)));
     for store in [
         "keystore.location=@server.pem",
         "keystore.location=@server-new.p12\nkeystore.password=secret",
@@ -132,20 +142,10 @@ fn stores_in_every_format_are_read() {
         "keystore.location=@server-encrypted-old.pem\nkey.password=secret",
         "keystore.location=@server-encrypted-new.pem\nkey.password=secret",
     ] {
-        let server = keys(store);
-        for trust in [
-            "truststore.location=@trust.jks",
-            "truststore.location=@trust.jks\ntruststore.password=secret",
-            "truststore.location=@trust.p12\ntruststore.password=secret",
-            "truststore.location=@trust-openssl.p12\ntruststore.password=secret",
-            "truststore.location=@ca.pem",
-            "truststore.location=@server.jks\ntruststore.password=secret",
-        ] {
-            assert_eq!(
-                handshake(&server, &keys(trust), "localhost"),
-                Ok(None),
-                "{store} {trust}"
-            );
+        let server = keys(store).server().expect(store);
+        for (trust, client) in &clients {
+            let name = handshake_with(&server, client, "localhost").map(|(name, _)| name);
+            assert_eq!(name, Ok(None), "{store} {trust}");
         }
     }
     let presented = plain_server().server().expect("valid settings");

@@ -51,7 +51,7 @@ const REQUESTS_PER_ROUND: u64 = 200;
 /// The memory that a request may retain, which is less than any map entry.
 const RETAINED_BYTES_MAX: i64 = 10;
 /// Long enough for everything to expire.
-const EXPIRY_MS: u64 = 30 * 60_000;
+const EXPIRY_MS: u64 = 10 * 60_000;
 /// An unlimited wait.
 const FOREVER: i32 = i32::MAX;
 
