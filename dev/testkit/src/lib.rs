@@ -19,7 +19,7 @@ pub use command::Command;
 pub use memory::{Peak, peak_memory, retained_memory};
 pub use ports::free_ports;
 pub use process::Process;
-pub use seeds::{Arbitrary, for_each_seed};
+pub use seeds::{Arbitrary, for_each_seed, sweep_size};
 pub use transcript::{check, check_each};
 
 /// A directory that is removed when it is dropped.

@@ -14,6 +14,15 @@ pub fn for_each_seed(count: u64, mut case: impl FnMut(u64)) {
     }
 }
 
+/// The number of cases that an expensive sweep tries: `full` if `MILENA_FULL_SWEEPS` is set, as it is in CI, and
+/// `short` otherwise. A case that once found a bug must be among the first `short`.
+pub fn sweep_size<T>(short: T, full: T) -> T {
+    match std::env::var_os("MILENA_FULL_SWEEPS") {
+        Some(_) => full,
+        None => short,
+    }
+}
+
 struct PrintSeedOnPanic(u64);
 
 impl Drop for PrintSeedOnPanic {

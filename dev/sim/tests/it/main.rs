@@ -5,12 +5,11 @@ mod invariants;
 mod scaling;
 mod tiered;
 
-use std::ops::Range;
+use std::collections::BTreeSet;
 
 use milena_sim::plan::{Cut, Fault, Kind, MILLI, Peers, Plan, SECOND, Target};
 use milena_sim::{Outcome, Transcript, run};
-
-const SEEDS: Range<u64> = 1..9;
+use milena_testkit::sweep_size;
 
 fn run_seed(seed: u64) -> Outcome {
     run(&Plan::of_seed(seed), Transcript::default())
@@ -18,26 +17,26 @@ fn run_seed(seed: u64) -> Outcome {
 
 #[test]
 fn the_invariants_hold_for_every_seed() {
+    let count = sweep_size(2, 8);
+    let mut digests = BTreeSet::new();
     let (mut faults, mut acked, mut events) = (0, 0, 0);
-    for seed in SEEDS {
+    for seed in 1..=count {
         let outcome = run_seed(seed);
         assert_eq!(outcome.failure, None, "cargo xtask sim --seed {seed}");
         assert!(outcome.stats.acked > 0, "seed {seed} did nothing");
         assert!(outcome.stats.acked <= outcome.stats.read, "seed {seed}");
+        assert!(digests.insert(outcome.digest), "seed {seed} repeats a run");
         faults += outcome.stats.faults;
         acked += outcome.stats.acked;
         events += outcome.stats.events;
     }
-    println!(
-        "{} seeds, {faults} faults, {acked} records acked, {events} events",
-        SEEDS.end - SEEDS.start
-    );
+    println!("{count} seeds, {faults} faults, {acked} records acked, {events} events");
     assert!(faults > 0);
 }
 
 #[test]
 fn each_record_of_a_share_group_is_finished_once_despite_faults() {
-    for seed in 1..4 {
+    for seed in 1..=sweep_size(1, 3) {
         let mut plan = Plan::of_seed(seed);
         plan.shape.share_members = 3;
         let outcome = run(&plan, Transcript::default());
@@ -62,7 +61,8 @@ fn sharded_nodes_keep_the_invariants_and_run_deterministically() {
 #[test]
 fn a_queue_with_delays_and_small_limits_drains_and_keeps_its_dead_letters() {
     let plans = (1..).map(Plan::of_seed);
-    for plan in plans.filter(|plan| plan.shape.delays_jobs).take(2) {
+    let delaying = plans.filter(|plan| plan.shape.delays_jobs);
+    for plan in delaying.take(sweep_size(1, 2)) {
         let outcome = run(&plan, Transcript::default());
         assert_eq!(outcome.failure, None, "seed {}", plan.seed);
     }
@@ -102,7 +102,6 @@ fn a_seed_gives_a_deterministic_run() {
     assert_eq!(first.digest, second.digest);
     assert_eq!(first.stats, second.stats);
     assert!(first.lines.is_empty() && !second.lines.is_empty());
-    assert_ne!(run_seed(4).digest, first.digest);
 }
 
 #[test]

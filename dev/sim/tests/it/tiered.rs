@@ -2,10 +2,12 @@
 
 use milena_sim::plan::Plan;
 use milena_sim::{Transcript, run};
+use milena_testkit::sweep_size;
 
 #[test]
 fn each_scene_loses_no_record_and_leaves_no_orphan() {
-    for seed in 31..36 {
+    // Seed 31 is the one that the next test runs.
+    for seed in (32..).take(sweep_size(1, 4)) {
         let plan = Plan::of_seed(seed);
         assert!(plan.shape.tiered.is_some(), "seed {seed}");
         let outcome = run(&plan, Transcript::default());
@@ -16,7 +18,9 @@ fn each_scene_loses_no_record_and_leaves_no_orphan() {
 #[test]
 fn a_run_with_an_object_store_is_deterministic() {
     let plan = Plan::of_seed(31);
+    assert!(plan.shape.tiered.is_some());
     let [first, second] =
         [Transcript::default(), Transcript::recorded()].map(|transcript| run(&plan, transcript));
+    assert_eq!(first.failure, None, "cargo xtask sim --seed 31");
     assert_eq!(first.digest, second.digest);
 }

@@ -3,6 +3,7 @@
 //! committed batches are unchanged. At the end all faults stop, and all logs must converge.
 
 use milena_base::Prng;
+use milena_testkit::sweep_size;
 
 use crate::world::World;
 
@@ -134,7 +135,7 @@ fn the_quorum_recovers_from_random_faults() {
     let configured = std::env::var("MILENA_SEEDS").ok();
     let seeds = configured
         .and_then(|configured| configured.parse().ok())
-        .unwrap_or(60);
+        .unwrap_or(sweep_size(10, 60));
     for seed in 0..seeds {
         play(seed);
     }

@@ -25,7 +25,7 @@ use milena_protocol::{
     JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, OffsetFetchRequest, Str,
     SyncGroupRequest, SyncGroupResponse,
 };
-use milena_testkit::{Arbitrary, for_each_seed};
+use milena_testkit::{Arbitrary, for_each_seed, sweep_size};
 
 use crate::print::code;
 use crate::world::{GroupResponse, Output, Token, World};
@@ -93,7 +93,7 @@ struct Run {
 #[test]
 fn random_scenarios_preserve_the_group_invariants() {
     let (mut rebalances, mut commits) = (0, 0);
-    for_each_seed(150, |seed| {
+    for_each_seed(sweep_size(40, 150), |seed| {
         let mut run = Run::new(seed);
         for _ in 0..400 {
             run.chaos();

@@ -15,7 +15,7 @@ use milena_share::{
     Acknowledgement, AcquireRequest, Batches, Deliveries, DeliveryRules, LogBatch, RecordCount,
     ShareConfig, SharePartition, StateBatch, StateRequest, state_bytes_max,
 };
-use milena_testkit::retained_memory;
+use milena_testkit::{retained_memory, sweep_size};
 
 use crate::world::{MESSAGE_BYTES_MAX, Output, StateResponse, T, World};
 
@@ -289,17 +289,18 @@ fn a_state_that_is_already_too_large_stays_writable_and_drains() {
 
 #[test]
 fn a_million_delayed_jobs_fit_into_64_mib_and_block_no_other_job() {
-    const JOBS: i64 = 1_000_000;
+    let jobs: i64 = sweep_size(50_000, 1_000_000);
     let (rules, now) = (rules(), Now::default());
     let mut leader = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
     // Each has its own due time, and the last one is due first.
-    let wait = |offset: i64| Duration::from_secs((JOBS - offset) as u64);
+    let wait = |offset: i64| Duration::from_secs((jobs - offset) as u64);
     let bytes =
-        retained_memory(|| (0..JOBS).for_each(|at| leader.delay(at, wait(at), &rules, now)));
-    assert!(bytes < 32 << 20, "{bytes} bytes");
-    assert_eq!(leader.next_fetch_offset(&rules, now), Some(JOBS));
+        retained_memory(|| (0..jobs).for_each(|at| leader.delay(at, wait(at), &rules, now)));
+    let per_million = bytes * (1_000_000 / jobs);
+    assert!(per_million < 32 << 20, "{bytes} bytes for {jobs} jobs");
+    assert_eq!(leader.next_fetch_offset(&rules, now), Some(jobs));
     assert_eq!(
         leader.next_fetch_offset(&rules, Now::from_millis(2000, 0)),
-        Some(JOBS - 2)
+        Some(jobs - 2)
     );
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use milena_base::Prng;
 use milena_disk::SimDisk;
-use milena_testkit::for_each_seed;
+use milena_testkit::{for_each_seed, sweep_size};
 
 use expected::ExpectedState;
 use node::Node;
@@ -85,7 +85,7 @@ fn a_log_is_recovered_after_any_power_cut() {
 fn scripts_and_step() -> (u64, u64) {
     match std::env::var("MILENA_POWER_SCRIPTS") {
         Ok(count) => (count.parse().expect("a number of scripts"), 1),
-        Err(_) => (6, 7),
+        Err(_) => (sweep_size(2, 6), 7),
     }
 }
 
