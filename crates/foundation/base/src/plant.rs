@@ -91,11 +91,15 @@ pub enum Plant {
     RemoteStartWithoutState,
     /// A broker writes to a store without looking for the cluster's marker in it.
     UnverifiedStore,
+    /// A mirror ignores an aborted transaction that began before the offset of its fetch.
+    MirrorCopiesAborted,
+    /// After a failed append, a mirror adopts the target's log end offset but fetches on from where it was.
+    MirrorKeepsFetchOffset,
 }
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 43] = [
+    pub const ALL: [Plant; 45] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -139,6 +143,8 @@ impl Plant {
         Plant::UncheckedRemoteRead,
         Plant::RemoteStartWithoutState,
         Plant::UnverifiedStore,
+        Plant::MirrorCopiesAborted,
+        Plant::MirrorKeepsFetchOffset,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -187,6 +193,8 @@ impl Plant {
             Plant::UncheckedRemoteRead => "unchecked-remote-read",
             Plant::RemoteStartWithoutState => "remote-start-without-state",
             Plant::UnverifiedStore => "unverified-store",
+            Plant::MirrorCopiesAborted => "mirror-copies-aborted",
+            Plant::MirrorKeepsFetchOffset => "mirror-keeps-fetch-offset",
         }
     }
 }

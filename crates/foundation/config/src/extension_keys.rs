@@ -3,6 +3,7 @@
 //! `KEY:TOPIC-ID`. Unlike its name, a topic's id is never reused, so a recreated topic does not inherit the keys.
 
 use crate::key::Type;
+use crate::mirror::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorSource};
 use crate::value::Invalid;
 
 /// What a key belongs to.
@@ -18,6 +19,7 @@ enum ValueType {
     Millis,
     Factor,
     Switch,
+    MirrorSource,
 }
 
 /// A key with its default and documentation.
@@ -37,7 +39,7 @@ pub(crate) const NOT_BEFORE_MAX: &str = "share.not.before.max.ms";
 /// Whether a topic's oldest segments are deleted when the disk is full.
 pub const RETENTION_ON_FULL: &str = "retention.on.full";
 
-static KEYS: [ExtensionKey; 5] = [
+static KEYS: [ExtensionKey; 8] = [
     ExtensionKey {
         name: DELAY,
         owner: Owner::Group,
@@ -73,6 +75,27 @@ static KEYS: [ExtensionKey; 5] = [
         default: "false",
         documentation: "Whether the oldest segments are deleted when the disk is full. Otherwise, writes are rejected.",
     },
+    ExtensionKey {
+        name: MIRROR_SOURCE,
+        owner: Owner::Topic,
+        value_type: ValueType::MirrorSource,
+        default: "",
+        documentation: "The topic that milena mirror copies into this one. Until the promotion, producers are rejected.",
+    },
+    ExtensionKey {
+        name: MIRROR_STARTED,
+        owner: Owner::Topic,
+        value_type: ValueType::Switch,
+        default: "false",
+        documentation: "Whether milena mirror has found the topic empty and may write to it. This is permanent.",
+    },
+    ExtensionKey {
+        name: MIRROR_PROMOTED,
+        owner: Owner::Topic,
+        value_type: ValueType::Switch,
+        default: "false",
+        documentation: "Whether the mirrored topic is writable and no longer copied. This is permanent.",
+    },
 ];
 
 impl ExtensionKey {
@@ -104,6 +127,7 @@ impl ExtensionKey {
             ValueType::Millis => Type::Long,
             ValueType::Factor => Type::Double,
             ValueType::Switch => Type::Boolean,
+            ValueType::MirrorSource => Type::String,
         }
     }
 
@@ -120,6 +144,10 @@ impl ExtensionKey {
                 "must be a number from 1 to 1000",
             ),
             ValueType::Switch => (switch(value).is_some(), "must be true or false"),
+            ValueType::MirrorSource => (
+                MirrorSource::parse(value).is_some(),
+                "must be CLUSTER-ID/TOPIC/TOPIC-ID",
+            ),
         };
         if is_valid {
             Ok(())

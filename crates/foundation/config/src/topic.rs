@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::alter::AlterError;
 use crate::key::{Key, Scope};
 use crate::keys;
+use crate::mirror::MirrorMark;
 use crate::node::NodeConfig;
 use crate::typed_key::{TopicKey, ValueType};
 use crate::value::{Invalid, Value};
@@ -47,6 +48,8 @@ pub enum TimestampType {
 /// All settings of a topic. `None` means that there is no limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicSettings {
+    /// It is not stored with the other configs, so the broker fills it in.
+    pub mirror: MirrorMark,
     pub cleanup_policy: CleanupPolicy,
     pub compression_type: CompressionType,
     /// How long a tombstone stays after its first cleaning.
@@ -151,6 +154,7 @@ impl TopicSettings {
     pub(crate) fn from_values(values: &TopicValues) -> TopicSettings {
         let reader = Reader(values);
         TopicSettings {
+            mirror: MirrorMark::default(),
             cleanup_policy: CleanupPolicy {
                 delete: reader
                     .get(keys::topic::CLEANUP_POLICY)

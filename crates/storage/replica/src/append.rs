@@ -6,7 +6,7 @@ use milena_records::ValidBatch;
 
 use crate::Partition;
 use crate::partition::Inner;
-use crate::role::Role;
+use crate::role::{Leader, Role};
 use crate::verify::{self, TransactionCheck};
 
 /// A batch that is in the leader's log, from this append or from an earlier attempt of the same producer.
@@ -77,7 +77,7 @@ impl Partition {
         self.finish_append(appended, now)
     }
 
-    fn finish_append(
+    pub(crate) fn finish_append(
         &self,
         (mut appended, flush): (Appended, Option<Flush>),
         now: Now,
@@ -98,7 +98,7 @@ impl Partition {
         now: Now,
     ) -> Result<(Appended, Option<Flush>), AppendFailure> {
         let mut inner = self.lock();
-        let min_insync = inner.min_insync;
+        let (min_insync, mirror) = (inner.min_insync, inner.mirror);
         let Inner {
             log,
             role,
@@ -113,22 +113,20 @@ impl Partition {
             return Err(rejection(ErrorCode::NotLeaderOrFollower));
         }
         let (header, bytes) = (*batch.header(), batch.len());
+        if mirror.is_read_only()
+            && let Some(dropped) =
+                self.append_to_read_only(log, leader.epoch, header.is_control())?
+        {
+            return Ok((dropped, None));
+        }
         if origin == AppendOrigin::Client {
             rejected.check(&header, leader.epoch, now.mono)?;
         }
         let mut reject = |code| rejected.insert(&header, leader.epoch, code, now.mono);
         if acks_all && !leader.has_enough_in_sync(min_insync) {
             reached("too few replicas are in sync for an append");
-            let (in_sync, required) = (leader.isr.len(), leader.min_isr(min_insync));
-            let reason = format!(
-                "{in_sync} replicas of {} are in sync, but {required} are required",
-                self.name
-            );
             reject(ErrorCode::NotEnoughReplicas);
-            return Err(AppendFailure::Rejected(
-                ErrorCode::NotEnoughReplicas,
-                reason,
-            ));
+            return Err(self.not_enough_replicas_error(leader, min_insync));
         }
         verify::check(log, verifying, &header, &txn_check)?;
         let info = log.append_as_leader(batch, leader.epoch, origin, now);
@@ -247,7 +245,20 @@ impl Partition {
         }
     }
 
-    fn not_leader_error(&self) -> AppendFailure {
+    pub(crate) fn not_enough_replicas_error(
+        &self,
+        leader: &Leader,
+        min_insync: i32,
+    ) -> AppendFailure {
+        let (in_sync, required) = (leader.isr.len(), leader.min_isr(min_insync));
+        let reason = format!(
+            "{in_sync} replicas of {} are in sync, but {required} are required",
+            self.name
+        );
+        AppendFailure::Rejected(ErrorCode::NotEnoughReplicas, reason)
+    }
+
+    pub(crate) fn not_leader_error(&self) -> AppendFailure {
         rejection(
             self.leader_view()
                 .err()

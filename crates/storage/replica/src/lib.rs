@@ -24,6 +24,7 @@ pub mod fetcher;
 mod follow;
 mod insync;
 mod lookup;
+mod mirror;
 mod partition;
 mod read;
 mod rejected;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, Guard};
 use milena_base::{
-    BrokerId, Epoch, ErrorCode, Now, Offset, Plant, TopicIdPartition, TopicPartition, planted,
-    reached,
+    BrokerId, Epoch, ErrorCode, MirrorState, Now, Offset, Plant, TopicIdPartition, TopicPartition,
+    planted, reached,
 };
 use milena_log::{Log, LogReader};
 
@@ -82,6 +82,7 @@ pub(crate) struct Inner {
     pub log: Option<Log>,
     pub role: Role,
     pub min_insync: i32,
+    pub mirror: MirrorState,
     pub verifications: PendingVerifications,
     pub rejected: RejectedBatches,
 }
@@ -126,6 +127,7 @@ impl Partition {
                 log: Some(log),
                 role: Role::Offline,
                 min_insync: 1,
+                mirror: MirrorState::Unmarked,
                 verifications: PendingVerifications::default(),
                 rejected: RejectedBatches::default(),
             }),

@@ -259,6 +259,10 @@ impl BatchHeader {
         self.set_attributes(attributes);
     }
 
+    pub(crate) fn clear_transactional_flag(&mut self) {
+        self.set_attributes(self.attributes() & !TRANSACTIONAL);
+    }
+
     /// Notes that the base timestamp is a delete horizon.
     pub(crate) fn set_delete_horizon_flag(&mut self) {
         self.set_attributes(self.attributes() | DELETE_HORIZON);

@@ -80,7 +80,7 @@ fn retained_epoch(header: &BatchHeader) -> Epoch {
     }
 }
 
-fn from_copy_error(error: CopyError) -> BatchError {
+pub(crate) fn from_copy_error(error: CopyError) -> BatchError {
     match error {
         CopyError::Read(error) => error.into(),
         CopyError::Build(error) => from_build_error(error),

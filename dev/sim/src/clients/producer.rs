@@ -377,6 +377,7 @@ pub(super) fn request(target: TopicIdPartition, bytes: Bytes) -> ProduceRequest 
             partition_data: vec![data],
             ..TopicProduceData::default()
         }],
+        ..Default::default()
     }
 }
 

@@ -116,6 +116,7 @@ pub fn write(name: &Str, producer: Producer, write: &Write) -> ProduceRequest {
                 records: Some(Records::Bytes(bytes)),
             }],
         }],
+        ..Default::default()
     }
 }
 

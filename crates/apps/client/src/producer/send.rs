@@ -197,6 +197,7 @@ impl Producer {
             acks: self.config.acks,
             timeout_ms: timeout_ms.min(i32::MAX as u128) as i32,
             topic_data: topics.into_values().collect(),
+            ..Default::default()
         }
     }
 }

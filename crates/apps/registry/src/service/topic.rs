@@ -205,6 +205,7 @@ impl Topic {
                     records: Some(Records::Bytes(builder.build().to_bytes())),
                 }],
             }],
+            ..Default::default()
         };
         let response = self.client.connection(leader).await?.call(&request).await?;
         let partition = only(only(response.responses)?.partition_responses)?;

@@ -173,6 +173,7 @@ impl<'a> Producer<'a> {
                 }],
                 ..Default::default()
             }],
+            ..Default::default()
         }
     }
 

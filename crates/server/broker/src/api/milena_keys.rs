@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::{ApiError, ErrorCode, Uuid};
 use milena_config::alter::AlterOp;
 use milena_config::{
-    ConfigEntry, ConfigSource, EntrySynonym, ExtensionKey, Owner, RETENTION_ON_FULL, TopicSettings,
-    switch,
+    ConfigEntry, ConfigSource, EntrySynonym, ExtensionKey, MirrorMark, Owner, RETENTION_ON_FULL,
+    TopicSettings, switch,
 };
 use milena_metadata::{ConfigResource, Image};
 use milena_protocol::alter_configs_response::AlterConfigsResourceResponse as Replaced;
@@ -24,7 +24,7 @@ use milena_protocol::{
 use super::config_changes::authorize_resource;
 use super::{Caller, Operation, Resource, ResponseFilters};
 use crate::view::View;
-use crate::view::configs::{Overrides, overrides};
+use crate::view::configs::{Overrides, mirror_mark, overrides};
 use crate::view::topics;
 pub(super) use new_topics::extract_from_new_topics;
 
@@ -182,7 +182,9 @@ fn to_stored_config(
                     _ => {}
                 }
             }
-            check_topic(view, name, &overrides, key, config.value.as_deref())?;
+            let is_set = AlterOp::from_id(config.config_operation) == Some(AlterOp::Set);
+            let value = config.value.as_deref().filter(|_| is_set);
+            check_topic(view, name, &overrides, key, value)?;
             id.to_string()
         }
     };
@@ -192,7 +194,8 @@ fn to_stored_config(
     })
 }
 
-/// Rejects a config that would have no effect. `overrides` holds the topic's other configs.
+/// Rejects a config that would have no effect, or would undo the mark of a mirror.
+/// `overrides` holds the topic's other configs.
 fn check_topic(
     view: &View,
     topic: &str,
@@ -200,6 +203,14 @@ fn check_topic(
     key: &ExtensionKey,
     value: Option<&str>,
 ) -> Result<(), ApiError> {
+    if MirrorMark::has_key(key.name) {
+        let checked = if topics::may_be_tiered(topic) {
+            mirror_mark(&view.image(), topic).check_change(key.name, value)
+        } else {
+            Err("does not apply to an internal topic")
+        };
+        return checked.map_err(|reason| invalid(format!("{} {reason}", key.name)));
+    }
     if key.name != RETENTION_ON_FULL || value.and_then(switch) != Some(true) {
         return Ok(());
     }

@@ -5,6 +5,7 @@
 //! response is sent immediately unless acks=all must wait for other replicas. A transaction's first batch in a
 //! partition waits for verification by the transaction coordinator.
 
+mod mirror;
 mod parked;
 
 use std::fmt;
@@ -19,7 +20,7 @@ use milena_protocol::produce_response::{
 };
 use milena_protocol::{ProduceRequest, ProduceResponse, Records, Str};
 use milena_records::{CheckOptions, Rejected, ValidBatch, check};
-use milena_replica::{Appended, TransactionCheck, Verification, VerificationGuard};
+use milena_replica::{AppendFailure, Appended, TransactionCheck, Verification, VerificationGuard};
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
 use crate::events::coordinators::{Deferred, TxnEvent};
@@ -61,9 +62,12 @@ pub(super) fn handle(
         has_failed: false,
     };
     let topics = request.topic_data.into_iter().enumerate();
-    let responses = topics
+    let mut responses: Vec<_> = topics
         .map(|(position, topic)| produce.topic(position, topic, out))
         .collect();
+    for topic in request.mirror_data {
+        responses.push(produce.mirror_topic(responses.len(), topic, out));
+    }
     let response = ProduceResponse {
         responses,
         ..ProduceResponse::default()
@@ -488,13 +492,31 @@ impl<'a> Produce<'a> {
         txn_check: TransactionCheck,
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
+        let (acks_all, now) = (self.acks == -1, self.now);
+        let append = || {
+            permit.append(
+                &hosted.partition,
+                batch.clone(),
+                acks_all,
+                txn_check.clone(),
+                now,
+            )
+        };
+        self.append_with(hosted, position, append, out)
+    }
+
+    /// Runs an append, and with acks=all makes the response wait for its replication.
+    fn append_with(
+        &mut self,
+        hosted: &Hosted,
+        position: (usize, usize),
+        append: impl Fn() -> Result<Appended, AppendFailure>,
+        out: &mut Outbox,
+    ) -> Result<Appended, PartitionError> {
         let (id, acks_all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
         let io_guard = partitions.begin_io(hosted);
-        let appended = partitions.append_or_reclaim(id, hosted, self.now, || {
-            let (batch, txn_check) = (batch.clone(), txn_check.clone());
-            permit.append(&hosted.partition, batch, acks_all, txn_check, self.now)
-        });
+        let appended = partitions.append_or_reclaim(id, hosted, self.now, append);
         drop(io_guard);
         let dir = self.broker.partitions.dirs.get(hosted.dir());
         if appended.is_ok() && dir.is_offline() {

@@ -4,7 +4,7 @@
 //! caller, so a parked request cannot keep one: it must pass the check again each time it resumes. `cargo xtask tidy`
 //! rejects handlers that call [`Partition`] directly.
 
-use milena_base::{ErrorCode, Now};
+use milena_base::{ErrorCode, Now, Offset};
 use milena_log::AppendOrigin;
 use milena_records::ValidBatch;
 use milena_replica::{
@@ -105,5 +105,37 @@ impl<'a> WritePermit<'a> {
             ));
         }
         partition.append_transactional(batch, acks_all, AppendOrigin::Client, txn_check, now)
+    }
+}
+
+/// Permission to append batches at their own offsets to one topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MirrorPermit<'a> {
+    topic: &'a str,
+}
+
+impl<'a> MirrorPermit<'a> {
+    /// Requires `WRITE` and `ALTER` on the topic, because such an append bypasses the topic's limits.
+    pub fn new(caller: &'a Caller, topic: &'a str) -> Result<Self, ErrorCode> {
+        caller.authorize(Operation::Write, Resource::Topic(topic))?;
+        caller.authorize(Operation::Alter, Resource::Topic(topic))?;
+        Ok(MirrorPermit { topic })
+    }
+
+    /// See [`Partition::append_mirrored`].
+    pub fn append(
+        self,
+        partition: &Partition,
+        expected_end: Offset,
+        batches: Vec<ValidBatch>,
+        now: Now,
+    ) -> Result<Appended, AppendFailure> {
+        if self.topic != partition.name.topic {
+            return Err(AppendFailure::Rejected(
+                ErrorCode::TopicAuthorizationFailed,
+                String::new(),
+            ));
+        }
+        partition.append_mirrored(expected_end, batches, now)
     }
 }

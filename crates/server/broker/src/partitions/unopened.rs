@@ -164,6 +164,7 @@ impl Partitions {
         } = opened;
         let partition = Partition::new(id, name.clone(), self.view.node(), log, high_watermark);
         partition.set_min_insync(settings.min_insync_replicas);
+        partition.set_mirror_state(settings.mirror.state);
         let rules = topic_rules::rules(settings, id.partition, self.view.node());
         let traffic = self
             .view

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{
-    ExtensionKey, Layers, NodeConfig, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, keys,
-    switch,
+    ExtensionKey, Layers, MirrorMark, NodeConfig, Owner, RETENTION_ON_FULL, ReleaseDelays,
+    TopicSettings, keys, switch,
 };
 use milena_log::{LogOptions, RetentionPermit, Tiering};
 use milena_metadata::{ConfigResource, Image};
@@ -25,6 +25,18 @@ pub(crate) fn overrides(image: &Image, resource: &ConfigResource) -> Overrides {
     set.iter()
         .map(|(k, v)| (k.to_string(), v.to_string()))
         .collect()
+}
+
+/// The mark that `milena mirror` has set on a topic.
+pub(crate) fn mirror_mark(image: &Image, topic: &str) -> MirrorMark {
+    let Some(id) = image.topics.id(topic) else {
+        return MirrorMark::default();
+    };
+    let (all, id) = (ConfigResource::default_broker(), id.to_string());
+    MirrorMark::read(|key| {
+        let key = ExtensionKey::find(Owner::Topic, key)?;
+        Some(image.configs.value(&all, &key.stored(&id))?.as_str())
+    })
 }
 
 /// Resolves the conflicts of `remote.storage.enable=true` that the controller cannot refuse, because they depend on this
@@ -136,6 +148,7 @@ impl View {
         for invalid in errors {
             warn!(topic, "ignoring a stored topic config: {}", invalid.0);
         }
+        settings.mirror = mirror_mark(image, topic);
         if settings.remote_storage_enable {
             limit_tiering(&mut settings, topic, layers.current());
         }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use milena_base::{BrokerId, Prng, TopicIdPartition};
-use milena_config::{CompressionType, TimestampType as ConfiguredTimestamp, TopicSettings};
+use milena_config::{
+    CompressionType, MirrorSource, TimestampType as ConfiguredTimestamp, TopicSettings,
+};
 use milena_log::{Cleanup, LogOptions, Tiering};
 use milena_records::{CheckOptions, Codec, Compression, Limits, TimestampType};
 
@@ -21,6 +23,8 @@ pub struct TopicRules {
     pub throttled_leader: bool,
     /// This replica is in `follower.replication.throttled.replicas`.
     pub throttled_follower: bool,
+    /// `mirror.source`.
+    pub mirror_source: Option<MirrorSource>,
 }
 
 /// The options of one partition's log. Each partition rolls its segments up to `segment.jitter.ms` early, by a
@@ -105,6 +109,7 @@ pub(crate) fn rules(settings: &TopicSettings, partition: i32, node_id: BrokerId)
             },
             ..CheckOptions::default()
         },
+        mirror_source: settings.mirror.source.clone(),
         deletes: settings.cleanup_policy.delete,
         in_sync_min: settings.min_insync_replicas,
         retention_bytes: settings

@@ -71,6 +71,14 @@ impl Waiting {
             let dir = self.partitions.dirs.get(*dir);
             dir.health.is_slow() && !dir.is_offline()
         };
+        let slow_dir_of = |id| Some(self.partitions.hosted_open(id)?.dir()).filter(is_slow);
+        let mirrored = request.mirror_data.iter().flat_map(|topic| {
+            let indexes = topic.partitions.iter().map(|data| data.index);
+            indexes.map(|index| TopicIdPartition::new(topic.topic_id, index))
+        });
+        if let Some(dir) = { mirrored }.find_map(slow_dir_of) {
+            return Some(dir);
+        }
         request.topic_data.iter().find_map(|topic| {
             let id = if incoming.version >= 13 {
                 topic.topic_id
@@ -79,9 +87,7 @@ impl Waiting {
             };
             let partitions = topic.partition_data.iter();
             let ids = partitions.map(|data| TopicIdPartition::new(id, data.index));
-            let dirs =
-                ids.filter_map(|id| self.partitions.hosted_open(id).map(|hosted| hosted.dir()));
-            { dirs }.find(is_slow)
+            { ids }.find_map(slow_dir_of)
         })
     }
 }

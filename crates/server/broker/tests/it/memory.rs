@@ -292,6 +292,7 @@ pub fn first_batch(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> Pr
             }],
             ..Default::default()
         }],
+        ..Default::default()
     }
 }
 

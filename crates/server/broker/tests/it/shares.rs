@@ -208,6 +208,7 @@ fn send(
             partition_data: vec![partition],
             ..Default::default()
         }],
+        ..Default::default()
     };
     let connection = node.connect();
     let response = node.request(connection, 9, &request);

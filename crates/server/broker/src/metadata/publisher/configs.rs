@@ -1,7 +1,9 @@
 //! Applies changed configs. A change visits only the partitions that it can affect.
 
-use milena_base::{Now, TopicIdPartition};
-use milena_config::ExtensionKey;
+use std::collections::BTreeSet;
+
+use milena_base::{Now, TopicIdPartition, Uuid};
+use milena_config::{ExtensionKey, MirrorMark};
 use milena_metadata::{ConfigResource, Delta, Image};
 use milena_tiered::disabled::TieringDisabled;
 use tracing::warn;
@@ -108,6 +110,7 @@ impl Publisher {
             self.broker.waiting.on_high_watermark_moved(id, hosted, out);
         }
         hosted.set_rules(topic_rules::rules(&settings, id.partition, self.node_id()));
+        hosted.partition.set_mirror_state(settings.mirror.state);
         let options = self.broker.view.log_options(&settings, id);
         let name = &hosted.partition.name;
         let resource = ConfigResource::topic(&name.topic);
@@ -131,7 +134,7 @@ impl Publisher {
 }
 
 /// Whether a key of this broker resource has changed that may be a default of topics. Milena's own keys of topics and
-/// groups are stored with the default broker configs, but are read from the metadata when they are needed.
+/// groups are stored with the default broker configs, but none of them is a default.
 fn may_affect_logs(delta: &Delta, resource: &ConfigResource) -> bool {
     let [old, new] = [delta.base(), delta.image()].map(|image| image.configs.get(resource));
     let mut keys = old.keys().chain(new.keys());
@@ -142,10 +145,29 @@ fn may_affect_logs(delta: &Delta, resource: &ConfigResource) -> bool {
     })
 }
 
+fn topics_with_changed_marks(delta: &Delta) -> BTreeSet<Uuid> {
+    let resource = ConfigResource::default_broker();
+    if !delta.changes().configs.contains(&resource) {
+        return BTreeSet::new();
+    }
+    let [old, new] = [delta.base(), delta.image()].map(|image| image.configs.get(&resource));
+    let changed = old
+        .keys()
+        .chain(new.keys())
+        .filter(|key| old.get(*key) != new.get(*key));
+    let ids = changed.filter_map(|stored| {
+        let (key, id) = ExtensionKey::parse_stored(stored)?;
+        id.parse().ok().filter(|_| MirrorMark::has_key(key.name))
+    });
+    ids.collect()
+}
+
 fn partitions_of_changed_topics(delta: &Delta) -> Vec<TopicIdPartition> {
     let resources = delta.changes().configs.iter();
     let resources = resources.filter(|resource| resource.kind == ConfigResource::TOPIC);
     let topics = resources.filter_map(|resource| delta.image().topics.named(&resource.name));
+    let marked = topics_with_changed_marks(delta).into_iter();
+    let topics = topics.chain(marked.filter_map(|id| delta.image().topics.get(id)));
     let ids = topics.flat_map(|topic| {
         let indexes = topic.partitions.keys();
         indexes.map(|index| TopicIdPartition::new(topic.id, *index))

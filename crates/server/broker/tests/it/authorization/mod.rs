@@ -1,6 +1,7 @@
 //! Authorization of requests that park, resume or use a session.
 
 mod interleaving;
+mod mirror;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -174,6 +175,7 @@ fn produce(topic: usize, mut batch: BatchBuilder) -> ProduceRequest {
             }],
             ..Default::default()
         }],
+        ..Default::default()
     }
 }
 

@@ -1,0 +1,146 @@
+//! Appends of a mirror: batches at their own offsets, if the log ends where the mirror expects.
+
+use milena_base::{Epoch, ErrorCode, MirrorState, Now, Offset, Timestamp, reached};
+use milena_log::{Flush, Log};
+use milena_records::{ValidBatch, filler_batch};
+
+use crate::partition::Inner;
+use crate::role::Role;
+use crate::{AppendFailure, Appended, Offsets, Partition};
+
+impl Partition {
+    /// Sets who may write. It takes the partition's lock, so no append that the state forbids completes afterwards.
+    pub fn set_mirror_state(&self, state: MirrorState) {
+        self.lock().mirror = state;
+    }
+
+    /// The state that this leader enforces, and its offsets at the same moment.
+    pub fn mirror_position(&self) -> Result<(MirrorState, Offsets), ErrorCode> {
+        let inner = self.lock();
+        self.leader_view()?;
+        Ok((inner.mirror, self.offsets()))
+    }
+
+    /// Appends batches that [`milena_records::check_mirrored`] has accepted, with acks=all.
+    ///
+    /// Errors: OFFSET_OUT_OF_RANGE if the log does not end at `expected_end`, and POLICY_VIOLATION unless the topic is a
+    /// started mirror.
+    pub fn append_mirrored(
+        &self,
+        expected_end: Offset,
+        batches: Vec<ValidBatch>,
+        now: Now,
+    ) -> Result<Appended, AppendFailure> {
+        let appended = self.append_mirrored_locked(expected_end, batches, now)?;
+        self.finish_append(appended, now)
+    }
+
+    fn append_mirrored_locked(
+        &self,
+        expected_end: Offset,
+        mut batches: Vec<ValidBatch>,
+        now: Now,
+    ) -> Result<(Appended, Option<Flush>), AppendFailure> {
+        let mut inner = self.lock();
+        let (state, min_insync) = (inner.mirror, inner.min_insync);
+        let Inner { log, role, .. } = &mut *inner;
+        let (Some(log), Role::Leader(leader)) = (log, role) else {
+            return Err(self.not_leader_error());
+        };
+        let reject = |code, reason| Err(AppendFailure::Rejected(code, reason));
+        if state != MirrorState::Started {
+            let reason = format!("{} is not being mirrored", self.name.topic);
+            return reject(ErrorCode::PolicyViolation, reason);
+        }
+        if log.log_end() != expected_end {
+            reached("a mirror expects another log end offset");
+            let reason = format!("the log ends at {}, not at {expected_end}", log.log_end());
+            return reject(ErrorCode::OffsetOutOfRange, reason);
+        }
+        if !leader.has_enough_in_sync(min_insync) {
+            return Err(self.not_enough_replicas_error(leader, min_insync));
+        }
+        let first = batches
+            .first()
+            .map_or(expected_end, |batch| batch.header().base_offset());
+        if leader.epoch_start == expected_end && first > expected_end {
+            // A follower starts an epoch at its first batch. After a gap, that would differ from the leader's start.
+            reached("a leader epoch of a mirror begins with a gap");
+            batches.insert(0, filler_batch(expected_end));
+        }
+        let leader_epoch = leader.epoch;
+        let bytes = batches.iter().map(ValidBatch::len).sum();
+        let (flush, rolled) = write(log, &mut batches, leader_epoch, now)?;
+        let appended = Appended {
+            first,
+            bytes,
+            end: log.log_end(),
+            leader_epoch,
+            log_append_time: Timestamp::NONE,
+            log_start: log.log_start(),
+            high_watermark_moved: self.advance_high_watermark(&mut inner),
+            rolled,
+        };
+        Ok((appended, flush))
+    }
+
+    /// Decides an ordinary append to a read-only topic. Returns `Ok(None)` if the batch must be written after all.
+    ///
+    /// A rejected producer can still have added the partition to its transaction. The coordinator retries the marker
+    /// until it succeeds, but the marker would take one of the source's offsets, so it is acknowledged and dropped.
+    pub(crate) fn append_to_read_only(
+        &self,
+        log: &Log,
+        leader_epoch: Epoch,
+        is_marker: bool,
+    ) -> Result<Option<Appended>, AppendFailure> {
+        if !is_marker {
+            let reason = format!(
+                "{} is a mirror, and read-only until it is promoted",
+                self.name.topic
+            );
+            return Err(AppendFailure::Rejected(ErrorCode::PolicyViolation, reason));
+        }
+        // A transaction that wrote before the topic was marked needs its marker.
+        let has_transactions = log.reader().first_unstable_offset().is_some();
+        Ok((!has_transactions).then(|| Appended {
+            first: self.high_watermark(),
+            bytes: 0,
+            end: self.high_watermark(),
+            leader_epoch,
+            log_append_time: Timestamp::NONE,
+            log_start: log.log_start(),
+            high_watermark_moved: false,
+            rolled: None,
+        }))
+    }
+}
+
+/// Returns the flush that the append requires, and that of the last segment that it closed.
+fn write(
+    log: &mut Log,
+    batches: &mut [ValidBatch],
+    epoch: Epoch,
+    now: Now,
+) -> Result<(Option<Flush>, Option<Flush>), AppendFailure> {
+    for batch in batches.iter_mut() {
+        batch.stamp(batch.header().base_offset(), epoch, None);
+    }
+    let (mut is_flush_due, mut rolled, mut rest) = (false, None, &*batches);
+    while let Some(first) = rest.first() {
+        // One write goes into one segment, whose offsets span less than 2³¹.
+        let last_max = first.header().base_offset() + i64::from(i32::MAX);
+        let count = rest.partition_point(|batch| batch.header().last_offset() <= last_max);
+        if let Some(appended) = log.append_as_follower(&rest[..count], now)? {
+            is_flush_due = appended.flush_due;
+            rolled = appended.rolled.or(rolled);
+        }
+        rest = &rest[count..];
+    }
+    let flush = if is_flush_due {
+        log.start_flush()?
+    } else {
+        None
+    };
+    Ok((flush, rolled))
+}
