@@ -47,7 +47,7 @@ const GROUPS: &[Group] = &[
         6,
         &[
             "client schemas",
-            "admin registry",
+            "admin mirror registry",
             "console tools",
             "container",
         ],
@@ -65,6 +65,7 @@ const EDGE_CRATES: &[&str] = &[
     "http-client",
     "kerberos",
     "milena",
+    "mirror",
     "node",
     "object-store",
     "registry",

@@ -32,6 +32,7 @@ mod logins;
 mod lost_metadata;
 mod lost_records;
 mod metrics;
+mod mirror;
 mod monitoring_files;
 mod node;
 mod odd_requests;

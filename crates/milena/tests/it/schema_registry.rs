@@ -30,7 +30,7 @@ pub fn with_registry(node_dir: NodeDir, port: u16) -> NodeDir {
 }
 
 /// Returns the status and the body, or `None` if the node did not respond.
-fn http(port: u16, line: &str, headers: &str, body: &str) -> Option<(u16, String)> {
+pub fn http(port: u16, line: &str, headers: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     let length = body.len();
@@ -42,7 +42,7 @@ fn http(port: u16, line: &str, headers: &str, body: &str) -> Option<(u16, String
     Some((response.get(9..12)?.parse().ok()?, body.into()))
 }
 
-fn call(port: u16, line: &str, headers: &str, body: &str) -> Value {
+pub fn call(port: u16, line: &str, headers: &str, body: &str) -> Value {
     let (_, body) = http(port, line, headers, body).expect("a response");
     serde_json::from_str(&body).expect("JSON")
 }

@@ -27,6 +27,7 @@ pub(crate) mod leader_election;
 pub(crate) mod log_dirs;
 pub(crate) mod metadata_quorum;
 pub(crate) mod metadata_shell;
+pub mod mirror;
 pub(crate) mod perf;
 pub(crate) mod reassign;
 pub mod recover_quorum;

@@ -25,21 +25,7 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
     };
     let base = base.trim_end_matches('/').to_owned();
     Url::parse(&base).map_err(|error| format!("--schema-registry: {error}"))?;
-    let user = properties
-        .get(&format!("{TLS_PREFIX}{USER_INFO}"))
-        .or(properties.get(USER_INFO));
-    let authorization = user.map(|it| format!("Basic {}", STANDARD.encode(it)));
-    let has_own_tls = properties
-        .keys()
-        .any(|it| it.starts_with("schema.registry.ssl."));
-    let (prefix, keys) = (
-        if has_own_tls { TLS_PREFIX } else { "" },
-        properties.clone(),
-    );
-    let client = Client::new(HttpOptions {
-        tls: Tls::from_keys(move |key| keys.get(&format!("{prefix}{key}")).cloned()),
-        ..HttpOptions::default()
-    });
+    let (client, authorization) = registry_client(properties);
     let resolver = Resolver::new(move |target| {
         let (client, base, authorization) = (client.clone(), base.clone(), authorization.clone());
         Box::pin(async move {
@@ -57,6 +43,26 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
         })
     });
     Ok(Some(resolver.with_notation(notation(options))))
+}
+
+/// The HTTP client and the `Authorization` header for a registry, from the properties of a Kafka client.
+pub fn registry_client(properties: &Properties) -> (Client, Option<String>) {
+    let user = properties
+        .get(&format!("{TLS_PREFIX}{USER_INFO}"))
+        .or(properties.get(USER_INFO));
+    let authorization = user.map(|it| format!("Basic {}", STANDARD.encode(it)));
+    let has_own_tls = properties
+        .keys()
+        .any(|it| it.starts_with("schema.registry.ssl."));
+    let (prefix, keys) = (
+        if has_own_tls { TLS_PREFIX } else { "" },
+        properties.clone(),
+    );
+    let client = Client::new(HttpOptions {
+        tls: Tls::from_keys(move |key| keys.get(&format!("{prefix}{key}")).cloned()),
+        ..HttpOptions::default()
+    });
+    (client, authorization)
 }
 
 fn notation(options: &Options) -> Notation {

@@ -1,0 +1,167 @@
+//! Copies ACLs. One is deleted in the target only if this process has seen it disappear from the source.
+
+use std::collections::BTreeSet;
+
+use milena_client::{Client, Error as ClientError, Target};
+use milena_protocol::create_acls_request::AclCreation;
+use milena_protocol::delete_acls_request::DeleteAclsFilter;
+use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, Str};
+
+use crate::Error;
+use crate::catalog::{Action, Catalog};
+use crate::session::Shared;
+
+/// Matches everything in a filter.
+const ANY: i8 = 1;
+const TOPIC: i8 = 2;
+const GROUP: i8 = 3;
+const LITERAL: i8 = 3;
+const ACLS_PER_REQUEST: usize = 1_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Acl {
+    /// DENY sorts before ALLOW, so that no principal has more permissions between two requests than in the source.
+    permission_type: i8,
+    resource_type: i8,
+    resource_name: Str,
+    pattern_type: i8,
+    principal: Str,
+    host: Str,
+    operation: i8,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct AclCopier {
+    /// The source's ACLs in the last round.
+    known: BTreeSet<Acl>,
+}
+
+impl AclCopier {
+    /// The ACLs to create and to delete, and all of the source's. Those that name one topic or group follow the filters.
+    pub async fn plan(
+        &self,
+        shared: &Shared<'_>,
+        catalog: &Catalog,
+        (source, target): (&mut Client, &mut Client),
+    ) -> Result<(Vec<Acl>, Vec<Acl>, BTreeSet<Acl>), Error> {
+        let in_source = describe(source).await.map_err(Error::in_source)?;
+        let in_target = describe(target).await.map_err(Error::in_target)?;
+        let is_selected = |acl: &&Acl| {
+            let (name, config) = (&acl.resource_name, shared.config);
+            let action = catalog.topics.get(name).map(|(_, action)| action);
+            match acl.resource_type {
+                _ if acl.pattern_type != LITERAL || *name == "*" => true,
+                TOPIC => {
+                    (config.topics)(name)
+                        && !matches!(
+                            action,
+                            Some(Action::Promoted | Action::Blocked(_) | Action::Ignore)
+                        )
+                }
+                GROUP => (config.groups)(name),
+                _ => true,
+            }
+        };
+        let missing = in_source
+            .difference(&in_target)
+            .filter(is_selected)
+            .cloned()
+            .collect();
+        let revoked = self
+            .known
+            .difference(&in_source)
+            .filter(|acl| in_target.contains(acl));
+        let revoked = revoked.filter(is_selected).cloned().collect();
+        Ok((missing, revoked, in_source))
+    }
+
+    pub async fn copy(
+        &mut self,
+        shared: &Shared<'_>,
+        catalog: &Catalog,
+        (source, target): (&mut Client, &mut Client),
+    ) -> Result<(), Error> {
+        let (missing, revoked, in_source) = self.plan(shared, catalog, (source, target)).await?;
+        for acls in revoked.chunks(ACLS_PER_REQUEST) {
+            delete(target, acls).await.map_err(Error::in_target)?;
+        }
+        self.known = in_source;
+        for acls in missing.chunks(ACLS_PER_REQUEST) {
+            create(target, acls).await.map_err(Error::in_target)?;
+        }
+        if missing.len() + revoked.len() > 0 {
+            shared.info(format!(
+                "Created {} ACLs and deleted {}",
+                missing.len(),
+                revoked.len()
+            ));
+        }
+        Ok(())
+    }
+}
+
+async fn describe(client: &mut Client) -> Result<BTreeSet<Acl>, ClientError> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let response = client.call("describeAcls", Target::Any, &request).await?;
+    ClientError::check(response.error_code, response.error_message.as_deref())?;
+    let acls = response.resources.iter().flat_map(|resource| {
+        resource.acls.iter().map(|acl| Acl {
+            permission_type: acl.permission_type,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+            pattern_type: resource.pattern_type,
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation,
+        })
+    });
+    Ok(acls.collect())
+}
+
+async fn create(target: &mut Client, acls: &[Acl]) -> Result<(), ClientError> {
+    let creations = acls.iter().cloned().map(|acl| AclCreation {
+        resource_type: acl.resource_type,
+        resource_name: acl.resource_name,
+        resource_pattern_type: acl.pattern_type,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    });
+    let request = CreateAclsRequest {
+        creations: creations.collect(),
+    };
+    let response = target.call("createAcls", Target::Any, &request).await?;
+    let mut results = response.results.iter();
+    results.try_for_each(|result| {
+        ClientError::check(result.error_code, result.error_message.as_deref())
+    })
+}
+
+async fn delete(target: &mut Client, acls: &[Acl]) -> Result<(), ClientError> {
+    let filters = acls.iter().cloned().map(|acl| DeleteAclsFilter {
+        resource_type_filter: acl.resource_type,
+        resource_name_filter: Some(acl.resource_name),
+        pattern_type_filter: acl.pattern_type,
+        principal_filter: Some(acl.principal),
+        host_filter: Some(acl.host),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    });
+    let request = DeleteAclsRequest {
+        filters: filters.collect(),
+    };
+    let response = target.call("deleteAcls", Target::Any, &request).await?;
+    let mut results = response.filter_results.iter();
+    results.try_for_each(|result| {
+        ClientError::check(result.error_code, result.error_message.as_deref())
+    })
+}

@@ -1,0 +1,368 @@
+//! The selected topics of both clusters, and what each needs next. A topic is set up in steps that any mirror can
+//! continue after a crash: it is created and marked, found empty under the mark, and then started.
+
+use std::collections::BTreeMap;
+
+use milena_base::{MirrorState, Uuid};
+use milena_client::{Client, Error as ClientError};
+use milena_config::{MIRROR_PROMOTED, MIRROR_SOURCE, MIRROR_STARTED, MirrorMark, MirrorSource};
+use milena_protocol::Str;
+
+use crate::configs::{self, CLEANUP_POLICY, DELETE_RETENTION_MS, TopicConfigs};
+use crate::marks::{self, Positions};
+use crate::replicator::{MirroredTopic, Side};
+use crate::{Config, Error};
+
+/// Their records are valid only in their own cluster. Not every broker flags them all as internal.
+const INTERNAL_TOPICS: [&str; 5] = [
+    "__cluster_metadata",
+    "__consumer_offsets",
+    "__remote_log_metadata",
+    "__share_group_state",
+    "__transaction_state",
+];
+const SCHEMAS_TOPIC: &str = "_schemas";
+const KEYS: [&str; 5] = [
+    CLEANUP_POLICY,
+    DELETE_RETENTION_MS,
+    MIRROR_PROMOTED,
+    MIRROR_SOURCE,
+    MIRROR_STARTED,
+];
+const NOT_EMPTY: &str = "it already has records in the target, and is not a mirror. Delete it there, or exclude it \
+                         with --topics";
+
+/// A topic in one cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Listed {
+    pub id: Uuid,
+    pub partitions: i32,
+    configs: Result<TopicConfigs, ClientError>,
+}
+
+impl Listed {
+    fn value(&self, key: &str) -> Option<&str> {
+        Some(&self.configs.as_ref().ok()?.get(key)?.text)
+    }
+
+    pub fn mark(&self) -> MirrorMark {
+        MirrorMark::read(|key| self.value(key))
+    }
+
+    pub fn has_policy(&self, policy: &str) -> bool {
+        self.value(CLEANUP_POLICY)
+            .is_some_and(|policies| configs::has_policy(policies, policy))
+    }
+
+    /// How long tombstones stay, if the topic is compacted.
+    pub fn delete_retention_ms(&self) -> Option<i64> {
+        self.value(DELETE_RETENTION_MS)
+            .filter(|_| self.has_policy("compact"))?
+            .parse()
+            .ok()
+    }
+
+    pub fn error(&self) -> Option<&ClientError> {
+        self.configs.as_ref().err()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Create,
+    Mark,
+    Start,
+    /// A producer wrote before the leaders enforced the mark.
+    Unmark,
+    /// A cluster has not caught up with the last step, as described.
+    Wait(String),
+    Copy,
+    Promoted,
+    /// Only the target has the topic, and it is no mirror of this source.
+    Ignore,
+    Blocked(String),
+}
+
+impl Action {
+    /// Why the topic is not being copied.
+    pub fn obstacle(&self) -> Option<String> {
+        match self {
+            Action::Create | Action::Mark | Action::Start => {
+                Some("no mirror has started to copy it".into())
+            }
+            Action::Unmark => Some(NOT_EMPTY.into()),
+            Action::Wait(reason) | Action::Blocked(reason) => Some(reason.clone()),
+            Action::Copy | Action::Promoted | Action::Ignore => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Topic {
+    pub source: Option<Listed>,
+    pub target: Option<Listed>,
+    /// The target's leaders are probed only until the topic has started.
+    positions: Positions,
+}
+
+impl Topic {
+    fn action(&self, source_cluster: &str) -> Action {
+        let unreadable = |side: Side, listed: &Listed| match listed.error() {
+            Some(error) if !error.is_retriable() => Some(Action::Blocked(format!(
+                "its configs in the {side} cannot be read: {error}"
+            ))),
+            None if listed.partitions > 0 => None,
+            _ => Some(Action::Wait(format!("the {side} is still creating it"))),
+        };
+        if let Some(action) = self
+            .target
+            .as_ref()
+            .and_then(|target| unreadable(Side::Target, target))
+        {
+            return action;
+        }
+        let mark = self.target.as_ref().map(Listed::mark).unwrap_or_default();
+        let other_cluster = mark
+            .source
+            .as_ref()
+            .map(|source| &source.cluster_id)
+            .filter(|id| *id != source_cluster);
+        match (mark.state, &self.source, other_cluster) {
+            (MirrorState::Unmarked, None, _) | (_, None, Some(_)) => Action::Ignore,
+            (MirrorState::Promoted, ..) => Action::Promoted,
+            (_, _, Some(id)) => Action::Blocked(format!(
+                "in the target it is a mirror of cluster {id}, and the source is {source_cluster}. Promote it with \
+                 --promote --force, delete it in the target, or exclude it with --topics"
+            )),
+            (MirrorState::Started, ..) => Action::Copy,
+            (_, Some(source), _)
+                if !mark
+                    .source
+                    .as_ref()
+                    .is_some_and(|marked| marked.is_other_topic(source.id)) =>
+            {
+                unreadable(Side::Source, source)
+                    .unwrap_or_else(|| self.setup_action(source, mark.state))
+            }
+            _ => Action::Blocked(
+                "it was deleted in the source before copying began. Delete it in the target".into(),
+            ),
+        }
+    }
+
+    fn setup_action(&self, source: &Listed, state: MirrorState) -> Action {
+        let Some(target) = &self.target else {
+            return Action::Create;
+        };
+        let mut known = self.positions.iter().flatten();
+        let has_records =
+            known.any(|position| position.log_end > 0 && position.state < MirrorState::Started);
+        let enforces = |position: &Option<marks::Position>| {
+            position.is_some_and(|position| position.state >= state)
+        };
+        match state {
+            _ if source.id == target.id => {
+                Action::Blocked("both clusters have the same topic id for it".into())
+            }
+            MirrorState::Unmarked if has_records => Action::Blocked(NOT_EMPTY.into()),
+            _ if has_records => Action::Unmark,
+            _ if target.partitions > source.partitions => Action::Blocked(format!(
+                "it has {} partitions in the target, but only {} in the source. Delete it in the target",
+                target.partitions, source.partitions
+            )),
+            _ if self.positions.is_empty() || !self.positions.iter().all(enforces) => {
+                Action::Wait("not all of its leaders in the target are ready".into())
+            }
+            MirrorState::Unmarked => Action::Mark,
+            _ => Action::Start,
+        }
+    }
+
+    /// How many more partitions the source has than the target.
+    pub fn missing_partitions(&self) -> i32 {
+        let both = self.source.as_ref().zip(self.target.as_ref());
+        both.map_or(0, |(source, target)| {
+            (source.partitions - target.partitions).max(0)
+        })
+    }
+
+    /// The replicator's view of a topic that is marked.
+    pub fn mirrored(&self, name: &Str) -> Option<MirroredTopic> {
+        let target = self.target.as_ref()?;
+        let mark = target.mark();
+        Some(MirroredTopic {
+            name: name.clone(),
+            source: mark.source?,
+            target_id: target.id,
+            partitions: target.partitions,
+            is_compacted: self
+                .source
+                .iter()
+                .chain([target])
+                .any(|listed| listed.has_policy("compact")),
+            is_promoted: mark.state == MirrorState::Promoted,
+        })
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Catalog {
+    pub source_cluster: String,
+    pub topics: BTreeMap<Str, (Topic, Action)>,
+}
+
+impl Catalog {
+    pub async fn discover(
+        config: &Config,
+        source: &mut Client,
+        target: &mut Client,
+    ) -> Result<Catalog, Error> {
+        let (_, in_target) = list(config, target).await.map_err(Error::in_target)?;
+        let (source_cluster, in_source) = list(config, source).await.map_err(Error::in_source)?;
+        let mut topics: BTreeMap<Str, Topic> = BTreeMap::new();
+        for (name, listed) in in_source {
+            topics.entry(name).or_default().source = Some(listed);
+        }
+        let mut unstarted = Vec::new();
+        for (name, listed) in in_target {
+            if listed.mark().state < MirrorState::Started && topics.contains_key(&name) {
+                unstarted.push(name.clone());
+            }
+            topics.entry(name).or_default().target = Some(listed);
+        }
+        for (name, positions) in marks::probe(target, &unstarted).await {
+            topics.entry(name).or_default().positions = positions;
+        }
+        let topics = topics.into_iter().map(|(name, topic)| {
+            let action = topic.action(&source_cluster);
+            (name, (topic, action))
+        });
+        Ok(Catalog {
+            topics: topics.collect(),
+            source_cluster,
+        })
+    }
+
+    /// The topics that need this action.
+    pub fn with_action<'a>(
+        &'a self,
+        action: &'a Action,
+    ) -> impl Iterator<Item = (&'a Str, &'a Topic)> {
+        let topics = self
+            .topics
+            .iter()
+            .filter(move |(_, (_, own))| own == action);
+        topics.map(|(name, (topic, _))| (name, topic))
+    }
+
+    /// The value of `mirror.source` for a topic of the source.
+    pub fn source_of(&self, name: &str, topic: &Topic) -> String {
+        let source = MirrorSource {
+            cluster_id: self.source_cluster.clone(),
+            topic: name.into(),
+            topic_id: topic.source.as_ref().map_or(Uuid::ZERO, |source| source.id),
+        };
+        source.to_string()
+    }
+
+    /// Whether there are mirrored topics, and all of them are promoted. Schemas and ACLs are then the target's own.
+    pub fn is_promoted(&self) -> bool {
+        let mut actions = self.topics.values().map(|(_, action)| action);
+        self.with_action(&Action::Promoted).next().is_some()
+            && actions.all(|action| {
+                matches!(
+                    action,
+                    Action::Promoted | Action::Ignore | Action::Blocked(_)
+                )
+            })
+    }
+}
+
+/// The id of a cluster and its selected topics.
+pub(crate) async fn list(
+    config: &Config,
+    client: &mut Client,
+) -> Result<(String, BTreeMap<Str, Listed>), ClientError> {
+    let metadata = client.metadata("listTopics", None).await?;
+    let is_selected = |name: &str| {
+        let is_registry = config.registries.is_some() && name == SCHEMAS_TOPIC;
+        !INTERNAL_TOPICS.contains(&name) && !is_registry && (config.topics)(name)
+    };
+    let selected = metadata
+        .topics
+        .iter()
+        .filter(|topic| !topic.is_internal)
+        .filter_map(|topic| {
+            let name = topic.name.as_ref().filter(|name| is_selected(name))?;
+            Some((
+                name.detached(),
+                (topic.topic_id, topic.partitions.len() as i32),
+            ))
+        });
+    let selected: BTreeMap<Str, (Uuid, i32)> = selected.collect();
+    let names: Vec<Str> = selected.keys().cloned().collect();
+    let mut described = configs::describe(client, &names, Some(&KEYS)).await?;
+    let topics = selected.into_iter().map(|(name, (id, partitions))| {
+        let omitted = || Err(ClientError::NotKnown("the response omits the topic".into()));
+        let configs = described.remove(&name).unwrap_or_else(omitted);
+        (
+            name,
+            Listed {
+                id,
+                partitions,
+                configs,
+            },
+        )
+    });
+    Ok((
+        metadata.cluster_id.as_deref().unwrap_or_default().into(),
+        topics.collect(),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::configs::Value;
+    use crate::marks::Position;
+
+    fn listed(id: u8, source: Option<&str>) -> Option<Listed> {
+        let value = |cluster| Value {
+            text: format!("{cluster}/t/{}", Uuid([1; 16])),
+            is_set_on_topic: true,
+            inherited: None,
+        };
+        let configs = source.map(|cluster| (MIRROR_SOURCE.to_string(), value(cluster)));
+        Some(Listed {
+            id: Uuid([id; 16]),
+            partitions: 1,
+            configs: Ok(configs.into_iter().collect()),
+        })
+    }
+
+    fn action(marked_for: Option<&str>, state: MirrorState, log_end: i64) -> Action {
+        let topic = Topic {
+            source: listed(1, None),
+            target: listed(2, marked_for),
+            positions: vec![Some(Position {
+                state,
+                log_end,
+                high_watermark: 0,
+            })],
+        };
+        topic.action("a")
+    }
+
+    #[test]
+    fn a_topic_starts_only_if_it_is_empty_while_its_leaders_enforce_the_mark() {
+        use MirrorState::{Marked, Started, Unmarked};
+        assert_eq!(action(None, Unmarked, 0), Action::Mark);
+        assert!(matches!(action(None, Unmarked, 1), Action::Blocked(_)));
+        assert!(matches!(action(Some("a"), Unmarked, 0), Action::Wait(_)));
+        assert_eq!(action(Some("a"), Marked, 0), Action::Start);
+        assert_eq!(action(Some("a"), Marked, 1), Action::Unmark);
+        // Another mirror has started the topic since its configs were read.
+        assert_eq!(action(Some("a"), Started, 1), Action::Start);
+        assert!(matches!(action(Some("b"), Marked, 0), Action::Blocked(_)));
+    }
+}

@@ -1,0 +1,277 @@
+//! Decides which topic configs the target takes from the source, and reads and changes configs in bulk.
+
+use std::collections::BTreeMap;
+
+use milena_client::{Client, Error as ClientError, Target};
+use milena_config::{MirrorMark, RETENTION_ON_FULL};
+use milena_protocol::describe_configs_request::DescribeConfigsResource;
+use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, Str};
+
+use crate::Error;
+
+/// The number of topics in one request. The description of a topic takes about 10 KB of memory.
+pub(crate) const TOPICS_PER_REQUEST: usize = 200;
+const TOPIC: i8 = 2;
+const SET_ON_TOPIC: i8 = 1;
+
+pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(crate) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+/// These decide which records the target keeps. No topic is copied without them.
+pub(crate) const RETENTION_KEYS: [&str; 5] = [
+    CLEANUP_POLICY,
+    DELETE_RETENTION_MS,
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+/// These decide what producers may write after the promotion.
+const PRODUCER_KEYS: [&str; 5] = [
+    "compression.type",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Value {
+    pub text: String,
+    pub is_set_on_topic: bool,
+    /// The value without the topic's own, if it is known.
+    pub inherited: Option<String>,
+}
+
+pub(crate) type TopicConfigs = BTreeMap<String, Value>;
+/// The new value of each key. `None` deletes it.
+pub(crate) type Changes = BTreeMap<String, Option<String>>;
+
+/// Replication and storage are the target's own matter.
+fn is_local(key: &str) -> bool {
+    let local = [
+        "min.insync.replicas",
+        "unclean.leader.election.enable",
+        RETENTION_ON_FULL,
+    ];
+    local.contains(&key)
+        || MirrorMark::has_key(key)
+        || key.ends_with(".replication.throttled.replicas")
+        || key.starts_with("remote.")
+        || key.starts_with("local.retention.")
+}
+
+pub(crate) fn has_policy(policies: &str, policy: &str) -> bool {
+    policies.split(',').any(|item| item.trim() == policy)
+}
+
+/// Whether the target would delete records earlier with the new value.
+fn shortens_retention(key: &str, current: &str, new: &str) -> bool {
+    let limit = |text: &str| text.trim().parse::<u64>().unwrap_or(u64::MAX);
+    match key {
+        CLEANUP_POLICY => has_policy(new, "delete") && !has_policy(current, "delete"),
+        _ => RETENTION_KEYS.contains(&key) && limit(new) < limit(current),
+    }
+}
+
+/// The changes that make the target's topic behave like the source's. For the keys that decide which records are kept
+/// or accepted, that includes values that the source inherits from its brokers.
+pub(crate) fn plan(source: &TopicConfigs, target: &TopicConfigs, keeps_retention: bool) -> Changes {
+    let mut changes = Changes::new();
+    for (key, value) in source.iter().filter(|(key, _)| !is_local(key)) {
+        let Some(current) = target.get(key) else {
+            continue;
+        };
+        if keeps_retention && shortens_retention(key, &current.text, &value.text) {
+            continue;
+        }
+        let must_match =
+            RETENTION_KEYS.contains(&key.as_str()) || PRODUCER_KEYS.contains(&key.as_str());
+        let inherited = if current.is_set_on_topic {
+            current.inherited.as_ref()
+        } else {
+            Some(&current.text)
+        };
+        if value.is_set_on_topic || must_match && inherited != Some(&value.text) {
+            if !current.is_set_on_topic || current.text != value.text {
+                changes.insert(key.clone(), Some(value.text.clone()));
+            }
+        } else if current.is_set_on_topic {
+            changes.insert(key.clone(), None);
+        }
+    }
+    changes
+}
+
+/// What the source's topic has that the target's will lack.
+pub(crate) fn warnings(source: &TopicConfigs, target: &TopicConfigs) -> Vec<String> {
+    let unknown = source.iter().filter(|(key, value)| {
+        value.is_set_on_topic && !is_local(key) && !target.contains_key(*key)
+    });
+    let unknown = unknown.map(|(key, value)| {
+        format!(
+            "{key}={} is not copied, because the target does not know it",
+            value.text
+        )
+    });
+    let is_tiered = |configs: &TopicConfigs| {
+        configs
+            .get("remote.storage.enable")
+            .is_some_and(|value| value.text == "true")
+    };
+    let tiering = (is_tiered(source) && !is_tiered(target)).then(|| {
+        "it is tiered in the source, but the target keeps all records on its disks unless you set \
+         remote.storage.enable there"
+            .to_string()
+    });
+    unknown.chain(tiering).collect()
+}
+
+/// Describes all configs of these topics, or only `keys`.
+pub(crate) async fn describe(
+    client: &mut Client,
+    names: &[Str],
+    keys: Option<&[&'static str]>,
+) -> Result<BTreeMap<Str, Result<TopicConfigs, ClientError>>, ClientError> {
+    let mut described = BTreeMap::new();
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        let resource = |name: &Str| DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: name.clone(),
+            configuration_keys: keys.map(|keys| keys.iter().copied().map(Str::from).collect()),
+        };
+        let request = DescribeConfigsRequest {
+            resources: names.iter().map(resource).collect(),
+            include_synonyms: keys.is_none(),
+            ..DescribeConfigsRequest::default()
+        };
+        for result in client
+            .call("describeConfigs", Target::Any, &request)
+            .await?
+            .results
+        {
+            let checked = ClientError::check(result.error_code, result.error_message.as_deref());
+            let configs = checked.map(|()| result.configs.iter().filter_map(entry).collect());
+            described.insert(result.resource_name.detached(), configs);
+        }
+    }
+    Ok(described)
+}
+
+fn entry(config: &DescribeConfigsResourceResult) -> Option<(String, Value)> {
+    // A broker's key with another unit, such as log.retention.hours, is listed as a synonym too.
+    let inherited = config
+        .synonyms
+        .iter()
+        .find(|synonym| synonym.source != SET_ON_TOPIC);
+    let inherited = inherited.and_then(|synonym| {
+        let unit_ms = [(".hours", 3_600_000), (".minutes", 60_000)]
+            .into_iter()
+            .find(|(unit, _)| synonym.name.ends_with(unit));
+        let text = synonym.value.as_deref()?;
+        match unit_ms {
+            Some((_, unit_ms)) => Some(
+                text.parse::<i64>()
+                    .ok()?
+                    .saturating_mul(unit_ms)
+                    .max(-1)
+                    .to_string(),
+            ),
+            None => Some(text.to_string()),
+        }
+    });
+    let value = Value {
+        text: config.value.as_ref()?.to_string(),
+        is_set_on_topic: config.config_source == SET_ON_TOPIC,
+        inherited,
+    };
+    Some((config.name.to_string(), value))
+}
+
+/// Changes the configs of the target's topics. Returns the topics whose changes were rejected.
+pub(crate) async fn alter(
+    target: &mut Client,
+    changes: &[(Str, Changes)],
+) -> Result<BTreeMap<Str, ClientError>, Error> {
+    let config = |(key, value): (&String, &Option<String>)| AlterableConfig {
+        name: Str::copy(key),
+        config_operation: i8::from(value.is_none()),
+        value: value.as_deref().map(Str::copy),
+    };
+    let resource = |(name, changes): &(Str, Changes)| AlterConfigsResource {
+        resource_type: TOPIC,
+        resource_name: name.clone(),
+        configs: changes.iter().map(config).collect(),
+    };
+    let mut failures = BTreeMap::new();
+    for changes in changes.chunks(TOPICS_PER_REQUEST) {
+        let request = IncrementalAlterConfigsRequest {
+            resources: changes.iter().map(resource).collect(),
+            validate_only: false,
+        };
+        let response = target
+            .call("incrementalAlterConfigs", Target::Any, &request)
+            .await;
+        for result in response.map_err(Error::in_target)?.responses {
+            if let Err(error) =
+                ClientError::check(result.error_code, result.error_message.as_deref())
+            {
+                failures.insert(result.resource_name.detached(), error);
+            }
+        }
+    }
+    Ok(failures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `key=value` is inherited, and `key=value/inherited` is set on the topic.
+    fn configs(text: &str) -> TopicConfigs {
+        let entry = |pair: &str| {
+            let (key, value) = pair.split_once('=').unwrap();
+            let (text, inherited) = value.split_once('/').unwrap_or((value, value));
+            let value = Value {
+                text: text.into(),
+                is_set_on_topic: value.contains('/'),
+                inherited: Some(inherited.into()),
+            };
+            (key.to_string(), value)
+        };
+        text.split(' ').map(entry).collect()
+    }
+
+    fn planned(source: &str, target: &str, keeps_retention: bool) -> String {
+        let changes = plan(&configs(source), &configs(target), keeps_retention);
+        let changes = changes
+            .iter()
+            .map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("deleted")));
+        changes.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn retention_is_copied_even_if_the_source_inherits_it() {
+        let source =
+            "retention.ms=30 segment.ms=1 flush.ms=2/9 min.insync.replicas=2/1 unknown=1/0";
+        let target = "retention.ms=7 segment.ms=5 flush.ms=9 min.insync.replicas=1";
+        assert_eq!(planned(source, target, false), "flush.ms=2 retention.ms=30");
+        assert_eq!(warnings(&configs(source), &configs(target)).len(), 1);
+        assert_eq!(planned("retention.ms=30", "retention.ms=30/7", false), "");
+        assert_eq!(
+            planned("retention.ms=7", "retention.ms=30/7", false),
+            "retention.ms=deleted"
+        );
+    }
+
+    #[test]
+    fn a_standby_follows_only_longer_retention() {
+        let target = "cleanup.policy=compact/delete retention.bytes=-1 retention.ms=7";
+        let source = "cleanup.policy=delete retention.bytes=5/-1 retention.ms=-1/7";
+        assert_eq!(planned(source, target, true), "retention.ms=-1");
+        assert_eq!(
+            planned(source, target, false),
+            "cleanup.policy=deleted retention.bytes=5 retention.ms=-1"
+        );
+    }
+}

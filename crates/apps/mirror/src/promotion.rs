@@ -1,0 +1,422 @@
+//! Makes mirrored topics writable. A promotion does not fence the source, so a planned one checks that the source is
+//! at rest before it begins, just before the topics become writable, and once more afterwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use milena_base::{MirrorState, list_offsets::LATEST};
+use milena_client::consumer::list_offsets;
+use milena_client::{Client, Error as ClientError};
+use milena_config::MIRROR_PROMOTED;
+use milena_protocol::{Str, TopicPartition};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::catalog::{self, Action, Catalog};
+use crate::marks::{self, Position};
+use crate::replicator::{Mode, Progress, State};
+use crate::schemas::SchemaCopier;
+use crate::session::{SETUP_PAUSE, Session, Shared};
+use crate::topics::Timing;
+use crate::{Config, Error, Report, offsets};
+
+/// The source must not grow for at least this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
+/// How long a forced promotion waits for a source that is presumed lost.
+const LOST_SOURCE_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// A partition that is writable now.
+#[derive(Clone, Debug)]
+pub struct Promoted {
+    pub topic: Str,
+    pub partition: i32,
+    /// How far it was copied. `None` if its leader has not confirmed the promotion.
+    pub copied: Option<i64>,
+    /// The source's high watermark after the promotion, if the source could be reached.
+    pub source_end: Option<i64>,
+}
+
+fn refused(reason: impl std::fmt::Display) -> Error {
+    Error::Refused(format!("nothing was promoted: {reason}"))
+}
+
+fn growing(topic: &str, index: i32) -> Error {
+    refused(format!(
+        "{topic}-{index} is still growing in the source. Stop its producers"
+    ))
+}
+
+/// Copies the rest and promotes the selected topics. The result is empty if all of them were promoted before.
+pub async fn promote(config: &Config) -> Result<Vec<Promoted>, Error> {
+    let shared = Shared::for_copying(config);
+    let mut session = Session::new(&shared);
+    shared.copy_during(session.promote()).await
+}
+
+impl Session<'_> {
+    async fn promote(&mut self) -> Result<Vec<Promoted>, Error> {
+        let catalog = self.prepare_all().await?;
+        let names: Vec<Str> = catalog
+            .with_action(&Action::Copy)
+            .map(|(name, _)| name.clone())
+            .collect();
+        if names.is_empty() {
+            return if catalog.is_promoted() {
+                Ok(Vec::new())
+            } else {
+                Err(refused("no topic is selected"))
+            };
+        }
+        let end_offsets = self.check_at_rest(&names, None).await?;
+        let quiet_until = Instant::now() + QUIET_PERIOD;
+        self.copy_to(&end_offsets).await?;
+        sleep_until(quiet_until).await;
+        self.check_at_rest(&names, Some(&end_offsets)).await?;
+        if let Some(registries) = &self.shared.config.registries {
+            SchemaCopier::new(registries)
+                .copy()
+                .await
+                .map_err(refused)?;
+        }
+        self.copy_final_state(&catalog, &end_offsets).await?;
+        self.check_at_rest(&names, Some(&end_offsets)).await?;
+        let mut promoted = set_promoted(&mut self.target, &names).await?;
+        for partition in &mut promoted {
+            // Producers may already have written more.
+            let key = (partition.topic.clone(), partition.partition);
+            partition.copied = partition.copied.and(end_offsets.get(&key).copied());
+        }
+        let after = source_offsets(&mut self.source, &names, false).await;
+        let after = after
+            .inspect_err(|error| self.shared.warn(error.to_string()))
+            .unwrap_or_default();
+        Ok(with_source_ends(promoted, after))
+    }
+
+    /// Sets up all topics and partitions that no mirror has started yet.
+    async fn prepare_all(&mut self) -> Result<Catalog, Error> {
+        let deadline = Instant::now() + self.shared.config.target.api_timeout * 4;
+        loop {
+            let (catalog, is_pending) = self.prepare().await?;
+            // Without topic ids, partitions are added only after the others have been compared.
+            let lacks_partitions = catalog
+                .with_action(&Action::Copy)
+                .any(|(_, topic)| topic.missing_partitions() > 0);
+            let checked = check_report(&self.shared.report());
+            if !is_pending && (!lacks_partitions || checked.is_err()) || Instant::now() > deadline {
+                return checked.map(|()| catalog);
+            }
+            sleep(SETUP_PAUSE * 2).await;
+        }
+    }
+
+    /// Returns the source's end offsets, unless they differ from `earlier`, a transaction is open, or a group is active.
+    async fn check_at_rest(
+        &mut self,
+        names: &[Str],
+        earlier: Option<&Offsets>,
+    ) -> Result<Offsets, Error> {
+        let (groups, errors) = offsets::list(self.shared, &mut self.source, false).await;
+        if let Some(error) = errors.first() {
+            return Err(refused(error));
+        }
+        let topics: BTreeSet<Str> = names.iter().cloned().collect();
+        let active = offsets::active_groups(&mut self.source, &groups, &topics).await?;
+        if !active.is_empty() {
+            return Err(refused(format!(
+                "these groups have members in the source: {}. Stop their consumers, or exclude them with --groups",
+                active
+                    .iter()
+                    .map(Str::as_str)
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            )));
+        }
+        let end_offsets = source_offsets(&mut self.source, names, false).await?;
+        let stable_offsets = source_offsets(&mut self.source, names, true).await?;
+        for (key, end) in &end_offsets {
+            let ((topic, index), stable) = (key, stable_offsets.get(key).unwrap_or(end));
+            if stable > end || earlier.is_some_and(|earlier| earlier.get(key) != Some(end)) {
+                return Err(growing(topic, *index));
+            }
+            if stable < end {
+                return Err(refused(format!(
+                    "a transaction that began at offset {stable} of {topic}-{index} is open in the source. Wait until \
+                     it ends, or abort it with kafka-transactions.sh"
+                )));
+            }
+        }
+        Ok(end_offsets)
+    }
+
+    /// Waits until the target's high watermarks have reached these offsets.
+    async fn copy_to(&self, end_offsets: &Offsets) -> Result<(), Error> {
+        let end = |partition: &Progress| {
+            end_offsets
+                .get(&(partition.topic.clone(), partition.partition))
+                .copied()
+        };
+        let is_complete = |partition: &Progress| {
+            end(partition).is_none()
+                || partition.state == State::Copying && partition.copied >= end(partition)
+        };
+        let has_grown = |partition: &Progress| {
+            end(partition).is_some() && partition.source_end > end(partition)
+        };
+        let is_stopped = |partition: &Progress| {
+            matches!(partition.state, State::Stopped(_)) || has_grown(partition)
+        };
+        let waited = self.shared.driver.wait_until(|replicator| {
+            replicator.progress().all(is_complete) || replicator.progress().any(is_stopped)
+        });
+        waited.await;
+        let report = self.shared.report();
+        check_report(&report)?;
+        if let Some(partition) = report
+            .partitions
+            .iter()
+            .find(|partition| has_grown(partition))
+        {
+            return Err(growing(&partition.topic, partition.partition));
+        }
+        if let Some(partition) = report
+            .partitions
+            .iter()
+            .find(|partition| !is_complete(partition))
+        {
+            let reason = Report::reason(partition).or(report.errors.first().cloned());
+            let reason = reason.unwrap_or_else(|| "it has no leader, or does not advance".into());
+            return Err(refused(format!(
+                "{}-{} is not copied completely: {reason}",
+                partition.topic, partition.partition
+            )));
+        }
+        let copying = report
+            .partitions
+            .iter()
+            .filter(|partition| partition.state == State::Copying);
+        if copying.count() < end_offsets.len() {
+            return Err(refused(
+                "the target lacks partitions of the source. Run the command again",
+            ));
+        }
+        Ok(())
+    }
+
+    /// A partition that is being checked again, after a leader change for example, is left out of a round. So the round
+    /// counts only if no partition was.
+    async fn copy_final_state(
+        &mut self,
+        catalog: &Catalog,
+        end_offsets: &Offsets,
+    ) -> Result<(), Error> {
+        let mut reason = "the leaders keep changing".to_string();
+        for _ in 0..3 {
+            self.copy_to(end_offsets).await?;
+            let checks = self.shared.driver.read(|replicator| replicator.restarts());
+            match self
+                .copy_state(catalog, Timing::Immediately)
+                .await
+                .into_iter()
+                .next()
+            {
+                Some(error) => reason = error,
+                None if checks == self.shared.driver.read(|replicator| replicator.restarts()) => {
+                    return Ok(());
+                }
+                None => {}
+            }
+        }
+        Err(refused(reason))
+    }
+}
+
+fn check_report(report: &Report) -> Result<(), Error> {
+    if let Some((name, reason)) = report.blocked_topics.first_key_value() {
+        return Err(refused(format!("{name} is not copied: {reason}")));
+    }
+    for partition in &report.partitions {
+        if let State::Stopped(reason) = &partition.state {
+            return Err(refused(format!(
+                "{}-{} has stopped: {reason}",
+                partition.topic, partition.partition
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The high watermarks or last stable offsets of all partitions of these topics.
+async fn source_offsets(
+    source: &mut Client,
+    names: &[Str],
+    is_stable: bool,
+) -> Result<Offsets, Error> {
+    let attempt = async |source: &mut Client| {
+        let mut requested = Offsets::new();
+        for topic in source.metadata_once(Some(names), false).await?.topics {
+            let name = topic.name.unwrap_or_default();
+            ClientError::check_topic(&name, topic.error_code)?;
+            requested.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|partition| ((name.clone(), partition.partition_index), LATEST)),
+            );
+        }
+        list_offsets(source, &requested, is_stable).await
+    };
+    let found = source
+        .retry("listOffsets", attempt)
+        .await
+        .map_err(Error::in_source)?;
+    Ok(found
+        .into_iter()
+        .map(|(key, (offset, _))| (key, offset))
+        .collect())
+}
+
+/// Promotes the topics, and waits until their leaders accept producers and have replicated what they have.
+async fn set_promoted(target: &mut Client, names: &[Str]) -> Result<Vec<Promoted>, Error> {
+    let values = names.iter().map(|name| (name.clone(), Some("true".into())));
+    if let Some((name, error)) = marks::set(target, MIRROR_PROMOTED, values)
+        .await?
+        .pop_first()
+    {
+        let reason = format!(
+            "cannot promote {name}: {error}. Other topics may be promoted, so run the command again"
+        );
+        return Err(Error::Refused(reason));
+    }
+    let deadline = Instant::now() + target.config().api_timeout;
+    // The first log end offset that each leader reports after the promotion, and whether that is replicated.
+    let mut copied: BTreeMap<TopicPartition, Option<(i64, bool)>> = BTreeMap::new();
+    loop {
+        target
+            .metadata("listTopics", Some(names))
+            .await
+            .map_err(Error::in_target)?;
+        for (name, positions) in marks::probe(target, names).await {
+            for (index, position) in (0..).zip(positions) {
+                let known = copied.entry((name.clone(), index)).or_default();
+                if let Some(Position {
+                    state: MirrorState::Promoted,
+                    log_end,
+                    high_watermark,
+                }) = position
+                {
+                    let end = known.map_or(log_end, |(end, _)| end.min(log_end));
+                    *known = Some((end, high_watermark >= end));
+                }
+            }
+        }
+        if Instant::now() > deadline
+            || copied
+                .values()
+                .all(|known| matches!(known, Some((_, true))))
+        {
+            break;
+        }
+        sleep(SETUP_PAUSE).await;
+    }
+    let promoted = copied
+        .into_iter()
+        .map(|((topic, partition), known)| Promoted {
+            topic,
+            partition,
+            copied: known.and_then(|(end, is_replicated)| is_replicated.then_some(end)),
+            source_end: None,
+        });
+    Ok(promoted.collect())
+}
+
+/// Also lists the partitions that only the source has.
+fn with_source_ends(mut promoted: Vec<Promoted>, mut source_ends: Offsets) -> Vec<Promoted> {
+    for partition in &mut promoted {
+        partition.source_end = source_ends.remove(&(partition.topic.clone(), partition.partition));
+    }
+    let added = source_ends.into_iter().filter(|(_, end)| *end > 0);
+    promoted.extend(added.map(|((topic, partition), end)| Promoted {
+        topic,
+        partition,
+        copied: Some(0),
+        source_end: Some(end),
+    }));
+    promoted
+}
+
+/// Promotes the selected mirrors of the target as they are. It does not need the source, and copies nothing.
+pub async fn force_promote(config: &Config) -> Result<Vec<Promoted>, Error> {
+    let shared = Shared::new(config, Mode::Inspect);
+    let mut session = Session::new(&shared);
+    session.check_target().await?;
+    let (_, topics) = catalog::list(config, &mut session.target)
+        .await
+        .map_err(Error::in_target)?;
+    if let Some((name, error)) = topics
+        .iter()
+        .find_map(|(name, topic)| Some((name, topic.error()?)))
+    {
+        return Err(refused(format!(
+            "the configs of {name} cannot be read: {error}"
+        )));
+    }
+    let marks = topics.iter().map(|(name, topic)| (name, topic.mark()));
+    let (mirrors, promoted): (Vec<_>, Vec<_>) = marks
+        .filter(|(_, mark)| mark.source.is_some())
+        .partition(|(_, mark)| mark.state.is_read_only());
+    if mirrors.is_empty() {
+        return if promoted.is_empty() {
+            Err(refused("no selected topic of the target is a mirror"))
+        } else {
+            Ok(Vec::new())
+        };
+    }
+    let mut mirrors: Vec<_> = mirrors
+        .into_iter()
+        .filter_map(|(name, mark)| Some((name.clone(), mark.source?)))
+        .collect();
+    let cluster_id = reachable_cluster_id(&mut session.source).await;
+    let is_reachable = |id: &str| cluster_id.as_deref() == Some(id);
+    let clusters: BTreeSet<String> = mirrors
+        .iter()
+        .map(|(_, source)| source.cluster_id.clone())
+        .collect();
+    if clusters.iter().any(|id| is_reachable(id)) {
+        mirrors.retain(|(_, source)| is_reachable(&source.cluster_id));
+    } else if clusters.len() > 1 {
+        return Err(refused(
+            "the selected topics mirror several clusters. Select those of the lost one with --topics",
+        ));
+    }
+    let names: Vec<Str> = mirrors.iter().map(|(name, _)| name.clone()).collect();
+    let promoted = set_promoted(&mut session.target, &names).await?;
+    mirrors.retain(|(name, source)| {
+        is_reachable(&source.cluster_id)
+            && session
+                .source
+                .topic(name)
+                .is_some_and(|topic| !source.is_other_topic(topic.id))
+    });
+    let names: Vec<Str> = mirrors.into_iter().map(|(name, _)| name).collect();
+    if names.is_empty() {
+        return Ok(promoted);
+    }
+    let source_ends = timeout(
+        LOST_SOURCE_TIMEOUT,
+        source_offsets(&mut session.source, &names, false),
+    )
+    .await;
+    Ok(with_source_ends(
+        promoted,
+        source_ends.ok().and_then(Result::ok).unwrap_or_default(),
+    ))
+}
+
+/// Also loads the source's topics into the client.
+async fn reachable_cluster_id(source: &mut Client) -> Option<Str> {
+    source.config().bootstrap.first()?;
+    let metadata = timeout(LOST_SOURCE_TIMEOUT, source.metadata_once(None, false)).await;
+    metadata.ok()?.ok()?.cluster_id
+}

@@ -1,0 +1,579 @@
+//! The state machine of one partition.
+//!
+//! ```text
+//! Probe -> SourceStart -> SourceEnd -> Compare -> Copy
+//! ```
+//!
+//! The probe reads the target's high watermark, which is the only position. The next three phases establish that the
+//! source's log is still the one that was copied. Any failure, any unexpected log end offset and any change of the
+//! source's leader discards what was fetched and returns to the probe, so there is a single path of recovery.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::{ErrorCode, Instant, MirrorState, Now, Plant, planted, reached};
+use milena_protocol::fetch_response::PartitionData;
+use milena_protocol::produce_response::PartitionProduceResponse;
+use milena_records::BatchHeader;
+
+use super::compare::{Comparison, Missing};
+use super::fetched::{Chunk, committed_chunk, first_timestamp, records_of};
+use super::progress::{Progress, State, StopReason};
+use super::{Leader, MirroredTopic, Mode, Side, Step};
+
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// A deposed leader can report a short log, and a batch can be damaged in transit, so these must be seen repeatedly.
+const CONFIRMATIONS: u32 = 3;
+/// After this many fetches that returned nothing although they could have, a compacted log has no record left.
+const EMPTY_FETCHES_MAX: u32 = 8;
+const EMPTY_FETCH_PAUSE: Duration = Duration::from_millis(250);
+/// The pause after a fetch that reached the end of the log. It bounds the rate of small requests.
+const TAIL_PAUSE: Duration = Duration::from_millis(25);
+/// A partition without new records for this long joins its broker's long poll.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// Without topic ids, a topic can be recreated unnoticed between two fetches that are further apart than this.
+const FETCH_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// The search for a record that both clusters have gives up after this many bytes.
+const SEARCH_BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug)]
+enum Phase {
+    Probe,
+    SourceStart,
+    SourceEnd,
+    Compare(Box<Comparison>),
+    Copy,
+    /// Reads the timestamp of the first record that is not copied.
+    Inspect,
+    Finished,
+}
+
+#[derive(Debug)]
+pub(super) struct Partition {
+    pub topic: Arc<MirroredTopic>,
+    pub progress: Progress,
+    pub leaders: [Option<Leader>; 2],
+    mode: Mode,
+    phase: Phase,
+    /// The calls whose responses are awaited. A response to any other call is outdated.
+    pub read_call: Option<u64>,
+    pub append_call: Option<u64>,
+    pub not_before: Instant,
+    /// When a fetch last had capacity for this partition. The longest wait goes first in the next request.
+    pub served_at: Instant,
+    active_until: Instant,
+    fetched_at: Option<Instant>,
+    pub restarts: u64,
+    failures: u32,
+    suspicions: u32,
+    empty_fetches: u32,
+    /// Whether the source's metadata has lacked the partition since the last successful comparison.
+    was_deleted: bool,
+    /// The target's log end offset at the probe, which may be above its high watermark.
+    probed_end: i64,
+    /// The log end offset that the next append expects.
+    append_offset: i64,
+    fetch_offset: i64,
+    queue: VecDeque<Chunk>,
+    /// The last chunk of the append in flight, without its bytes.
+    appending: Option<Chunk>,
+    /// Only chunks up to this offset may be appended, because their schemas are copied.
+    pub released_to: i64,
+    pub next_release: i64,
+}
+
+impl Partition {
+    pub fn new(topic: Arc<MirroredTopic>, index: i32, mode: Mode) -> Partition {
+        Partition {
+            progress: Progress::new(topic.name.clone(), index),
+            topic,
+            leaders: [None; 2],
+            mode,
+            phase: Phase::Probe,
+            read_call: None,
+            append_call: None,
+            not_before: Instant::ZERO,
+            served_at: Instant::ZERO,
+            active_until: Instant::ZERO,
+            fetched_at: None,
+            restarts: 0,
+            failures: 0,
+            suspicions: 0,
+            empty_fetches: 0,
+            was_deleted: false,
+            probed_end: 0,
+            append_offset: 0,
+            fetch_offset: 0,
+            queue: VecDeque::new(),
+            appending: None,
+            released_to: 0,
+            next_release: 0,
+        }
+    }
+
+    pub fn is_finished(&self) -> bool {
+        (matches!(self.phase, Phase::Finished) || self.is_deleted())
+            && self.progress.copied.is_some()
+    }
+
+    pub fn is_verifying(&self) -> bool {
+        self.mode == Mode::Verify
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.progress.state == State::Stopped(StopReason::Deleted)
+    }
+
+    pub fn is_behind(&self) -> bool {
+        self.progress
+            .source_stable
+            .is_none_or(|stable| self.fetch_offset < stable)
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        match &self.phase {
+            Phase::Compare(comparison) => comparison.memory_bytes(),
+            _ => self.queue.iter().map(|chunk| chunk.bytes.len()).sum(),
+        }
+    }
+
+    /// The next request other than an append. Nothing is fetched while `queue_bytes_max` wait to be appended.
+    pub fn next_step(&self, queue_bytes_max: usize, now: Instant) -> Option<Step> {
+        if self.read_call.is_some() || self.is_finished() {
+            return None;
+        }
+        Some(match &self.phase {
+            // Even a stopped partition reports how far it got.
+            Phase::Probe | Phase::Finished => Step::Probe,
+            Phase::SourceStart => Step::SourceStart,
+            Phase::SourceEnd => Step::SourceEnd,
+            Phase::Compare(comparison) => Step::Compare(comparison.next_read()?.0),
+            Phase::Copy if self.memory_bytes() >= queue_bytes_max => return None,
+            Phase::Copy if self.is_behind() || now < self.active_until => Step::Fetch,
+            Phase::Copy => Step::LongPoll,
+            Phase::Inspect => Step::Inspect,
+        })
+    }
+
+    /// The offset of the next fetch.
+    pub fn read_offset(&self) -> i64 {
+        match &self.phase {
+            Phase::Compare(comparison) => comparison.next_read().map_or(0, |(_, offset)| offset),
+            _ => self.fetch_offset,
+        }
+    }
+
+    /// Compares the logs again if the source may have been recreated since the last fetch.
+    pub fn check_fetch_interval(&mut self, now: Instant) {
+        let is_overdue = self
+            .fetched_at
+            .is_some_and(|at| now.since(at) > FETCH_INTERVAL_MAX);
+        let is_at_rest =
+            self.read_call.is_none() && self.append_call.is_none() && self.queue.is_empty();
+        if is_overdue && self.topic.source.topic_id.is_zero() {
+            if is_at_rest {
+                self.restart();
+            } else {
+                self.not_before = self.not_before.max(now + TAIL_PAUSE);
+            }
+        }
+    }
+
+    pub fn on_sent(&mut self, call: u64, now: Instant) {
+        self.read_call = Some(call);
+        if matches!(self.phase, Phase::Copy) {
+            self.fetched_at = Some(now);
+        }
+    }
+
+    /// Whether records wait for [`Replicator::release`](super::Replicator::release).
+    pub fn awaits_release(&self) -> bool {
+        self.queue
+            .back()
+            .is_some_and(|chunk| chunk.end > self.released_to)
+    }
+
+    fn is_released(&self, chunk: &Chunk) -> bool {
+        self.mode != Mode::CopyAfterSchemas || chunk.end <= self.released_to
+    }
+
+    pub fn can_append(&self) -> bool {
+        self.append_call.is_none()
+            && self
+                .queue
+                .front()
+                .is_some_and(|chunk| self.is_released(chunk))
+    }
+
+    /// The expected log end offset and the batches of the next append. They are not kept, since a retry fetches again.
+    pub fn take_append(&mut self, call: u64) -> (i64, Bytes) {
+        let count = self
+            .queue
+            .iter()
+            .take_while(|chunk| self.is_released(chunk))
+            .count();
+        let mut parts = Vec::with_capacity(count);
+        for mut chunk in self.queue.drain(..count) {
+            parts.push(std::mem::take(&mut chunk.bytes));
+            self.appending = Some(chunk);
+        }
+        self.append_call = Some(call);
+        let bytes = if count == 1 {
+            parts.remove(0)
+        } else {
+            parts.concat().into()
+        };
+        (self.append_offset, bytes)
+    }
+
+    pub fn set_leader(&mut self, side: Side, leader: Option<Leader>) {
+        if side == Side::Source && self.is_deleted() {
+            self.progress.state = State::Checking;
+        }
+        let previous = std::mem::replace(&mut self.leaders[side as usize], leader);
+        if previous.is_some() && previous != leader {
+            self.restart();
+        }
+    }
+
+    /// The source's metadata lacks the partition. A broker that has just started may only not know it yet.
+    pub fn set_deleted(&mut self) {
+        self.set_leader(Side::Source, None);
+        if !matches!(self.phase, Phase::Finished) {
+            self.restart();
+            self.was_deleted = true;
+            self.progress.state = State::Stopped(StopReason::Deleted);
+        }
+    }
+
+    /// Stops permanently. A promoted partition no longer depends on the source.
+    pub fn stop(&mut self, reason: StopReason) {
+        if !matches!(self.phase, Phase::Finished) {
+            self.finish(State::Stopped(reason));
+        }
+    }
+
+    fn finish(&mut self, state: State) {
+        self.restart();
+        self.phase = Phase::Finished;
+        self.progress.state = state;
+        self.progress.error = None;
+    }
+
+    fn restart(&mut self) {
+        if matches!(self.phase, Phase::Finished) {
+            return;
+        }
+        if !self.is_deleted() {
+            self.progress.state = State::Checking;
+        }
+        self.phase = Phase::Probe;
+        self.restarts += 1;
+        (
+            self.read_call,
+            self.append_call,
+            self.appending,
+            self.fetched_at,
+        ) = (None, None, None, None);
+        (self.released_to, self.next_release, self.empty_fetches) = (0, 0, 0);
+        self.queue = VecDeque::new();
+    }
+
+    pub fn fail(&mut self, error: String, now: Instant) {
+        self.restart();
+        self.not_before = now + (BACKOFF_MIN * (1 << self.failures.min(8))).min(BACKOFF_MAX);
+        self.failures += 1;
+        self.progress.error = Some(error);
+    }
+
+    fn suspect(&mut self, reason: StopReason, now: Instant) {
+        self.suspicions += 1;
+        if self.suspicions >= CONFIRMATIONS {
+            self.stop(reason);
+        } else {
+            self.fail("the source's log is being checked again".into(), now);
+        }
+    }
+
+    fn succeed(&mut self) {
+        (self.failures, self.suspicions, self.progress.error) = (0, 0, None);
+    }
+
+    pub fn on_probe(&mut self, result: &PartitionProduceResponse, now: Instant) {
+        self.progress.copied = Some(result.high_watermark);
+        self.progress.target_start = Some(result.log_start_offset);
+        (self.append_offset, self.probed_end) = (result.high_watermark, result.log_end_offset);
+        let state = MirrorState::from_id(result.mirror_state);
+        let is_promoted = self.topic.is_promoted || state == Some(MirrorState::Promoted);
+        match state {
+            _ if matches!(self.phase, Phase::Finished) => {}
+            _ if is_promoted && self.mode != Mode::Verify => self.finish(State::Promoted),
+            Some(MirrorState::Started | MirrorState::Promoted) => self.phase = Phase::SourceStart,
+            Some(MirrorState::Unmarked) if self.probed_end > 0 => self.stop(StopReason::Unmarked),
+            _ => self.fail(
+                "the target's leader does not have the mirror's mark yet".into(),
+                now,
+            ),
+        }
+    }
+
+    pub fn on_source_start(&mut self, source_start: i64, now: Instant) {
+        self.progress.source_start = Some(source_start);
+        let copied = self.probed_end;
+        if copied == 0 {
+            self.progress.initial_start = Some(source_start);
+        }
+        if copied > 0 && source_start > copied && !self.topic.is_promoted {
+            self.stop(StopReason::Overtaken {
+                source_start,
+                copied,
+            });
+        } else if self.append_offset < copied && self.append_offset < source_start {
+            self.fail(
+                "the target has not replicated its last records yet".into(),
+                now,
+            );
+        } else {
+            self.phase = Phase::SourceEnd;
+        }
+    }
+
+    pub fn on_source_end(&mut self, source_end: i64, now: Now) {
+        self.progress.source_end = Some(source_end);
+        let copied = self.append_offset;
+        if source_end < copied && !self.topic.is_promoted {
+            return self.suspect(StopReason::Truncated { source_end, copied }, now.mono);
+        }
+        let end = copied.min(source_end);
+        let start = if self.mode == Mode::Verify {
+            0
+        } else {
+            end - 1
+        };
+        self.compare(start..end, 0, now);
+    }
+
+    /// The first offset that both clusters may still have.
+    fn common_start(&self) -> i64 {
+        self.progress
+            .source_start
+            .max(self.progress.target_start)
+            .unwrap_or(0)
+    }
+
+    fn compare(&mut self, range: std::ops::Range<i64>, bytes_read: usize, now: Now) {
+        let missing = match (self.topic.is_compacted, self.mode) {
+            (false, _) => Missing::IsDifference,
+            (true, Mode::Verify) => Missing::NeedsNewerRecord,
+            (true, _) => Missing::IsAllowed,
+        };
+        let mut comparison =
+            Comparison::new(range.start.max(self.common_start())..range.end, missing);
+        comparison.bytes_read = bytes_read;
+        self.phase = Phase::Compare(Box::new(comparison));
+        self.conclude_comparison(now);
+    }
+
+    /// Moves on if the comparison is complete. Before copying, ever larger ranges are compared backwards from the end,
+    /// until one has a record that both clusters have.
+    fn conclude_comparison(&mut self, now: Now) {
+        let Phase::Compare(comparison) = &self.phase else {
+            return;
+        };
+        if let Some((_, offset)) = comparison.next_read() {
+            self.progress.compared_to = self.progress.compared_to.max(offset);
+            return;
+        }
+        let (range, totals, bytes_read) = (
+            comparison.range.clone(),
+            comparison.totals,
+            comparison.bytes_read,
+        );
+        if let Some(offset) = comparison.difference() {
+            reached("a mirror finds that its source has diverged");
+            self.stop(StopReason::Diverged(offset));
+        } else if self.mode == Mode::Verify {
+            self.progress.verified = Some(totals);
+            self.finish(State::Copying);
+        } else if totals.equal == 0
+            && range.start > self.common_start()
+            && bytes_read < SEARCH_BYTES_MAX
+        {
+            let length = (range.end - range.start).saturating_mul(8);
+            self.compare(
+                range.start.saturating_sub(length)..range.start,
+                bytes_read,
+                now,
+            );
+        } else {
+            self.begin_copy(totals.equal == 0 && self.append_offset > 0, now);
+        }
+    }
+
+    fn begin_copy(&mut self, is_uncompared: bool, now: Now) {
+        if is_uncompared && self.was_deleted && self.topic.source.topic_id.is_zero() {
+            return self.stop(StopReason::Recreated);
+        }
+        self.was_deleted = false;
+        self.progress.is_uncompared = is_uncompared;
+        self.progress.state = State::Copying;
+        let offset = self
+            .append_offset
+            .max(self.progress.source_start.unwrap_or(0));
+        if !planted(Plant::MirrorKeepsFetchOffset) || self.fetch_offset < offset {
+            self.fetch_offset = offset;
+        }
+        self.progress.source_stable = None;
+        self.active_until = now.mono + IDLE_AFTER;
+        self.phase = Phase::Copy;
+        if self.mode == Mode::Inspect {
+            self.phase = Phase::Inspect;
+            if self.progress.lag_records() == Some(0) {
+                self.finish(State::Copying);
+            }
+        }
+    }
+
+    /// `is_first` is true if no earlier partition of the response has records. A broker then returns at least one batch.
+    pub fn on_fetch(&mut self, side: Side, data: &PartitionData, is_first: bool, now: Now) {
+        if side == Side::Source {
+            self.progress.source_end = Some(data.high_watermark);
+            self.progress.source_stable = Some(stable_offset(data));
+            self.progress.source_start =
+                self.progress.source_start.max(Some(data.log_start_offset));
+        }
+        if matches!(self.phase, Phase::Inspect) {
+            let header = BatchHeader::parse(&records_of(data));
+            if header.is_some() || is_first {
+                self.progress.pending_since = header.as_ref().and_then(first_timestamp);
+                self.finish(State::Copying);
+            }
+            return;
+        }
+        let offset = self.read_offset();
+        let result = self.read(side, data, is_first, now.mono).and_then(|chunk| {
+            let Phase::Compare(comparison) = &mut self.phase else {
+                self.enqueue(chunk, now);
+                return Ok(());
+            };
+            comparison.set_stable(side, stable_offset(data));
+            chunk.map_or(Ok(()), |chunk| comparison.add(side, &chunk))
+        });
+        match result {
+            Ok(()) => self.conclude_comparison(now),
+            Err(error) => {
+                let reason =
+                    format!("the {side} has an invalid batch at or after offset {offset}: {error}");
+                self.suspect(StopReason::InvalidBatch(reason), now.mono);
+            }
+        }
+    }
+
+    fn read(
+        &mut self,
+        side: Side,
+        data: &PartitionData,
+        is_first: bool,
+        now: Instant,
+    ) -> Result<Option<Chunk>, milena_records::BatchError> {
+        let (offset, stable) = (self.read_offset(), stable_offset(data));
+        let log_end = match self.phase {
+            Phase::Copy if self.appending.is_none() && self.queue.is_empty() => self.append_offset,
+            Phase::Copy => offset,
+            _ => 0,
+        };
+        let chunk = committed_chunk(data, offset, log_end)?;
+        if chunk.is_some() || offset >= stable {
+            (self.served_at, self.empty_fetches) = (now, 0);
+            if chunk.as_ref().is_none_or(|chunk| chunk.end >= stable) {
+                self.not_before = now + TAIL_PAUSE;
+            }
+            return Ok(chunk);
+        }
+        if !is_first || !records_of(data).is_empty() {
+            return Ok(None);
+        }
+        (self.served_at, self.not_before) = (now, now + EMPTY_FETCH_PAUSE);
+        self.empty_fetches += 1;
+        if self.empty_fetches < EMPTY_FETCHES_MAX {
+            return Ok(None);
+        }
+        // A slow remote read also returns nothing, but a compacted topic is never tiered.
+        if side == Side::Source && !self.topic.is_compacted {
+            self.progress.error =
+                Some(format!("the source returns no records for offset {offset}"));
+            return Ok(None);
+        }
+        reached("a mirror finds a gap at the end of a log");
+        self.empty_fetches = 0;
+        Ok(Some(Chunk::gap(stable)))
+    }
+
+    fn enqueue(&mut self, chunk: Option<Chunk>, now: Now) {
+        let is_drained = self.queue.is_empty() && self.appending.is_none();
+        let Some(chunk) = chunk else {
+            if is_drained && !self.is_behind() {
+                self.succeed();
+                if self.append_offset < self.fetch_offset {
+                    // The source is empty, but does not begin at 0.
+                    self.queue.push_back(Chunk::gap(self.fetch_offset));
+                }
+            }
+            // The records of an open transaction cannot be read, so its age counts from when it was first seen.
+            let has_lag = self.progress.lag_records() != Some(0);
+            self.progress.pending_since =
+                has_lag.then(|| self.progress.pending_since.unwrap_or(now.wall));
+            return;
+        };
+        if is_drained {
+            self.progress.pending_since = chunk.oldest.or(Some(now.wall));
+        }
+        self.active_until = now.mono + IDLE_AFTER;
+        self.fetch_offset = chunk.end;
+        self.queue.push_back(chunk);
+    }
+
+    /// With acks=all, success means that the batches are below the high watermark.
+    pub fn on_appended(&mut self, result: &PartitionProduceResponse) {
+        let Some(chunk) = self.appending.take() else {
+            return;
+        };
+        self.succeed();
+        self.append_offset = chunk.end;
+        self.progress.copied = Some(chunk.end);
+        self.progress.target_start = self
+            .progress
+            .target_start
+            .max(Some(result.log_start_offset));
+        let next = self
+            .queue
+            .front()
+            .and_then(|next| next.oldest)
+            .or(chunk.newest);
+        self.progress.pending_since = next.filter(|_| self.progress.lag_records() != Some(0));
+    }
+
+    pub fn on_error(&mut self, side: Side, code: ErrorCode, message: Option<&str>, now: Instant) {
+        let detail = message
+            .map(|message| format!(": {message}"))
+            .unwrap_or_default();
+        let error = format!("the {side} returned {}{detail}", code.name());
+        match code {
+            ErrorCode::CorruptMessage | ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge => {
+                self.suspect(StopReason::InvalidBatch(error), now);
+            }
+            _ => self.fail(error, now),
+        }
+    }
+}
+
+/// The last stable offset. A broker without transactions may report none.
+fn stable_offset(data: &PartitionData) -> i64 {
+    match data.last_stable_offset {
+        ..0 => data.high_watermark,
+        stable => stable,
+    }
+}

@@ -1,0 +1,171 @@
+//! What the replicator reports about a partition.
+
+use std::fmt;
+
+use milena_base::Timestamp;
+use milena_protocol::Str;
+
+use super::compare::Totals;
+
+/// Why a partition has stopped. Nothing in the target is deleted in any of these cases.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    /// The source does not have the partition. Unlike the other reasons, this one ends if the same topic returns.
+    Deleted,
+    Recreated,
+    /// The source has another cluster id, which is given.
+    OtherCluster(String),
+    Truncated {
+        source_end: i64,
+        copied: i64,
+    },
+    /// The logs differ at this offset.
+    Diverged(i64),
+    Overtaken {
+        source_start: i64,
+        copied: i64,
+    },
+    /// The target's topic is no longer a started mirror.
+    Unmarked,
+    /// A batch cannot be read or appended, as described.
+    InvalidBatch(String),
+}
+
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StopReason::Deleted => f.write_str("the topic was deleted in the source"),
+            StopReason::Recreated => {
+                f.write_str("the topic was deleted and created again in the source")
+            }
+            StopReason::OtherCluster(id) => write!(f, "the source is now another cluster, {id}"),
+            StopReason::Truncated { source_end, copied } => write!(
+                f,
+                "the source was truncated or created again: it ends at offset {source_end}, and the target at {copied}"
+            ),
+            StopReason::Diverged(offset) => write!(
+                f,
+                "the clusters differ at offset {offset}, so the source was truncated or created again"
+            ),
+            StopReason::Overtaken {
+                source_start,
+                copied,
+            } => write!(
+                f,
+                "retention has overtaken the mirror: the source starts at offset {source_start}, and the target ends \
+                 at {copied}"
+            ),
+            StopReason::Unmarked => {
+                f.write_str("the topic is no longer marked as a mirror in the target")
+            }
+            StopReason::InvalidBatch(reason) => {
+                return write!(
+                    f,
+                    "{reason}. Repair the source's log, for example by electing another replica, and restart the mirror"
+                );
+            }
+        }?;
+        f.write_str(
+            ". Nothing was deleted in the target. To keep the copy, use --promote --force with --topics. To copy the \
+             topic again, delete it in the target",
+        )
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The position is being looked up and compared with the source.
+    Checking,
+    /// The target continues the source's log.
+    Copying,
+    Promoted,
+    Stopped(StopReason),
+}
+
+/// The position of one partition. An offset is `None` until a leader has reported it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Progress {
+    pub topic: Str,
+    pub partition: i32,
+    pub state: State,
+    pub source_start: Option<i64>,
+    /// The source's last stable offset.
+    pub source_stable: Option<i64>,
+    /// The source's high watermark.
+    pub source_end: Option<i64>,
+    pub target_start: Option<i64>,
+    /// The target's high watermark. Everything below it is copied and replicated.
+    pub copied: Option<i64>,
+    /// The source's log start offset when copying began, if the target was empty then.
+    pub initial_start: Option<i64>,
+    /// The timestamp of the oldest record that is not copied, or an estimate.
+    pub pending_since: Option<Timestamp>,
+    /// The last failure, until a request succeeds again.
+    pub error: Option<String>,
+    /// Whether the source has none of the last copied records, so that the logs could not be compared.
+    pub is_uncompared: bool,
+    /// The highest offset that a comparison has reached.
+    pub compared_to: i64,
+    /// The result of a complete comparison.
+    pub verified: Option<Totals>,
+}
+
+impl Progress {
+    pub(crate) fn new(topic: Str, partition: i32) -> Progress {
+        Progress {
+            topic,
+            partition,
+            state: State::Checking,
+            source_start: None,
+            source_stable: None,
+            source_end: None,
+            target_start: None,
+            copied: None,
+            initial_start: None,
+            pending_since: None,
+            error: None,
+            is_uncompared: false,
+            compared_to: 0,
+            verified: None,
+        }
+    }
+
+    /// The number of offsets below the source's high watermark that remain to be copied. It is unknown for a stopped
+    /// partition, whose offsets in the two clusters may be unrelated.
+    pub fn lag_records(&self) -> Option<i64> {
+        if matches!(self.state, State::Stopped(_) | State::Promoted) {
+            return None;
+        }
+        let from = self.copied?.max(self.source_start.unwrap_or(0));
+        Some((self.source_end? - from).max(0))
+    }
+
+    /// The age of the oldest record that is not copied.
+    pub fn lag_ms(&self, now: Timestamp) -> Option<i64> {
+        match self.lag_records()? {
+            0 => Some(0),
+            _ => self
+                .pending_since
+                .map(|since| now.0.saturating_sub(since.0).max(0)),
+        }
+    }
+
+    /// The first offset of the source's open transaction, if the mirror has copied everything before it.
+    pub fn open_transaction(&self) -> Option<i64> {
+        let stable = self.source_stable?;
+        let from = self.copied?.max(self.source_start?);
+        let is_waiting = from >= stable && stable < self.source_end?;
+        (is_waiting && self.state == State::Copying).then_some(stable)
+    }
+
+    /// The offset to which the target's log start must rise, if any. A standby keeps what the source deletes.
+    pub fn next_log_start(&self, is_standby: bool) -> Option<i64> {
+        let start = if is_standby {
+            self.initial_start
+        } else {
+            self.source_start
+        };
+        let start = start?.min(self.copied?);
+        (self.state == State::Copying && start > self.target_start?).then_some(start)
+    }
+}

@@ -1,0 +1,348 @@
+//! Changes the target's topics: sets them up, and follows the source's partition counts, configs and log start offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::ErrorCode;
+use milena_client::{Error as ClientError, Target};
+use milena_config::{MIRROR_SOURCE, MIRROR_STARTED};
+use milena_protocol::create_partitions_request::CreatePartitionsTopic;
+use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use milena_protocol::{CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, Str};
+
+use crate::catalog::{Action, Catalog, Topic};
+use crate::configs::{self, Changes, RETENTION_KEYS, TOPICS_PER_REQUEST};
+use crate::replicator::State;
+use crate::session::Session;
+use crate::{Error, marks};
+
+/// A controller accepts 10,000 records in one request, and each partition is one.
+const PARTITIONS_PER_REQUEST: i32 = 2_000;
+const TIMEOUT_MS: i32 = 10_000;
+
+/// The topics whose change was rejected, with the reason.
+pub(crate) type Failures = BTreeMap<Str, ClientError>;
+
+/// When a change of the source's configs is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timing {
+    /// The target is empty, so even a standby takes the source's retention.
+    BeforeStart,
+    /// In the second round that finds it. By then, the replicator has noticed if it belongs to a recreated topic.
+    WhenConfirmed,
+    Immediately,
+}
+
+impl Session<'_> {
+    /// Takes the next step for each topic that has not started.
+    pub(crate) async fn set_up_topics(&mut self, catalog: &Catalog) -> Result<Failures, Error> {
+        let mut failures = self.create_topics(catalog).await?;
+        let marks = catalog
+            .with_action(&Action::Mark)
+            .map(|(name, topic)| (name.clone(), Some(catalog.source_of(name, topic))));
+        let marks = marks.chain(
+            catalog
+                .with_action(&Action::Unmark)
+                .map(|(name, _)| (name.clone(), None)),
+        );
+        failures.extend(marks::set(&mut self.target, MIRROR_SOURCE, marks).await?);
+        let mut names: Vec<Str> = catalog
+            .with_action(&Action::Start)
+            .map(|(name, _)| name.clone())
+            .collect();
+        failures.extend(self.copy_configs(&names, Timing::BeforeStart).await?);
+        names.retain(|name| !failures.contains_key(name));
+        let started = names.iter().map(|name| (name.clone(), Some("true".into())));
+        failures.extend(marks::set(&mut self.target, MIRROR_STARTED, started).await?);
+        for name in names.iter().filter(|name| !failures.contains_key(*name)) {
+            self.shared.info(format!("Started to copy {name}"));
+        }
+        Ok(failures)
+    }
+
+    async fn create_topics(&mut self, catalog: &Catalog) -> Result<Failures, Error> {
+        let topics = catalog
+            .with_action(&Action::Create)
+            .map(|(name, topic)| CreatableTopic {
+                name: name.clone(),
+                num_partitions: topic.source.as_ref().map_or(-1, |source| source.partitions),
+                replication_factor: self.shared.config.replication_factor,
+                configs: vec![CreatableTopicConfig {
+                    name: MIRROR_SOURCE.into(),
+                    value: Some(catalog.source_of(name, topic).into()),
+                }],
+                ..CreatableTopic::default()
+            });
+        let (mut topics, mut failures): (Vec<CreatableTopic>, _) =
+            (topics.collect(), Failures::new());
+        while !topics.is_empty() {
+            let mut partitions = 0;
+            let fitting = topics.iter().take(TOPICS_PER_REQUEST).take_while(|topic| {
+                partitions += topic.num_partitions;
+                partitions <= PARTITIONS_PER_REQUEST
+            });
+            let count = fitting.count().max(1);
+            let request = CreateTopicsRequest {
+                topics: topics.drain(..count).collect(),
+                timeout_ms: TIMEOUT_MS,
+                validate_only: false,
+            };
+            let response = self
+                .target
+                .call("createTopics", Target::Controller, &request)
+                .await;
+            for result in response.map_err(Error::in_target)?.topics {
+                let (code, message) = (result.error_code, result.error_message.as_deref());
+                add_failure(
+                    &mut failures,
+                    &result.name,
+                    (code, message),
+                    ErrorCode::TopicAlreadyExists,
+                );
+            }
+        }
+        Ok(failures)
+    }
+
+    /// The started topics whose source is known to be the one that was copied. Only those follow the source.
+    pub(crate) fn trusted_topics(&self, catalog: &Catalog) -> Vec<Str> {
+        let (mut stopped, mut unchecked) = (BTreeSet::new(), BTreeSet::new());
+        self.shared.driver.read(|replicator| {
+            for partition in replicator.progress() {
+                match partition.state {
+                    State::Copying => false,
+                    State::Checking => unchecked.insert(partition.topic.clone()),
+                    State::Promoted | State::Stopped(_) => stopped.insert(partition.topic.clone()),
+                };
+            }
+        });
+        let is_trusted = |(name, topic): &(&Str, &Topic)| {
+            let ids = topic.source.as_ref().zip(topic.mirrored(name));
+            let ids = ids.map(|(source, mirrored)| (source.id, mirrored.source.topic_id));
+            let is_same = ids.is_some_and(|(id, marked)| {
+                if id.is_zero() || marked.is_zero() {
+                    !unchecked.contains(*name)
+                } else {
+                    id == marked
+                }
+            });
+            is_same && !stopped.contains(*name)
+        };
+        catalog
+            .with_action(&Action::Copy)
+            .filter(is_trusted)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// Returns whether any topic needed more partitions.
+    pub(crate) async fn add_partitions(
+        &mut self,
+        catalog: &Catalog,
+        failures: &mut Failures,
+    ) -> Result<bool, Error> {
+        let topics = self.trusted_topics(catalog).into_iter().filter_map(|name| {
+            let (topic, _) = &catalog.topics[&name];
+            let count = topic.source.as_ref()?.partitions;
+            (topic.missing_partitions() > 0).then_some(CreatePartitionsTopic {
+                name,
+                count,
+                assignments: None,
+            })
+        });
+        let request = CreatePartitionsRequest {
+            topics: topics.collect(),
+            timeout_ms: TIMEOUT_MS,
+            validate_only: false,
+        };
+        if request.topics.is_empty() {
+            return Ok(false);
+        }
+        let response = self
+            .target
+            .call("createPartitions", Target::Controller, &request)
+            .await;
+        for result in response.map_err(Error::in_target)?.results {
+            let (code, message) = (result.error_code, result.error_message.as_deref());
+            add_failure(
+                failures,
+                &result.name,
+                (code, message),
+                ErrorCode::InvalidPartitions,
+            );
+        }
+        Ok(true)
+    }
+
+    pub(crate) async fn copy_configs(
+        &mut self,
+        names: &[Str],
+        timing: Timing,
+    ) -> Result<Failures, Error> {
+        let keeps_retention = self.shared.config.is_standby && timing != Timing::BeforeStart;
+        let (mut failures, mut due) = (Failures::new(), Vec::new());
+        let mut unconfirmed = BTreeMap::new();
+        for names in names.chunks(TOPICS_PER_REQUEST) {
+            let in_source = configs::describe(&mut self.source, names, None)
+                .await
+                .map_err(Error::in_source)?;
+            let mut in_target = configs::describe(&mut self.target, names, None)
+                .await
+                .map_err(Error::in_target)?;
+            for (name, source) in in_source {
+                let (source, target) = match (source, in_target.remove(&name)) {
+                    (Ok(source), Some(Ok(target))) => (source, target),
+                    (Err(error), _) | (_, Some(Err(error))) => {
+                        failures.insert(name, error);
+                        continue;
+                    }
+                    (_, None) => continue,
+                };
+                for warning in configs::warnings(&source, &target) {
+                    self.shared.warn(format!("{name}: {warning}"));
+                }
+                let mut changes = configs::plan(&source, &target, keeps_retention);
+                changes.retain(|key, value| {
+                    !self
+                        .rejected_configs
+                        .contains(&(name.clone(), key.clone(), value.clone()))
+                });
+                if changes.is_empty() {
+                    continue;
+                }
+                if timing != Timing::WhenConfirmed
+                    || self.unconfirmed_configs.get(&name) == Some(&changes)
+                {
+                    due.push((name, changes));
+                } else {
+                    unconfirmed.insert(name, changes);
+                }
+            }
+        }
+        if timing == Timing::WhenConfirmed {
+            self.unconfirmed_configs = unconfirmed;
+        }
+        let rejected = configs::alter(&mut self.target, &due).await?;
+        for (name, changes) in due
+            .into_iter()
+            .filter(|(name, _)| rejected.contains_key(name))
+        {
+            failures.extend(
+                self.alter_singly(&name, changes)
+                    .await?
+                    .map(|error| (name, error)),
+            );
+        }
+        Ok(failures)
+    }
+
+    /// One value that the target rejects must not keep the others from it. Returns an error that cannot be ignored.
+    async fn alter_singly(
+        &mut self,
+        name: &Str,
+        changes: Changes,
+    ) -> Result<Option<ClientError>, Error> {
+        let mut failure = None;
+        for (key, value) in changes {
+            let change = [(name.clone(), Changes::from([(key.clone(), value.clone())]))];
+            let Some(error) = configs::alter(&mut self.target, &change)
+                .await?
+                .remove(name)
+            else {
+                continue;
+            };
+            if error.code() == Some(ErrorCode::InvalidConfig)
+                && !RETENTION_KEYS.contains(&key.as_str())
+            {
+                self.shared
+                    .warn(format!("{name}: {key} is not copied: {error}"));
+                self.rejected_configs.insert((name.clone(), key, value));
+            } else {
+                failure = Some(error);
+            }
+        }
+        Ok(failure)
+    }
+
+    /// Deletes the records that the source has deleted. A topic that is only compacted does not allow that.
+    pub(crate) async fn follow_log_starts(
+        &mut self,
+        catalog: &Catalog,
+        names: &[Str],
+    ) -> Result<Failures, Error> {
+        let deletes = |name: &&Str| {
+            catalog.topics[*name]
+                .0
+                .target
+                .as_ref()
+                .is_some_and(|target| target.has_policy("delete"))
+        };
+        let names: BTreeSet<&Str> = names.iter().filter(deletes).collect();
+        let mut by_leader: BTreeMap<i32, BTreeMap<Str, Vec<DeleteRecordsPartition>>> =
+            BTreeMap::new();
+        self.shared.driver.read(|replicator| {
+            for partition in replicator
+                .progress()
+                .filter(|partition| names.contains(&partition.topic))
+            {
+                if let Some(offset) = partition.next_log_start(self.shared.config.is_standby)
+                    && let Ok(leader) = self.target.leader(&partition.topic, partition.partition)
+                {
+                    let partitions = by_leader
+                        .entry(leader.node)
+                        .or_default()
+                        .entry(partition.topic.clone());
+                    partitions.or_default().push(DeleteRecordsPartition {
+                        partition_index: partition.partition,
+                        offset,
+                    });
+                }
+            }
+        });
+        let mut failures = Failures::new();
+        for (node, topics) in by_leader {
+            let topics = topics
+                .into_iter()
+                .map(|(name, partitions)| DeleteRecordsTopic { name, partitions });
+            let request = DeleteRecordsRequest {
+                topics: topics.collect(),
+                timeout_ms: TIMEOUT_MS,
+            };
+            let response = self
+                .target
+                .call("deleteRecords", Target::Node(node), &request)
+                .await;
+            for topic in response.map_err(Error::in_target)?.topics {
+                for result in topic.partitions {
+                    add_failure(
+                        &mut failures,
+                        &topic.name,
+                        (result.error_code, None),
+                        ErrorCode::None,
+                    );
+                    if result.error_code == 0 {
+                        let key = (topic.name.clone(), result.partition_index);
+                        self.shared.driver.change(|replicator| {
+                            replicator.set_target_start(&key, result.low_watermark)
+                        });
+                    }
+                }
+            }
+        }
+        Ok(failures)
+    }
+}
+
+/// `already_applied` is the error for a change that another mirror, or an earlier attempt, has made.
+fn add_failure(
+    failures: &mut Failures,
+    topic: &Str,
+    (code, message): (i16, Option<&str>),
+    already_applied: ErrorCode,
+) {
+    if let Err(error) = ClientError::check(code, message)
+        && error.code() != Some(already_applied)
+    {
+        failures.insert(topic.detached(), error);
+    }
+}

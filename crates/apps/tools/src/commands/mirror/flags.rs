@@ -1,0 +1,285 @@
+//! The command line of `milena mirror`.
+
+use std::time::Duration;
+
+use milena_client::ClientConfig;
+use milena_mirror::replicator::Limits;
+use milena_mirror::{Config, Filter, Registry};
+use regex_lite::Regex;
+
+use super::{metrics, running};
+use crate::shared::connect::{self, Properties};
+use crate::shared::options::{HELP, Options, Spec, switch, value};
+use crate::shared::output::{Stop, out};
+use crate::shared::schemas;
+
+const SPEC: Spec = Spec {
+    about: "Copies topics from any Kafka cluster into a Milena cluster, with the same offsets, until it is stopped. It also \
+            copies configs and the offsets of groups, and never writes to the source. The topics are read-only in the \
+            target until they are promoted. The exit status is 0 on success, 1 on failure or if a partition has stopped \
+            or differs, and 2 for an invalid command line.",
+    flags: &[
+        HELP,
+        value(
+            "from",
+            "host:port",
+            "The source cluster. Required, except with --force.",
+        ),
+        value("to", "host:port", "The target cluster. Required."),
+        value(
+            "from-config",
+            "file",
+            "Client properties for the source and its registry.",
+        ),
+        value(
+            "to-config",
+            "file",
+            "Client properties for the target and its registry.",
+        ),
+        value(
+            "topics",
+            "regex",
+            "The topics to copy. The default is all whose names do not begin with two underscores. Kafka's internal \
+             topics are never copied.",
+        ),
+        value(
+            "groups",
+            "regex",
+            "The groups whose offsets are copied. The default is all.",
+        ),
+        switch("acls", "Also copy ACLs."),
+        value(
+            "from-registry",
+            "url",
+            "Copy the schemas of this registry with their ids, before the records that use them.",
+        ),
+        value(
+            "to-registry",
+            "url",
+            "The registry that receives the schemas.",
+        ),
+        switch(
+            "standby",
+            "Keep records that the source deletes early: follow neither its log start offsets nor shortened retention.",
+        ),
+        value(
+            "replication-factor",
+            "count",
+            "The replication factor of new topics. The default is the target's.",
+        ),
+        value(
+            "throttle",
+            "bytes per second",
+            "Limit what is read from the source.",
+        ),
+        value(
+            "connections",
+            "count",
+            "The connections to each broker that carry records.",
+        )
+        .with_default("4"),
+        value(
+            "sync-interval-ms",
+            "ms",
+            "How often new topics, configs, group offsets and ACLs are copied.",
+        )
+        .with_default("5000"),
+        value(
+            "metrics",
+            "host:port",
+            "Serve Prometheus metrics at /metrics on this address.",
+        ),
+        switch("dry-run", "List what would be copied, and change nothing."),
+        switch(
+            "status",
+            "Show the lag of each partition, and why it has stopped.",
+        ),
+        switch("verify", "Compare both clusters record by record."),
+        switch(
+            "promote",
+            "Once the source's clients are stopped: copy the rest, and make the topics writable. This is permanent.",
+        ),
+        switch(
+            "force",
+            "With --promote, for a lost source: make the topics writable as they are.",
+        ),
+        switch(
+            "json",
+            "With --status, --verify or --promote, print JSON for scripts.",
+        ),
+    ],
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Copy,
+    DryRun,
+    Status,
+    Verify,
+    Promote,
+    ForcePromote,
+}
+
+pub(super) struct Command {
+    pub action: Action,
+    pub is_json: bool,
+    pub config: Config,
+    /// Serves the metrics until it is dropped.
+    _server: Option<milena_web::Server>,
+}
+
+impl Command {
+    pub fn parse(args: &[String]) -> Result<Command, Stop> {
+        let options = SPEC.parse(args)?;
+        if options.has("help") {
+            out(format_args!("{}\n{}", SPEC.about, SPEC.usage()));
+            return Err(Stop::Status(0));
+        }
+        let action = action(&options)?;
+        let latest = metrics::LatestReport::default();
+        let config = config(&options, running::listener(latest.clone()))?;
+        let server = options
+            .value("metrics")?
+            .map(|address| metrics::serve(address, latest));
+        Ok(Command {
+            action,
+            is_json: options.has("json"),
+            config,
+            _server: server.transpose()?,
+        })
+    }
+}
+
+fn action(options: &Options) -> Result<Action, String> {
+    options.reject_operands()?;
+    options.require(if options.has("force") {
+        &["promote", "to"]
+    } else {
+        &["from", "to"]
+    })?;
+    let exclusive = ["dry-run", "status", "verify", "promote", "metrics"];
+    for flag in exclusive {
+        options.exclude(flag, &exclusive)?;
+    }
+    if options.has("json") && options.count_of(&["status", "verify", "promote"]) == 0 {
+        return Err("--json requires --status, --verify or --promote".into());
+    }
+    if options.count_of(&["from-registry", "to-registry"]) == 1 {
+        return Err("--from-registry and --to-registry must be given together".into());
+    }
+    let actions = [
+        ("force", Action::ForcePromote),
+        ("promote", Action::Promote),
+        ("dry-run", Action::DryRun),
+        ("status", Action::Status),
+        ("verify", Action::Verify),
+    ];
+    let given = actions.into_iter().find(|(flag, _)| options.has(flag));
+    Ok(given.map_or(Action::Copy, |(_, action)| action))
+}
+
+fn config(
+    options: &Options,
+    listener: Box<dyn Fn(milena_mirror::Event)>,
+) -> Result<Config, String> {
+    let (source, target) = (properties(options, "from")?, properties(options, "to")?);
+    let client =
+        |properties: &Properties| ClientConfig::new(properties).map_err(|error| error.to_string());
+    let registries = registry(options, "from-registry", &source)?.zip(registry(
+        options,
+        "to-registry",
+        &target,
+    )?);
+    let target = client(&target)?;
+    let source = if options.has("from") {
+        client(&source)?
+    } else {
+        let mut unreachable = target.clone();
+        unreachable.bootstrap.clear();
+        unreachable
+    };
+    Ok(Config {
+        source,
+        target,
+        topics: filter(options, "topics")?
+            .unwrap_or_else(|| Box::new(|name| !name.starts_with("__"))),
+        groups: filter(options, "groups")?.unwrap_or_else(|| Box::new(|_| true)),
+        is_standby: options.has("standby"),
+        copies_acls: options.has("acls"),
+        registries: registries.map(Into::into),
+        replication_factor: positive(options, "replication-factor", i16::MAX as u64)?
+            .map_or(-1, |count| count as i16),
+        sync_interval: Duration::from_millis(
+            positive(options, "sync-interval-ms", 86_400_000)?.unwrap_or_default(),
+        ),
+        limits: Limits {
+            connections: positive(options, "connections", 64)?.unwrap_or(1) as usize,
+            bytes_per_second_max: positive(options, "throttle", u64::MAX)?,
+            ..Limits::default()
+        },
+        seed: connect::seed().below(u64::MAX),
+        listener,
+    })
+}
+
+/// The client properties of `--from` or `--to`.
+fn properties(options: &Options, flag: &str) -> Result<Properties, String> {
+    let path = options.value(&format!("{flag}-config"))?;
+    let mut properties = path.map(connect::load).transpose()?.unwrap_or_default();
+    properties.insert(
+        "bootstrap.servers".into(),
+        options.value(flag)?.unwrap_or_default().into(),
+    );
+    // The next round retries anyway, and the other work of a round waits for this timeout.
+    for (key, default) in [
+        ("client.id", "milena-mirror"),
+        ("default.api.timeout.ms", "15000"),
+    ] {
+        properties
+            .entry(key.into())
+            .or_insert_with(|| default.into());
+    }
+    Ok(properties)
+}
+
+fn registry(
+    options: &Options,
+    flag: &str,
+    properties: &Properties,
+) -> Result<Option<Registry>, String> {
+    let Some(url) = options.value(flag)? else {
+        return Ok(None);
+    };
+    let url = url.trim_end_matches('/').to_owned();
+    milena_http_client::Url::parse(&url).map_err(|error| format!("--{flag}: {error}"))?;
+    let (client, authorization) = schemas::registry_client(properties);
+    Ok(Some(Registry {
+        client,
+        url,
+        authorization,
+    }))
+}
+
+/// A regular expression that must match the whole name.
+fn filter(options: &Options, flag: &str) -> Result<Option<Filter>, String> {
+    let Some(text) = options.value(flag)? else {
+        return Ok(None);
+    };
+    // As in Kafka's tools, commas separate topics. A group's name may contain commas and spaces.
+    if flag == "topics" {
+        let filter = crate::shared::filter::NameFilter::new(text)
+            .map_err(|error| format!("--{flag}: {error}"))?;
+        return Ok(Some(Box::new(move |name| filter.matches(name))));
+    }
+    let regex = Regex::new(&format!("^(?:{text})$"))
+        .map_err(|error| format!("--{flag}: {text} is an invalid regex: {error}"))?;
+    Ok(Some(Box::new(move |name| regex.is_match(name))))
+}
+
+fn positive(options: &Options, flag: &str, max: u64) -> Result<Option<u64>, String> {
+    match options.number::<u64>(flag)? {
+        Some(0) => Err(format!("--{flag} must be at least 1")),
+        Some(number) if number > max => Err(format!("--{flag} must be at most {max}")),
+        number => Ok(number),
+    }
+}

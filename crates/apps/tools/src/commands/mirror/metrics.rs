@@ -1,0 +1,124 @@
+//! The Prometheus metrics of a running mirror. A value that is unknown is omitted.
+
+use std::fmt::Write;
+use std::sync::{Arc, Mutex};
+
+use milena_mirror::Report;
+use milena_mirror::replicator::{Progress, State};
+use milena_web::{Address, Options, Request, Response, ResponseFuture, Server};
+
+use crate::shared::output::log;
+
+pub(super) type LatestReport = Arc<Mutex<Report>>;
+
+type Gauge = fn(&Progress, &Report) -> Option<f64>;
+
+const PARTITION_GAUGES: [(&str, &str, Gauge); 5] = [
+    (
+        "lag_records",
+        "Offsets below the source's high watermark that are not copied.",
+        |partition, _| Some(partition.lag_records()? as f64),
+    ),
+    (
+        "lag_seconds",
+        "The age of the oldest record that is not copied.",
+        |partition, report| Some(partition.lag_ms(report.time)? as f64 / 1000.0),
+    ),
+    (
+        "copied_offset",
+        "The target's high watermark.",
+        |partition, _| Some(partition.copied? as f64),
+    ),
+    (
+        "copying",
+        "1 if the source was reached and matches the copy.",
+        |partition, _| Some((partition.state == State::Copying).into()),
+    ),
+    (
+        "stopped",
+        "1 if the partition has stopped and needs an operator.",
+        |partition, _| Some(matches!(partition.state, State::Stopped(_)).into()),
+    ),
+];
+
+pub(super) fn serve(address: &str, latest: LatestReport) -> Result<Server, String> {
+    let failed = |reason: String| format!("--metrics: {reason}");
+    let address: Address = address.parse().map_err(failed)?;
+    if address.tls {
+        return Err(failed("https is not supported".into()));
+    }
+    let handler = move |request: Request| -> ResponseFuture {
+        let response = match request.path() {
+            "/metrics" => {
+                let text = text(&latest.lock().expect("the lock is not poisoned"));
+                Response::new(200, "text/plain; version=0.0.4; charset=utf-8", text)
+            }
+            _ => Response::text(404, "The metrics are at /metrics."),
+        };
+        Box::pin(async move { response })
+    };
+    let server = address.bind().and_then(|socket| {
+        let mut options = Options::named("metrics");
+        if !socket.local_addr()?.ip().to_canonical().is_loopback() {
+            // Prometheus scrapes under any name that resolves to this host.
+            options.checks_host = |_| false;
+        }
+        Server::start(socket, options, Arc::new(handler))
+    });
+    let server = server.map_err(|error| failed(format!("cannot listen on {address}: {error}")))?;
+    log(
+        "INFO",
+        format_args!("Metrics are at http://{}/metrics", server.address()),
+        "milena.mirror",
+    );
+    Ok(server)
+}
+
+fn text(report: &Report) -> String {
+    let head = |name: &str, kind: &str, help: &str| {
+        format!("# HELP milena_mirror_{name} {help}\n# TYPE milena_mirror_{name} {kind}\n")
+    };
+    let mut text = String::new();
+    for (name, kind, help, value) in [
+        (
+            "copied_bytes_total",
+            "counter",
+            "Bytes of batches sent to the target.",
+            report.copied_bytes,
+        ),
+        (
+            "blocked_topics",
+            "gauge",
+            "Selected topics that are not copied.",
+            report.blocked_topics.len() as u64,
+        ),
+        (
+            "errors",
+            "gauge",
+            "Current failures that concern no single partition.",
+            report.errors.len() as u64,
+        ),
+    ] {
+        writeln!(
+            text,
+            "{}milena_mirror_{name} {value}",
+            head(name, kind, help)
+        )
+        .ok();
+    }
+    for (name, help, gauge) in PARTITION_GAUGES {
+        text += &head(name, "gauge", help);
+        for partition in &report.partitions {
+            // The target accepts only topic names that need no escaping.
+            let (topic, index) = (&partition.topic, partition.partition);
+            if let Some(value) = gauge(partition, report) {
+                writeln!(
+                    text,
+                    "milena_mirror_{name}{{topic=\"{topic}\",partition=\"{index}\"}} {value}"
+                )
+                .ok();
+            }
+        }
+    }
+    text
+}

@@ -1,0 +1,217 @@
+//! The results of `--status`, `--verify` and `--promote`, as tables and as JSON.
+
+use milena_mirror::replicator::{Progress, State};
+use milena_mirror::{Promoted, Report};
+use serde_json::{Value, json};
+
+use crate::shared::pretty::table;
+
+fn state(partition: &Progress) -> &'static str {
+    match partition.state {
+        State::Checking => "unknown",
+        State::Copying if partition.open_transaction().is_some() => "waiting",
+        State::Copying => "mirroring",
+        State::Promoted => "promoted",
+        State::Stopped(_) => "stopped",
+    }
+}
+
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".into(), |value| value.to_string())
+}
+
+fn lag_seconds(partition: &Progress, report: &Report) -> Option<i64> {
+    partition.lag_ms(report.time).map(|ms| ms / 1000)
+}
+
+/// The sentences below a table.
+fn notes(report: &Report) -> String {
+    let partitions = report.partitions.iter().filter_map(|partition| {
+        Some(format!(
+            "{}-{}: {}",
+            partition.topic,
+            partition.partition,
+            Report::reason(partition)?
+        ))
+    });
+    let topics = report
+        .blocked_topics
+        .iter()
+        .map(|(name, reason)| format!("{name} is not copied: {reason}"));
+    let warnings = report
+        .warnings
+        .iter()
+        .map(|warning| format!("Warning: {warning}"));
+    let errors = report.errors.iter().map(|error| format!("Error: {error}"));
+    let notes = partitions.chain(topics).chain(warnings).chain(errors);
+    notes
+        .map(|note| format!("{}.\n", note.trim_end_matches('.')))
+        .collect()
+}
+
+pub(super) fn status(report: &Report) -> String {
+    let row = |partition: &Progress| {
+        vec![
+            partition.topic.to_string(),
+            partition.partition.to_string(),
+            state(partition).into(),
+            cell(partition.source_end),
+            cell(partition.copied),
+            cell(partition.lag_records()),
+            cell(lag_seconds(partition, report)),
+        ]
+    };
+    let head = [
+        "TOPIC",
+        "PARTITION",
+        "STATE",
+        "SOURCE-END",
+        "COPIED",
+        "LAG",
+        "LAG-SECONDS",
+    ];
+    table(
+        &head,
+        &report.partitions.iter().map(row).collect::<Vec<_>>(),
+    ) + &notes(report)
+}
+
+pub(super) fn is_verified(report: &Report) -> bool {
+    !report.partitions.is_empty()
+        && report.is_healthy()
+        && report
+            .partitions
+            .iter()
+            .all(|partition| partition.verified.is_some())
+}
+
+pub(super) fn verification(report: &Report) -> String {
+    let row = |partition: &Progress| {
+        let result = match (&partition.state, partition.verified) {
+            (_, Some(_)) => "equal",
+            (State::Stopped(_), _) => "failed",
+            _ => "unknown",
+        };
+        vec![
+            partition.topic.to_string(),
+            partition.partition.to_string(),
+            result.into(),
+            cell(
+                partition
+                    .verified
+                    .and(partition.source_start.max(partition.target_start)),
+            ),
+            cell(partition.verified.map(|totals| totals.equal)),
+            cell(partition.verified.map(|totals| totals.compacted)),
+            cell(partition.lag_records()),
+        ]
+    };
+    let head = [
+        "TOPIC",
+        "PARTITION",
+        "RESULT",
+        "FROM-OFFSET",
+        "EQUAL",
+        "COMPACTED",
+        "LAG",
+    ];
+    let mut text = table(
+        &head,
+        &report.partitions.iter().map(row).collect::<Vec<_>>(),
+    ) + &notes(report);
+    let totals = || {
+        report
+            .partitions
+            .iter()
+            .filter_map(|partition| partition.verified)
+    };
+    let unchecked: u64 = totals().map(|totals| totals.unchecked).sum();
+    if unchecked > 0 {
+        text += &format!(
+            "{unchecked} records that only one cluster has were taken as compacted without a check.\n"
+        );
+    }
+    text + &if is_verified(report) {
+        format!(
+            "All {} records that both clusters have are equal.\n",
+            totals().map(|totals| totals.equal).sum::<u64>()
+        )
+    } else {
+        "The copy is not verified.\n".into()
+    }
+}
+
+pub(super) fn report_json(report: &Report) -> String {
+    let partition = |partition: &Progress| {
+        let mut value = json!({
+            "topic": partition.topic.as_str(),
+            "partition": partition.partition,
+            "state": state(partition),
+            "source_start_offset": partition.source_start,
+            "source_end_offset": partition.source_end,
+            "copied_offset": partition.copied,
+            "lag_records": partition.lag_records(),
+            "lag_seconds": lag_seconds(partition, report),
+            "reason": Report::reason(partition),
+        });
+        if let Some(totals) = partition.verified {
+            value["verified"] = json!({"equal": totals.equal, "compacted": totals.compacted, "unchecked": totals.unchecked});
+        }
+        value
+    };
+    let blocked = report
+        .blocked_topics
+        .iter()
+        .map(|(name, reason)| json!({"topic": name.as_str(), "reason": reason}));
+    let value = json!({
+        "healthy": report.is_healthy(),
+        "partitions": report.partitions.iter().map(partition).collect::<Vec<Value>>(),
+        "blocked_topics": blocked.collect::<Vec<Value>>(),
+        "warnings": report.warnings,
+        "errors": report.errors,
+    });
+    format!("{value}\n")
+}
+
+fn missing(partition: &Promoted) -> Option<i64> {
+    Some((partition.source_end? - partition.copied?).max(0))
+}
+
+pub(super) fn promotion(promoted: &[Promoted], is_forced: bool) -> String {
+    if promoted.is_empty() {
+        return "The selected topics are already promoted.\n".into();
+    }
+    let row = |partition: &Promoted| {
+        let offsets = [partition.copied, partition.source_end, missing(partition)].map(cell);
+        [partition.topic.to_string(), partition.partition.to_string()]
+            .into_iter()
+            .chain(offsets)
+            .collect()
+    };
+    let head = ["TOPIC", "PARTITION", "COPIED", "SOURCE-END", "MISSING"];
+    let text = table(&head, &promoted.iter().map(row).collect::<Vec<_>>());
+    let caveat = if is_forced {
+        " Records from the COPIED offset on were not copied, and a transaction may be split across partitions."
+    } else {
+        ""
+    };
+    format!(
+        "{text}The topics are promoted and writable.{caveat} Restart their clients with the target's address.\n"
+    )
+}
+
+pub(super) fn promotion_json(promoted: &[Promoted]) -> String {
+    let partitions = promoted.iter().map(|partition| {
+        json!({
+            "topic": partition.topic.as_str(),
+            "partition": partition.partition,
+            "copied_offset": partition.copied,
+            "source_end_offset": partition.source_end,
+            "missing_records": missing(partition),
+        })
+    });
+    format!(
+        "{}\n",
+        json!({"promoted": partitions.collect::<Vec<Value>>()})
+    )
+}

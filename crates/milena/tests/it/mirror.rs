@@ -1,0 +1,429 @@
+//! `milena mirror` between two nodes.
+
+use std::process::Command;
+
+use bytes::Bytes;
+use milena_base::list_offsets::{EARLIEST, EARLIEST_LOCAL, LATEST};
+use milena_base::{ErrorCode, Timestamp};
+use milena_protocol::JoinGroupRequest;
+use milena_protocol::join_group_request::JoinGroupRequestProtocol;
+use milena_records::{BatchBuilder, Codec, Compression, NewRecord};
+use milena_testkit::{Process, free_ports};
+use serde_json::{Value, json};
+
+use crate::cluster::until;
+use crate::node::{Node, NodeDir, TIMEOUT};
+use crate::schema_registry::{call, register, with_registry};
+use crate::tools::tool;
+use crate::transactional::{Producer, TV2, now_ms};
+use crate::wire::Wire;
+
+const TOPIC_CONFIG: i8 = 2;
+
+struct Pair {
+    source: Node,
+    target: Node,
+    dirs: [NodeDir; 2],
+}
+
+impl Pair {
+    fn start(configure: impl Fn(NodeDir, usize) -> NodeDir) -> Pair {
+        let dirs = [0, 1].map(|index| {
+            let dir = NodeDir::new()
+                .with("log.initial.task.delay.ms", "0")
+                .with("log.cleaner.backoff.ms", "50");
+            configure(dir, index)
+        });
+        let [source, target] = dirs
+            .each_ref()
+            .map(NodeDir::spawn)
+            .map(|node| node.wait_ready());
+        Pair {
+            source,
+            target,
+            dirs,
+        }
+    }
+
+    fn wires(&self) -> (Wire, Wire) {
+        (
+            Wire::connect(&self.source.address),
+            Wire::connect(&self.target.address),
+        )
+    }
+
+    fn command(&self, flags: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
+        command.args([
+            "mirror",
+            "--from",
+            &self.source.address,
+            "--to",
+            &self.target.address,
+        ]);
+        command.args(flags.split_whitespace());
+        command
+    }
+
+    fn mirror(&self, flags: &str) -> Process {
+        Process::start(&mut self.command(&format!("--sync-interval-ms 200 {flags}")))
+    }
+
+    /// Checks the exit status, and returns both streams with single spaces between the words.
+    fn run(&self, flags: &str, status: i32) -> String {
+        let output = self.command(flags).output().expect("the command runs");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        assert_eq!(output.status.code(), Some(status), "{flags}: {text}");
+        text.split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    fn wait_for_offset(&self, topic: &str, timestamp: i64, offset: i64) {
+        let mut target = Wire::connect(&self.target.address);
+        until("the target reaches the offset", || {
+            (target.list_offset(topic, 0, timestamp).2 == offset).then_some(())
+        });
+    }
+}
+
+fn run(node: &Node, name: &str, flags: &str) -> String {
+    let (status, out, errors) = tool(node, name, &flags.split(' ').collect::<Vec<_>>());
+    assert_eq!(status, 0, "{errors}");
+    out.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in: {text}");
+}
+
+/// A record for each word, which is its key and its value.
+fn batch(words: &str) -> Bytes {
+    let mut builder = BatchBuilder::new(Codec::of(Compression::Lz4));
+    for word in words.split(' ') {
+        let (key, timestamp) = (Some(word.as_bytes()), Timestamp(now_ms()));
+        builder
+            .append(NewRecord {
+                key,
+                value: key,
+                timestamp,
+                headers: &[],
+            })
+            .expect("it fits");
+    }
+    builder.build().to_bytes()
+}
+
+fn write(wire: &mut Wire, topic: &str, words: &str) {
+    assert_eq!(wire.produce(topic, batch(words), -1).error_code, 0);
+}
+
+fn read(node: &Node, topic: &str, count: usize) -> String {
+    let flags = format!(
+        "--topic {topic} --partition 0 --offset earliest --max-messages {count} --timeout-ms 20000"
+    );
+    run(
+        node,
+        "kafka-console-consumer",
+        &format!("{flags} --formatter-property print.offset=true"),
+    )
+}
+
+fn delete_records(node: &Node, dir: &NodeDir, offset: i64) {
+    let file = dir.path().join("delete.json");
+    let offsets =
+        json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": offset}]});
+    std::fs::write(&file, offsets.to_string()).expect("it is written");
+    run(
+        node,
+        "kafka-delete-records",
+        &format!("--offset-json-file {}", file.display()),
+    );
+}
+
+#[test]
+fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 2, &[("retention.ms", "86400000")]);
+    write(&mut source, "t", "a b");
+    let mut producer = Producer::start(&pair.source, "txn", TV2, 60_000);
+    for (value, is_committed) in [("aborted", false), ("c", true)] {
+        producer.send_ok("t", value);
+        assert_eq!(producer.end(is_committed), 0);
+    }
+    assert_contains(
+        &pair.run("--dry-run", 0),
+        "Would create t with 2 partitions",
+    );
+    let mut mirrors = [pair.mirror(""), pair.mirror("")];
+    pair.wait_for_offset("t", LATEST, 6);
+    assert_eq!(
+        target.produce("t", batch("x"), -1).error_code,
+        ErrorCode::PolicyViolation.code()
+    );
+    // The abort completes, but its marker takes no offset.
+    let mut rejected = Producer::start(&pair.target, "txn", TV2, 60_000);
+    for _ in 0..2 {
+        assert_eq!(
+            rejected.send("t", "x").error_code,
+            ErrorCode::PolicyViolation.code()
+        );
+        assert_eq!(rejected.end(false), 0);
+    }
+    write(&mut source, "t", "d");
+    pair.wait_for_offset("t", LATEST, 7);
+    mirrors[0].kill();
+    assert!(mirrors[1].stop(TIMEOUT).success());
+
+    producer.send_ok("t", "open");
+    assert_eq!(producer.commit_offset("t", 5), 0);
+    assert_contains(&pair.run("--status", 0), "t 0 waiting 8 7 1");
+    assert_contains(
+        &pair.run("--promote", 1),
+        "a transaction that began at offset 7 of t-0 is open",
+    );
+    assert_eq!(producer.end(true), 0);
+    until("the marker is written", || {
+        (source.log_end("t") == 9).then_some(())
+    });
+    let status: Value = serde_json::from_str(&pair.run("--status --json", 0)).expect("JSON");
+    assert_eq!(status["partitions"][0]["lag_records"], 2);
+
+    let mut running = pair.mirror("");
+    assert_contains(&pair.run("--promote", 0), "t 0 9 9 0");
+    assert_contains(
+        &run(
+            &pair.target,
+            "kafka-consumer-groups",
+            "--describe --group copiers",
+        ),
+        "copiers t 0 5 9 4",
+    );
+    assert_contains(
+        &run(&pair.target, "kafka-configs", "--describe --topic t"),
+        "retention.ms=86400000",
+    );
+    assert_contains(&pair.run("--verify", 0), "All 5 records");
+    write(&mut source, "t", "late");
+    running.wait_for("2 partitions", TIMEOUT);
+    write(&mut target, "t", "e");
+    assert_eq!(
+        read(&pair.target, "t", 6),
+        "Offset:0 a Offset:1 b Offset:4 c Offset:6 d Offset:7 open Offset:9 e"
+    );
+    assert_contains(&pair.run("--verify", 1), "differ at offset 9");
+    assert_contains(&pair.run("--promote", 0), "already promoted");
+    assert!(running.stop(TIMEOUT).success());
+}
+
+#[test]
+fn a_promotion_is_refused_while_the_source_is_in_use() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    for topic in ["t", "used"] {
+        source.create_topic(topic, 1, &[]);
+    }
+    target.create_topic("used", 1, &[]);
+    write(&mut target, "used", "own");
+    assert_contains(
+        &pair.run("--promote", 1),
+        "used is not copied: it already has records in the target",
+    );
+    write(&mut target, "used", "writable");
+
+    let mut promotion = Process::start(&mut pair.command("--promote --topics t"));
+    until("the promotion ends", || {
+        write(&mut source, "t", "a");
+        promotion.exit_status()
+    });
+    promotion.wait_for("t-0 is still growing", TIMEOUT);
+
+    let reset = "--reset-offsets --group g --topic t --to-offset 1 --execute";
+    run(&pair.source, "kafka-consumer-groups", reset);
+    let join = JoinGroupRequest {
+        group_id: "g".into(),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol {
+            name: "range".into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    assert_eq!(source.call(&join, 3).error_code, 0);
+    assert_contains(
+        &pair.run("--promote --topics t", 1),
+        "have members in the source: g.",
+    );
+    assert_eq!(
+        target.produce("t", batch("x"), -1).error_code,
+        ErrorCode::PolicyViolation.code()
+    );
+}
+
+#[test]
+fn a_standby_keeps_its_records_if_the_source_is_recreated_and_lost() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, mut target) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    let mut mirror = pair.mirror("--standby");
+    pair.wait_for_offset("t", LATEST, 3);
+    delete_records(&pair.source, &pair.dirs[0], 2);
+    for (key, value) in [("retention.ms", "3600000"), ("max.message.bytes", "5000")] {
+        assert_eq!(
+            source.alter_config(TOPIC_CONFIG, "t", key, Some(value)).0,
+            0
+        );
+    }
+    let configs = || run(&pair.target, "kafka-configs", "--describe --topic t");
+    until("the config is copied", || {
+        configs().contains("max.message.bytes=5000").then_some(())
+    });
+    run(&pair.source, "kafka-topics", "--delete --topic t");
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "v w x y z");
+    mirror.wait_for(
+        "t-0 has stopped: the topic was deleted and created again",
+        TIMEOUT,
+    );
+    mirror.kill();
+    assert_contains(&pair.run("--status", 1), "t 0 stopped - 3");
+    assert_contains(&pair.run("--promote", 1), "t-0 has stopped");
+    assert!(!configs().contains("3600000"));
+
+    let mut command = pair.command("--promote --force --json");
+    pair.source.kill();
+    let output = command.output().expect("the command runs");
+    let promoted: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(
+        (
+            output.status.code(),
+            &promoted["promoted"][0]["copied_offset"]
+        ),
+        (Some(0), &json!(3))
+    );
+    write(&mut target, "t", "d");
+    assert_eq!(
+        read(&pair.target, "t", 4),
+        "Offset:0 a Offset:1 b Offset:2 c Offset:3 d"
+    );
+}
+
+#[test]
+fn compaction_log_starts_partitions_acls_and_schemas_are_followed() {
+    let ports: [u16; 3] = free_ports();
+    let pair = Pair::start(|dir, index| {
+        let dir = dir.with(
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        );
+        with_registry(dir.with("super.users", "User:ANONYMOUS"), ports[index])
+    });
+    let (mut source, _) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    delete_records(&pair.source, &pair.dirs[0], 1);
+    let compaction = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "1"),
+        ("min.cleanable.dirty.ratio", "0"),
+    ];
+    source.create_topic("table", 1, &compaction);
+    until("the source is compacted", || {
+        write(&mut source, "table", "k k");
+        (read(&pair.source, "table", 1) != "Offset:0 k").then_some(())
+    });
+    for (subject, field) in [("deleted", "a"), ("t-value", "b")] {
+        register(ports[0], subject, "", field);
+    }
+    call(ports[0], "DELETE /subjects/deleted", "", "");
+    let acl = "--allow-principal User:bob --operation Read --topic t --group g";
+    run(&pair.source, "kafka-acls", &format!("--add {acl}"));
+
+    let [from, to, metrics] = ports.map(|port| format!("127.0.0.1:{port}"));
+    let _mirror = pair.mirror(&format!(
+        "--acls --from-registry http://{from} --to-registry http://{to} --metrics {metrics}"
+    ));
+    pair.wait_for_offset("t", LATEST, 3);
+    assert_eq!(
+        call(ports[1], "GET /subjects/t-value/versions/1", "", "")["id"],
+        2
+    );
+    assert_eq!(call(ports[1], "GET /subjects", "", ""), json!(["t-value"]));
+    assert_eq!(register(ports[1], "t-value", "", "c")["id"], 3);
+    pair.wait_for_offset("t", EARLIEST, 1);
+    pair.wait_for_offset("table", LATEST, source.log_end("table"));
+    assert_contains(
+        &pair.run("--verify --topics t.*", 0),
+        "t 0 equal 1 2 0 0 table 0 equal",
+    );
+
+    let acls = || {
+        run(&pair.target, "kafka-acls", "--list")
+            .matches("User:bob")
+            .count()
+    };
+    until("the ACLs are copied", || (acls() == 2).then_some(()));
+    run(
+        &pair.source,
+        "kafka-acls",
+        &format!("--remove --force {acl}"),
+    );
+    until("the ACLs are revoked", || (acls() == 0).then_some(()));
+    run(
+        &pair.source,
+        "kafka-topics",
+        "--alter --topic t --partitions 2",
+    );
+    until("the new partition is copied", || {
+        let (_, page) = crate::schema_registry::http(ports[2], "GET /metrics", "", "")?;
+        page.contains("milena_mirror_lag_records{topic=\"t\",partition=\"1\"} 0")
+            .then_some(())
+    });
+}
+
+#[test]
+fn a_tiered_source_is_copied_into_a_tiered_target() {
+    let pair = Pair::start(|dir, _| {
+        let store = dir.path().join("store");
+        std::fs::create_dir(&store).expect("a directory");
+        dir.with("remote.storage.url", &format!("file://{}", store.display()))
+            .with("remote.log.manager.task.interval.ms", "100")
+            .with("log.retention.check.interval.ms", "100")
+            .with("rlmm.config.remote.log.metadata.topic.num.partitions", "1")
+    });
+    let (mut source, mut target) = pair.wires();
+    let tiering = [
+        ("internal.segment.bytes", "200"),
+        ("remote.storage.enable", "true"),
+        ("local.retention.bytes", "0"),
+    ];
+    source.create_topic("t", 1, &tiering);
+    target.create_topic("t", 1, &tiering);
+    let mut producer = Producer::start(&pair.source, "txn", TV2, 60_000);
+    for (value, is_committed) in [
+        ("x", false),
+        ("a", true),
+        ("x", false),
+        ("b", true),
+        ("c", true),
+        ("x", false),
+    ] {
+        producer.send_ok("t", value);
+        assert_eq!(producer.end(is_committed), 0);
+    }
+    until("the source's records are remote", || {
+        (source.list_offset("t", 0, EARLIEST_LOCAL).2 >= 8).then_some(())
+    });
+    pair.run("--promote", 0);
+    until("the copies are remote", || {
+        (target.list_offset("t", 0, EARLIEST_LOCAL).2 >= 7).then_some(())
+    });
+    assert_contains(&pair.run("--verify", 0), "All 3 records");
+    write(&mut target, "t", "d");
+    assert_eq!(
+        read(&pair.target, "t", 4),
+        "Offset:2 a Offset:6 b Offset:8 c Offset:12 d"
+    );
+}
