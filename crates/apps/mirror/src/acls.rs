@@ -37,7 +37,8 @@ pub(crate) struct AclCopier {
 }
 
 impl AclCopier {
-    /// The ACLs to create and to delete, and all of the source's. Those that name one topic or group follow the filters.
+    /// The ACLs to create and to delete, and all of the source's. Those that name one topic or group follow the
+    /// filters.
     pub async fn plan(
         &self,
         shared: &Shared<'_>,

@@ -124,9 +124,9 @@ fn topic_lines(catalog: &Catalog) -> Vec<String> {
     let lines = catalog.topics.iter().filter_map(|(name, (topic, action))| {
         let partitions = topic.source.as_ref().map_or(0, |source| source.partitions);
         Some(match action {
-            Action::Create => format!("Would create {name} with {partitions} partitions, and copy its configs and records."),
+            Action::Create => format!("Would create {name} with {partitions} partitions, and copy it."),
             Action::Mark | Action::Start | Action::Wait(_) => {
-                format!("Would make the empty topic {name} read-only, and copy its configs and {partitions} partitions.")
+                format!("Would mark the empty topic {name} as a mirror, and copy its {partitions} partitions.")
             }
             Action::Copy if topic.source.is_none() => format!("Would keep {name}, which was deleted in the source."),
             Action::Copy => format!("Would continue to copy {name} with {partitions} partitions."),

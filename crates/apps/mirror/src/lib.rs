@@ -1,9 +1,9 @@
-//! `mirror` copies topics from any Kafka cluster into a Milena cluster, at the same offsets. It is a client of both, and
-//! never writes to the source. It stores no position: the end of the target's log is the position, and the target appends
-//! only if its log ends where the mirror expects.
+//! `mirror` copies topics from any Kafka cluster into a Milena cluster, at the same offsets. It is a client of both,
+//! and never writes to the source. It stores no position: the end of the target's log is the position, and the target
+//! appends only if its log ends where the mirror expects.
 //!
-//! [`replicator`] decides what to fetch and append, without I/O, and `driver` sends its requests. The other modules copy
-//! what surrounds the records: topics, configs, group offsets, ACLs and schemas. The crate prints nothing.
+//! [`replicator`] decides what to fetch and append, without I/O, and `driver` sends its requests. The other modules
+//! copy what surrounds the records: topics, configs, group offsets, ACLs and schemas. The crate prints nothing.
 //!
 //! Start at [`run`], [`promote`] and [`status`].
 #![forbid(unsafe_code)]

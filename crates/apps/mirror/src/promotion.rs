@@ -111,7 +111,8 @@ impl Session<'_> {
         }
     }
 
-    /// Returns the source's end offsets, unless they differ from `earlier`, a transaction is open, or a group is active.
+    /// Returns the source's end offsets, unless they differ from `earlier`, a transaction is open, or a group is
+    /// active.
     async fn check_at_rest(
         &mut self,
         names: &[Str],

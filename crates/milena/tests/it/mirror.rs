@@ -139,6 +139,23 @@ fn delete_records(node: &Node, dir: &NodeDir, offset: i64) {
     );
 }
 
+fn assert_read_only(pair: &Pair) {
+    let (_, mut target) = pair.wires();
+    assert_eq!(
+        target.produce("t", batch("x"), -1).error_code,
+        ErrorCode::PolicyViolation.code()
+    );
+    // The abort completes, but its marker takes no offset.
+    let mut rejected = Producer::start(&pair.target, "txn", TV2, 60_000);
+    for _ in 0..2 {
+        assert_eq!(
+            rejected.send("t", "x").error_code,
+            ErrorCode::PolicyViolation.code()
+        );
+        assert_eq!(rejected.end(false), 0);
+    }
+}
+
 #[test]
 fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
     let pair = Pair::start(|dir, _| dir);
@@ -156,19 +173,7 @@ fn committed_records_and_offsets_move_over_in_a_planned_promotion() {
     );
     let mut mirrors = [pair.mirror(""), pair.mirror("")];
     pair.wait_for_offset("t", LATEST, 6);
-    assert_eq!(
-        target.produce("t", batch("x"), -1).error_code,
-        ErrorCode::PolicyViolation.code()
-    );
-    // The abort completes, but its marker takes no offset.
-    let mut rejected = Producer::start(&pair.target, "txn", TV2, 60_000);
-    for _ in 0..2 {
-        assert_eq!(
-            rejected.send("t", "x").error_code,
-            ErrorCode::PolicyViolation.code()
-        );
-        assert_eq!(rejected.end(false), 0);
-    }
+    assert_read_only(&pair);
     write(&mut source, "t", "d");
     pair.wait_for_offset("t", LATEST, 7);
     mirrors[0].kill();
@@ -255,10 +260,7 @@ fn a_promotion_is_refused_while_the_source_is_in_use() {
         &pair.run("--promote --topics t", 1),
         "have members in the source: g.",
     );
-    assert_eq!(
-        target.produce("t", batch("x"), -1).error_code,
-        ErrorCode::PolicyViolation.code()
-    );
+    assert_read_only(&pair);
 }
 
 #[test]
@@ -310,6 +312,19 @@ fn a_standby_keeps_its_records_if_the_source_is_recreated_and_lost() {
     );
 }
 
+fn create_compacted_table(pair: &Pair, source: &mut Wire) {
+    let compaction = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "1"),
+        ("min.cleanable.dirty.ratio", "0"),
+    ];
+    source.create_topic("table", 1, &compaction);
+    until("the source is compacted", || {
+        write(source, "table", "k k");
+        (read(&pair.source, "table", 1) != "Offset:0 k").then_some(())
+    });
+}
+
 #[test]
 fn compaction_log_starts_partitions_acls_and_schemas_are_followed() {
     let ports: [u16; 3] = free_ports();
@@ -324,16 +339,7 @@ fn compaction_log_starts_partitions_acls_and_schemas_are_followed() {
     source.create_topic("t", 1, &[]);
     write(&mut source, "t", "a b c");
     delete_records(&pair.source, &pair.dirs[0], 1);
-    let compaction = [
-        ("cleanup.policy", "compact"),
-        ("segment.ms", "1"),
-        ("min.cleanable.dirty.ratio", "0"),
-    ];
-    source.create_topic("table", 1, &compaction);
-    until("the source is compacted", || {
-        write(&mut source, "table", "k k");
-        (read(&pair.source, "table", 1) != "Offset:0 k").then_some(())
-    });
+    create_compacted_table(&pair, &mut source);
     for (subject, field) in [("deleted", "a"), ("t-value", "b")] {
         register(ports[0], subject, "", field);
     }

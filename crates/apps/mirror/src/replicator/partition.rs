@@ -437,7 +437,8 @@ impl Partition {
         }
     }
 
-    /// `is_first` is true if no earlier partition of the response has records. A broker then returns at least one batch.
+    /// `is_first` is true if no earlier partition of the response has records. A broker then returns at least one
+    /// batch.
     pub fn on_fetch(&mut self, side: Side, data: &PartitionData, is_first: bool, now: Now) {
         if side == Side::Source {
             self.progress.source_end = Some(data.high_watermark);

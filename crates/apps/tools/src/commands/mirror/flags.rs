@@ -14,10 +14,10 @@ use crate::shared::output::{Stop, out};
 use crate::shared::schemas;
 
 const SPEC: Spec = Spec {
-    about: "Copies topics from any Kafka cluster into a Milena cluster, with the same offsets, until it is stopped. It also \
-            copies configs and the offsets of groups, and never writes to the source. The topics are read-only in the \
-            target until they are promoted. The exit status is 0 on success, 1 on failure or if a partition has stopped \
-            or differs, and 2 for an invalid command line.",
+    about: "Copies topics from any Kafka cluster into a Milena cluster, with the same offsets, until it is stopped. It \
+            also copies configs and the offsets of groups, and never writes to the source. The topics are read-only in \
+            the target until they are promoted. The exit status is 0 on success, 1 on failure or if a partition has \
+            stopped or differs, and 2 for an invalid command line.",
     flags: &[
         HELP,
         value(

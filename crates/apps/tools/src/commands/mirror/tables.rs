@@ -196,7 +196,7 @@ pub(super) fn promotion(promoted: &[Promoted], is_forced: bool) -> String {
         ""
     };
     format!(
-        "{text}The topics are promoted and writable.{caveat} Restart their clients with the target's address.\n"
+        "{text}The topics are promoted and writable.{caveat} Restart their clients on the target.\n"
     )
 }
 

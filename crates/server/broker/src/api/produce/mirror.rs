@@ -1,4 +1,5 @@
-//! The appends of `milena mirror`. They travel in a tagged field, so a broker that lacks the feature sees an empty request.
+//! The appends of `milena mirror`. They travel in a tagged field, so a broker that lacks the feature sees an empty
+//! request.
 //!
 //! A partition without batches is a probe: it appends nothing, needs only DESCRIBE, and works on any topic. Every
 //! result from a leader has the topic's mirror state, the log end offset and the high watermark.
