@@ -166,6 +166,28 @@ sys.stdin.read()
     assert not any(map(is_running, pids))
 
 
+def test_a_forked_child_neither_controls_the_cluster_nor_keeps_it_alive():
+    program = """
+import milena, os, sys
+kafka = milena.start()
+if os.fork() == 0:
+    try:
+        kafka.kill()
+    except milena.MilenaError:
+        print(kafka.directory, kafka.nodes[0].pid, flush=True)
+    else:
+        print("killed", 0, flush=True)
+sys.stdin.read()
+"""
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-c", program], text=True, **pipes) as parent:
+        directory, pid = parent.stdout.readline().split()
+        assert is_running(pid)
+        parent.kill()
+        wait_until(lambda: not Path(directory).exists())
+        assert not is_running(pid)
+
+
 def test_the_package_is_typed_and_its_tools_are_on_the_path(milena_cluster):
     assert Path(milena.__file__).with_name("py.typed").exists()
     produce(milena_cluster, "a")

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import shutil
 import subprocess
 import threading
 import warnings
+import weakref
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +22,20 @@ BIN = Path(__file__).parent / "bin"
 FLAGS = ("--temporary", "--port=0", "--json", "--exit-on-stdin-close", "--schema-registry")
 # This is longer than the time after which the process kills its nodes.
 STOP_TIMEOUT_SECONDS = 60
+
+_processes: weakref.WeakSet[subprocess.Popen[str]] = weakref.WeakSet()
+
+
+def _release_pipes() -> None:
+    """Runs in a forked child, whose copies of the pipes would keep the clusters alive after the parent has died."""
+    for process in _processes:
+        if process.stdin and not process.stdin.closed:
+            # close() could wait for a lock that another thread held at the time of the fork.
+            with open(os.devnull, "wb") as null:
+                os.dup2(null.fileno(), process.stdin.fileno(), inheritable=False)
+
+
+os.register_at_fork(after_in_child=_release_pipes)
 
 
 class MilenaError(RuntimeError):
@@ -46,6 +62,7 @@ class Cluster:
 
     def __init__(self, arguments: list[str], timeout: float) -> None:
         self._timeout = timeout
+        self._owner_pid = os.getpid()
         self._lock = threading.Lock()
         self._ready: dict[str, Any] = {}
         try:
@@ -61,6 +78,7 @@ class Cluster:
             )
         except OSError as error:
             raise MilenaError(f"cannot run milena: {error}") from error
+        _processes.add(self._process)
         try:
             self._ready = self._request(None)
             for warning in self._ready["warnings"]:
@@ -112,8 +130,10 @@ class Cluster:
         self._ready = self._request(_command("restart", node, *more))
 
     def stop(self) -> None:
-        """Stops all nodes and deletes the directory. A second call does nothing."""
-        # Closing the pipe would not be enough, because a forked process may have inherited it.
+        """Stops all nodes and deletes the directory. A second call, or one in a forked child, does nothing."""
+        if os.getpid() != self._owner_pid:
+            return
+        # Closing the pipe would not be enough, because a process that native code forked may have inherited it.
         self._process.terminate()
         try:
             self._process.wait(STOP_TIMEOUT_SECONDS)
@@ -139,6 +159,8 @@ class Cluster:
 
     def _request(self, command: str | None) -> dict[str, Any]:
         """Returns the response to a command, or to the start. A timeout stops the cluster."""
+        if os.getpid() != self._owner_pid:
+            raise MilenaError("only the process that started a cluster can kill or restart its nodes")
         timed_out = threading.Event()
 
         def expire() -> None:
