@@ -12,6 +12,8 @@ const BINARY = join(__dirname, "bin", "milena");
 const FLAGS = ["--temporary", "--port=0", "--json", "--exit-on-stdin-close", "--schema-registry"];
 // This is longer than the time after which the process kills its nodes.
 const STOP_TIMEOUT_MS = 60_000;
+// Node replaces a longer delay, such as Infinity, with 1 ms.
+const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /**
  * @typedef {import("./types").Cluster} ClusterInterface
@@ -48,7 +50,7 @@ class Supervisor {
     // In a session of its own, the process survives a signal to this process group and can still clean up.
     const child = spawn(BINARY, [...FLAGS, ...args], { detached: true });
     this.#child = child;
-    this.#timeoutMs = timeoutMs;
+    this.#timeoutMs = Math.min(timeoutMs, TIMER_MS_MAX);
     this.#closed = new Promise((resolve) => child.on("close", (status, signal) => resolve(status ?? signal)));
     this.#lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
     child.on("error", (error) => (this.#diagnostics += error.message));
@@ -188,7 +190,10 @@ function required(url, name) {
 
 /** @type {typeof import("./types").start} */
 async function start({ nodes = 1, overrides = {}, timeoutMs = 60_000 } = {}) {
-  const settings = Object.entries(overrides).map(([key, value]) => `--override=${key}=${value}`);
+  const settings = Object.entries(overrides).map(([key, value]) => {
+    if (value === undefined || value === null) throw new MilenaError(`the override ${key} has no value`);
+    return `--override=${key}=${value}`;
+  });
   const supervisor = new Supervisor([`--nodes=${nodes}`, ...settings], timeoutMs);
   try {
     const ready = await supervisor.request();

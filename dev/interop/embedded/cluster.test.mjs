@@ -62,7 +62,7 @@ describe("each test has its own broker", { concurrency: 4 }, () => {
 });
 
 test("overrides apply, and the registry and the tools work", TIMEOUT, async (t) => {
-  const cluster = await startFor(t, { overrides: { "num.partitions": 3 } });
+  const cluster = await startFor(t, { overrides: { "num.partitions": 3 }, timeoutMs: Infinity });
   await produce(cluster, "a");
   const args = ["--bootstrap-server", cluster.bootstrapServers, "--describe", "--topic", "events"];
   assert.match(execFileSync("kafka-topics.sh", args, { encoding: "utf8" }), /PartitionCount: 3/);
@@ -89,6 +89,7 @@ test("a killed node returns with its port and its records", TIMEOUT, async (t) =
 test("a bad argument fails with the reason", TIMEOUT, async () => {
   const namesKey = (error) => error instanceof MilenaError && error.message.includes("num.partitions");
   await assert.rejects(start({ overrides: { "num.partitions": "many" } }), namesKey);
+  await assert.rejects(start({ overrides: { "broker.rack": undefined } }), /broker.rack has no value/);
   await assert.rejects(start({ nodes: 10 }), /--nodes must be from 1 to 9/);
   await assert.rejects(start({ nodes: 3, timeoutMs: 1 }), /timed out after 1 ms/);
 });

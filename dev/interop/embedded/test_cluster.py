@@ -124,6 +124,7 @@ def test_a_cluster_survives_the_loss_of_a_leader_and_of_all_nodes(milena_cluster
         ({"overrides": {"log.dirs": "data"}}, "log.dirs"),
         ({"overrides": {"listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"}}, "(?i)ssl"),
         ({"overrides": {"schema.registry.listener": "no-port"}}, "no-port"),
+        ({"overrides": {"broker.rack": None}}, "broker.rack has no value"),
         ({"nodes": 10}, "--nodes must be from 1 to 9"),
     ],
 )

@@ -216,5 +216,7 @@ def start(
     """
     arguments = [f"--nodes={nodes}"]
     for key, value in (overrides or {}).items():
+        if value is None:
+            raise MilenaError(f"the override {key} has no value")
         arguments.append(f"--override={key}={str(value).lower() if isinstance(value, bool) else value}")
     return Cluster(arguments, timeout)
