@@ -124,6 +124,7 @@ def test_a_cluster_survives_the_loss_of_a_leader_and_of_all_nodes(milena_cluster
         ({"overrides": {"log.dirs": "data"}}, "log.dirs"),
         ({"overrides": {"listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"}}, "(?i)ssl"),
         ({"overrides": {"schema.registry.listener": "no-port"}}, "no-port"),
+        ({"overrides": {"broker.rack": None}}, "broker.rack has no value"),
         ({"nodes": 10}, "--nodes must be from 1 to 9"),
     ],
 )
@@ -164,6 +165,28 @@ sys.stdin.read()
         os.killpg(parent.pid, signal.SIGKILL)
         wait_until(lambda: not Path(directory).exists())
     assert not any(map(is_running, pids))
+
+
+def test_a_forked_child_neither_controls_the_cluster_nor_keeps_it_alive():
+    program = """
+import milena, os, sys
+kafka = milena.start()
+if os.fork() == 0:
+    try:
+        kafka.kill()
+    except milena.MilenaError:
+        print(kafka.directory, kafka.nodes[0].pid, flush=True)
+    else:
+        print("killed", 0, flush=True)
+sys.stdin.read()
+"""
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-c", program], text=True, **pipes) as parent:
+        directory, pid = parent.stdout.readline().split()
+        assert is_running(pid)
+        parent.kill()
+        wait_until(lambda: not Path(directory).exists())
+        assert not is_running(pid)
 
 
 def test_the_package_is_typed_and_its_tools_are_on_the_path(milena_cluster):
