@@ -60,7 +60,13 @@ impl ClassicGroup {
                 generation,
                 assignment,
             } => {
-                return self.on_assignment_written(generation, &assignment, result, config, context);
+                return self.on_assignment_written(
+                    generation,
+                    &assignment,
+                    result,
+                    config,
+                    context,
+                );
             }
             FollowUp::StaticReplaced(change) => self.on_static_replaced(*change, result, context),
             FollowUp::Emptied => {
