@@ -29,6 +29,7 @@ const KEYS: [&str; 5] = [
     MIRROR_SOURCE,
     MIRROR_STARTED,
 ];
+pub(crate) const NOT_STARTED: &str = "no mirror has started to copy it";
 const NOT_EMPTY: &str = "it already has records in the target, and is not a mirror. Delete it there, or exclude it \
                          with --topics";
 
@@ -47,6 +48,16 @@ impl Listed {
 
     pub fn mark(&self) -> MirrorMark {
         MirrorMark::read(|key| self.value(key))
+    }
+
+    /// Whether it is a mirror of this cluster or this topic, and not promoted.
+    fn is_mirror_of(&self, cluster_id: Option<&str>, topic: Option<&Listed>) -> bool {
+        let mark = self.mark();
+        mark.state.is_read_only()
+            && mark.source.is_some_and(|source| {
+                cluster_id == Some(&source.cluster_id)
+                    || topic.is_some_and(|topic| topic.id == source.topic_id)
+            })
     }
 
     pub fn has_policy(&self, policy: &str) -> bool {
@@ -87,9 +98,7 @@ impl Action {
     /// Why the topic is not being copied.
     pub fn obstacle(&self) -> Option<String> {
         match self {
-            Action::Create | Action::Mark | Action::Start => {
-                Some("no mirror has started to copy it".into())
-            }
+            Action::Create | Action::Mark | Action::Start => Some(NOT_STARTED.into()),
             Action::Unmark => Some(NOT_EMPTY.into()),
             Action::Wait(reason) | Action::Blocked(reason) => Some(reason.clone()),
             Action::Copy | Action::Promoted | Action::Ignore => None,
@@ -217,8 +226,17 @@ impl Catalog {
         source: &mut Client,
         target: &mut Client,
     ) -> Result<Catalog, Error> {
-        let (_, in_target) = list(config, target).await.map_err(Error::in_target)?;
+        let (target_cluster, in_target) = list(config, target).await.map_err(Error::in_target)?;
         let (source_cluster, in_source) = list(config, source).await.map_err(Error::in_source)?;
+        for (name, listed) in &in_source {
+            // A cluster id that both clusters have shows nothing.
+            let target_cluster = Some(&target_cluster[..]).filter(|id| *id != source_cluster);
+            if listed.is_mirror_of(target_cluster, in_target.get(name)) {
+                return Err(Error::Refused(format!(
+                    "--from and --to are swapped: the source's {name} is a mirror of the target, and is not promoted"
+                )));
+            }
+        }
         let mut topics: BTreeMap<Str, Topic> = BTreeMap::new();
         for (name, listed) in in_source {
             topics.entry(name).or_default().source = Some(listed);

@@ -65,11 +65,18 @@ pub(crate) fn has_policy(policies: &str, policy: &str) -> bool {
     policies.split(',').any(|item| item.trim() == policy)
 }
 
+/// Both policies remove records, so a standby adopts neither.
+fn adds_policy(current: &str, new: &str) -> bool {
+    ["compact", "delete"]
+        .into_iter()
+        .any(|policy| has_policy(new, policy) && !has_policy(current, policy))
+}
+
 /// Whether the target would delete records earlier with the new value.
 fn shortens_retention(key: &str, current: &str, new: &str) -> bool {
     let limit = |text: &str| text.trim().parse::<u64>().unwrap_or(u64::MAX);
     match key {
-        CLEANUP_POLICY => has_policy(new, "delete") && !has_policy(current, "delete"),
+        CLEANUP_POLICY => adds_policy(current, new),
         _ => RETENTION_KEYS.contains(&key) && limit(new) < limit(current),
     }
 }
@@ -104,7 +111,11 @@ pub(crate) fn plan(source: &TopicConfigs, target: &TopicConfigs, keeps_retention
 }
 
 /// What the source's topic has that the target's will lack.
-pub(crate) fn warnings(source: &TopicConfigs, target: &TopicConfigs) -> Vec<String> {
+pub(crate) fn warnings(
+    source: &TopicConfigs,
+    target: &TopicConfigs,
+    keeps_retention: bool,
+) -> Vec<String> {
     let unknown = source.iter().filter(|(key, value)| {
         value.is_set_on_topic && !is_local(key) && !target.contains_key(*key)
     });
@@ -124,7 +135,16 @@ pub(crate) fn warnings(source: &TopicConfigs, target: &TopicConfigs) -> Vec<Stri
          remote.storage.enable there"
             .to_string()
     });
-    unknown.chain(tiering).collect()
+    let policies = target.get(CLEANUP_POLICY).zip(source.get(CLEANUP_POLICY));
+    let policies =
+        policies.filter(|(current, new)| keeps_retention && adds_policy(&current.text, &new.text));
+    let policy = policies.map(|(current, new)| {
+        format!(
+            "the standby keeps cleanup.policy={}, although the source has {}",
+            current.text, new.text
+        )
+    });
+    unknown.chain(tiering).chain(policy).collect()
 }
 
 /// Describes all configs of these topics, or only `keys`.
@@ -256,7 +276,7 @@ mod tests {
             "retention.ms=30 segment.ms=1 flush.ms=2/9 min.insync.replicas=2/1 unknown=1/0";
         let target = "retention.ms=7 segment.ms=5 flush.ms=9 min.insync.replicas=1";
         assert_eq!(planned(source, target, false), "flush.ms=2 retention.ms=30");
-        assert_eq!(warnings(&configs(source), &configs(target)).len(), 1);
+        assert_eq!(warnings(&configs(source), &configs(target), false).len(), 1);
         assert_eq!(planned("retention.ms=30", "retention.ms=30/7", false), "");
         assert_eq!(
             planned("retention.ms=7", "retention.ms=30/7", false),
@@ -269,6 +289,14 @@ mod tests {
         let target = "cleanup.policy=compact/delete retention.bytes=-1 retention.ms=7";
         let source = "cleanup.policy=delete retention.bytes=5/-1 retention.ms=-1/7";
         assert_eq!(planned(source, target, true), "retention.ms=-1");
+        assert_eq!(
+            planned(
+                "cleanup.policy=compact/delete",
+                "cleanup.policy=delete",
+                true
+            ),
+            ""
+        );
         assert_eq!(
             planned(source, target, false),
             "cleanup.policy=deleted retention.bytes=5 retention.ms=-1"

@@ -38,6 +38,11 @@ async fn inspect(config: &Config, mode: Mode) -> Result<Report, Error> {
             report.blocked_topics.insert(name.clone(), reason);
         }
     }
+    if report.partitions.is_empty() && report.blocked_topics.is_empty() {
+        report
+            .errors
+            .push("no selected topic is mirrored from this source".into());
+    }
     Ok(report)
 }
 

@@ -11,7 +11,7 @@ use milena_protocol::Str;
 use tokio::time::{Instant, sleep};
 
 use crate::acls::AclCopier;
-use crate::catalog::{Action, Catalog};
+use crate::catalog::{Action, Catalog, NOT_STARTED};
 use crate::configs::Changes;
 use crate::driver::Driver;
 use crate::offsets::OffsetCopier;
@@ -134,12 +134,11 @@ impl<'a> Shared<'a> {
             sleep(REPORT_INTERVAL).await;
             let report = self.report();
             let mut errors: BTreeSet<String> = report.errors.iter().cloned().collect();
-            errors.extend(
-                report
-                    .blocked_topics
-                    .iter()
-                    .map(|(name, reason)| format!("{name} is not copied: {reason}")),
-            );
+            let blocked = report
+                .blocked_topics
+                .iter()
+                .filter(|(_, reason)| *reason != NOT_STARTED);
+            errors.extend(blocked.map(|(name, reason)| format!("{name} is not copied: {reason}")));
             for partition in &report.partitions {
                 let name = || format!("{}-{}", partition.topic, partition.partition);
                 match (&partition.state, &partition.error) {

@@ -198,7 +198,7 @@ impl Session<'_> {
                     }
                     (_, None) => continue,
                 };
-                for warning in configs::warnings(&source, &target) {
+                for warning in configs::warnings(&source, &target, keeps_retention) {
                     self.shared.warn(format!("{name}: {warning}"));
                 }
                 let mut changes = configs::plan(&source, &target, keeps_retention);

@@ -271,6 +271,19 @@ fn a_standby_keeps_its_records_if_the_source_is_recreated_and_lost() {
     write(&mut source, "t", "a b c");
     let mut mirror = pair.mirror("--standby");
     pair.wait_for_offset("t", LATEST, 3);
+    let mut swapped = Command::new(env!("CARGO_BIN_EXE_milena"));
+    swapped.args([
+        "mirror",
+        "--from",
+        &pair.target.address,
+        "--to",
+        &pair.source.address,
+    ]);
+    Process::start(&mut swapped).wait_for("--from and --to are swapped", TIMEOUT);
+    assert_contains(
+        &pair.run("--status --topics typo", 1),
+        "no selected topic is mirrored",
+    );
     delete_records(&pair.source, &pair.dirs[0], 2);
     for (key, value) in [("retention.ms", "3600000"), ("max.message.bytes", "5000")] {
         assert_eq!(

@@ -72,6 +72,8 @@ pub(super) struct Partition {
     empty_fetches: u32,
     /// Whether the source's metadata has lacked the partition since the last successful comparison.
     was_deleted: bool,
+    /// The truncation that an earlier leader reported. Only an equal record disproves it.
+    truncation: Option<StopReason>,
     /// The target's log end offset at the probe, which may be above its high watermark.
     probed_end: i64,
     /// The log end offset that the next append expects.
@@ -104,6 +106,7 @@ impl Partition {
             suspicions: 0,
             empty_fetches: 0,
             was_deleted: false,
+            truncation: None,
             probed_end: 0,
             append_offset: 0,
             fetch_offset: 0,
@@ -233,8 +236,26 @@ impl Partition {
         if side == Side::Source && self.is_deleted() {
             self.progress.state = State::Checking;
         }
-        let previous = std::mem::replace(&mut self.leaders[side as usize], leader);
-        if previous.is_some() && previous != leader {
+        let previous = self.leaders[side as usize];
+        // A broker that is cut off from its controller names a deposed leader. Epochs start again in a recreated topic,
+        // which only an id distinguishes.
+        let has_id = side == Side::Target || !self.topic.source.topic_id.is_zero();
+        let is_stale = previous
+            .zip(leader)
+            .is_some_and(|(old, new)| (0..old.epoch).contains(&new.epoch));
+        if previous == leader || has_id && is_stale {
+            return;
+        }
+        self.leaders[side as usize] = leader;
+        if let State::Stopped(reason @ StopReason::Truncated { .. }) = &self.progress.state
+            && side == Side::Source
+            && leader.is_some()
+        {
+            // The short log may have been that of a deposed leader.
+            (self.truncation, self.phase, self.suspicions) =
+                (Some(reason.clone()), Phase::Probe, 0);
+            self.restart();
+        } else if previous.is_some() {
             self.restart();
         }
     }
@@ -249,7 +270,7 @@ impl Partition {
         }
     }
 
-    /// Stops permanently. A promoted partition no longer depends on the source.
+    /// Stops the partition, unless it has already finished.
     pub fn stop(&mut self, reason: StopReason) {
         if !matches!(self.phase, Phase::Finished) {
             self.finish(State::Stopped(reason));
@@ -416,6 +437,9 @@ impl Partition {
     fn begin_copy(&mut self, is_uncompared: bool, now: Now) {
         if is_uncompared && self.was_deleted && self.topic.source.topic_id.is_zero() {
             return self.stop(StopReason::Recreated);
+        }
+        if let Some(reason) = self.truncation.take().filter(|_| is_uncompared) {
+            return self.stop(reason);
         }
         self.was_deleted = false;
         self.progress.is_uncompared = is_uncompared;

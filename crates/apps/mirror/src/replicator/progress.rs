@@ -10,11 +10,12 @@ use super::compare::Totals;
 /// Why a partition has stopped. Nothing in the target is deleted in any of these cases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopReason {
-    /// The source does not have the partition. Unlike the other reasons, this one ends if the same topic returns.
+    /// The source does not have the partition. This ends if the same topic returns.
     Deleted,
     Recreated,
     /// The source has another cluster id, which is given.
     OtherCluster(String),
+    /// It is checked again when the source has another leader.
     Truncated {
         source_end: i64,
         copied: i64,

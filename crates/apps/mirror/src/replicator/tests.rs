@@ -497,3 +497,17 @@ fn verification_accepts_a_missing_record_only_if_a_newer_one_has_its_key() {
         State::Stopped(StopReason::Diverged(0))
     );
 }
+
+#[test]
+fn the_short_log_of_a_deposed_leader_stops_the_partition_only_until_the_next_leader() {
+    let mut world = copied(&["a", "b"], false);
+    world.source = Log::of(&["a"]);
+    let mut replicators = [world.replicator(Mode::Copy, Limits::default())];
+    world.run(&mut replicators, 40);
+    assert!(replicators[0].is_finished());
+    world.source = Log::of(&["a", "b", "c"]);
+    let partition = replicators[0].partitions.values_mut().next().unwrap();
+    partition.set_leader(Side::Source, Some(Leader { node: 1, epoch: 1 }));
+    world.run(&mut replicators, 40);
+    assert_eq!(world.targets[0].text(), "0a 1b 2c ");
+}
