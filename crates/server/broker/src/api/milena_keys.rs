@@ -2,6 +2,7 @@
 //! cluster-wide broker configs, which an Apache Kafka controller also accepts. Changing them therefore requires
 //! `ALTER_CONFIGS` on the cluster.
 
+mod marks;
 mod new_topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,6 +53,11 @@ pub(super) fn redirect(
     let mut redirected = RedirectedResources::new();
     let image = view.image();
     for resource in &mut request.resources {
+        if let Err(error) = marks::check_stored(&image, resource)
+            && may_see_error(caller, resource)
+        {
+            redirected.insert((resource.resource_type, Str::EMPTY), Err(error));
+        }
         let Some(owner) = owner(resource.resource_type, &resource.resource_name) else {
             continue;
         };
@@ -304,6 +310,7 @@ pub(super) fn strip_milena_keys(
     let image = view.image();
     let mut rejected = Vec::new();
     request.resources.retain_mut(|resource| {
+        marks::preserve(&image, resource);
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         let Some(owner) = owner(kind, name) else {
             return true;
@@ -364,7 +371,8 @@ pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntr
             name: key.name.to_owned(),
             value: Some(value.to_string()),
             source,
-            read_only: false,
+            // Tools that copy or reconcile the configs of a topic skip the read-only ones.
+            read_only: MirrorMark::has_key(key.name),
             sensitive: false,
             synonyms: vec![EntrySynonym {
                 name: key.name.to_owned(),

@@ -192,3 +192,42 @@ fn a_mirrored_append_needs_write_and_alter() {
     }
     assert_eq!(node.mirror("bob", SOURCE, 0, &[0]).error_code, 0);
 }
+
+#[test]
+fn the_cluster_wide_config_cannot_remove_a_mark() {
+    let mut node = Node::start_mirrored();
+    let resources = vec![alter_configs_request::AlterConfigsResource {
+        resource_type: 4,
+        // The controller does not allow this key to be removed.
+        configs: vec![alter_configs_request::AlterableConfig {
+            name: "min.insync.replicas".into(),
+            value: Some("1".into()),
+        }],
+        ..Default::default()
+    }];
+    let replace = AlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
+    assert_eq!(node.request("root", 2, &replace).responses[0].error_code, 0);
+    let configs = vec![incremental_alter_configs_request::AlterableConfig {
+        name: format!("mirror.source:{}", node.ids[0]).into(),
+        config_operation: 1,
+        value: None,
+    }];
+    let resources = vec![incremental_alter_configs_request::AlterConfigsResource {
+        resource_type: 4,
+        configs,
+        ..Default::default()
+    }];
+    let delete = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
+    assert_eq!(
+        node.request("root", 1, &delete).responses[0].error_code,
+        InvalidConfig.code()
+    );
+    node.inner.advance(100);
+    assert_eq!(node.mirror("root", SOURCE, 0, &[0]).error_code, 0);
+}
