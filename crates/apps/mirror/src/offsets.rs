@@ -17,7 +17,7 @@ use milena_protocol::{
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::replicator::State;
+use crate::replicator::{Replicator, State};
 use crate::session::Shared;
 
 /// Later versions of OffsetFetch and OffsetCommit have topic ids instead of names.
@@ -238,6 +238,13 @@ impl OffsetCopier {
             (self.copied, self.refreshed_at) = (BTreeMap::new(), Some(Instant::now()));
         }
         let (groups, mut errors) = list(shared, source, is_final).await;
+        if is_final {
+            errors.extend(
+                shared
+                    .driver
+                    .read(|replicator| find_lost_position(replicator, &groups)),
+            );
+        }
         let copied: BTreeMap<TopicPartition, i64> = shared.driver.read(|replicator| {
             let copying = replicator
                 .progress()
@@ -260,10 +267,15 @@ impl OffsetCopier {
             if planned.is_empty() || self.copied.get(&id) == Some(&planned) {
                 continue;
             }
-            let attempt =
-                async |target: &mut Client, node: &Node| commit(target, node, &id, &planned).await;
+            let attempt = async |target: &mut Client, node: &Node| {
+                commit(shared, target, node, &id, &planned).await
+            };
             match groups::at_coordinator(target, &id, "commitOffsets", attempt).await {
                 Ok(()) => drop(self.copied.insert(id, planned)),
+                Err(error) if is_final && error.code() == Some(ErrorCode::UnknownMemberId) => errors.push(format!(
+                    "the offsets of group {id} cannot be copied while it has members in the target. Stop them, or \
+                     exclude the group with --groups"
+                )),
                 Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => {
                     shared.warn(format!("The offsets of group {id} are not copied while it has members in the target"));
                 }
@@ -281,7 +293,21 @@ impl OffsetCopier {
     }
 }
 
+/// Describes a group that has yet to read records which the target has deleted.
+fn find_lost_position(replicator: &Replicator, groups: &[SourceGroup]) -> Option<String> {
+    replicator.progress().find_map(|partition| {
+        let (start, key) = (partition.deleted_in_target()?.end, (partition.topic.clone(), partition.partition));
+        let group = groups.iter().find(|group| group.commits.get(&key).is_some_and(|commit| commit.offset < start))?;
+        Some(format!(
+            "group {} has not read the records of {}-{} below offset {start}, which only the source still has. Let it \
+             read them there, or exclude it with --groups",
+            group.id, key.0, key.1
+        ))
+    })
+}
+
 async fn commit(
+    shared: &Shared<'_>,
     target: &mut Client,
     coordinator: &Node,
     group: &Str,
@@ -290,8 +316,24 @@ async fn commit(
     let connection = target.connection(Target::Node(coordinator.id)).await?;
     let current = receive_commits(request_commits(&connection, group, false)?).await?;
     let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+    let mut has_changes = false;
     for (key, (commit, copied)) in planned {
-        if let Some(committed_offset) = next_offset(commit.offset, *copied, current.get(key)) {
+        let next = next_offset(commit.offset, *copied, current.get(key));
+        if next.is_none()
+            && current
+                .get(key)
+                .is_some_and(|current| current.offset > commit.offset)
+        {
+            shared.warn(format!(
+                "Group {group} keeps its own offsets of {} in the target, which are ahead of the source's. If they are \
+                 from a rehearsal, reset them before its consumers move",
+                key.0
+            ));
+        }
+        if let Some(committed_offset) = next {
+            has_changes |= current
+                .get(key)
+                .is_none_or(|current| current.offset != committed_offset);
             topics
                 .entry(key.0.clone())
                 .or_default()
@@ -324,7 +366,11 @@ async fn commit(
         .response()
         .await?;
     let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-    results.try_for_each(|result| ClientError::check(result.error_code, None))
+    match results.try_for_each(|result| ClientError::check(result.error_code, None)) {
+        // The offsets are already there, and the members keep them from expiring.
+        Err(error) if !has_changes && error.code() == Some(ErrorCode::UnknownMemberId) => Ok(()),
+        result => result,
+    }
 }
 
 #[cfg(test)]

@@ -112,7 +112,16 @@ impl<'a> Shared<'a> {
                  before they are copied, and deleted keys would stay in the target. Check it with --verify"
             )
         });
-        report.warnings = warnings.collect();
+        let mut warnings: Vec<String> = warnings.collect();
+        let shorter = report
+            .partitions
+            .iter()
+            .filter(|partition| partition.deleted_in_target().is_some());
+        let shorter: BTreeSet<&Str> = shorter.map(|partition| &partition.topic).collect();
+        warnings.extend(shorter.into_iter().map(|topic| {
+            format!("{topic}: the target has deleted records that the source still has, by retention or on request")
+        }));
+        report.warnings = warnings;
         report
     }
 
@@ -129,7 +138,7 @@ impl<'a> Shared<'a> {
     }
 
     async fn send_reports(&self) -> Infallible {
-        let mut previous_errors = BTreeSet::new();
+        let (mut previous_errors, mut incomplete_topics) = (BTreeSet::new(), BTreeSet::new());
         loop {
             sleep(REPORT_INTERVAL).await;
             let report = self.report();
@@ -141,6 +150,14 @@ impl<'a> Shared<'a> {
             errors.extend(blocked.map(|(name, reason)| format!("{name} is not copied: {reason}")));
             for partition in &report.partitions {
                 let name = || format!("{}-{}", partition.topic, partition.partition);
+                if let Some(start @ 1..) = partition.initial_start
+                    && incomplete_topics.insert(partition.topic.clone())
+                {
+                    self.warn(format!(
+                        "{} is copied from offset {start}: the source has deleted earlier records",
+                        name()
+                    ));
+                }
                 match (&partition.state, &partition.error) {
                     (State::Stopped(reason), _) => {
                         errors.insert(format!("{} has stopped: {reason}", name()));

@@ -446,3 +446,28 @@ fn a_tiered_source_is_copied_into_a_tiered_target() {
         "Offset:2 a Offset:6 b Offset:8 c Offset:12 d"
     );
 }
+
+#[test]
+fn a_promotion_is_refused_if_the_target_has_deleted_unread_records() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, _) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    run(
+        &pair.source,
+        "kafka-consumer-groups",
+        "--reset-offsets --group g --topic t --to-offset 1 --execute",
+    );
+    let mut mirror = pair.mirror("");
+    pair.wait_for_offset("t", LATEST, 3);
+    mirror.kill();
+    delete_records(&pair.target, &pair.dirs[1], 2);
+    assert_contains(
+        &pair.run("--verify", 0),
+        "the target has deleted records that the source still has",
+    );
+    assert_contains(
+        &pair.run("--promote", 1),
+        "group g has not read the records of t-0 below offset 2",
+    );
+}

@@ -132,6 +132,7 @@ struct InFlight {
     route: Route,
     step: Step,
     partitions: Vec<TopicPartition>,
+    sent_at: Instant,
     /// Its share of the memory budget.
     bytes: usize,
 }
@@ -145,6 +146,8 @@ pub struct Replicator {
     in_flight: BTreeMap<u64, InFlight>,
     next_call: u64,
     needs_metadata: [bool; 2],
+    /// How often the size of transfers is halved for the link to each side. They start small.
+    halvings: [u32; 2],
     throttled_until: Instant,
     deadline: Instant,
     copied_bytes: u64,
@@ -159,6 +162,7 @@ impl Replicator {
             in_flight: BTreeMap::new(),
             next_call: 0,
             needs_metadata: [false; 2],
+            halvings: [3; 2],
             throttled_until: Instant::ZERO,
             deadline: Instant::NEVER,
             copied_bytes: 0,
@@ -291,6 +295,7 @@ impl Replicator {
         let Some(call) = self.in_flight.remove(&id) else {
             return;
         };
+        self.adapt_transfer_size(&call, result.as_ref().ok(), now.mono);
         let (step, side) = (call.step, call.route.side);
         let mut awaiting = Awaiting {
             id,

@@ -70,6 +70,8 @@ pub(super) struct Partition {
     failures: u32,
     suspicions: u32,
     empty_fetches: u32,
+    /// The end of a suspected gap, while its last offset is fetched to confirm it.
+    gap_end: Option<i64>,
     /// Whether the source's metadata has lacked the partition since the last successful comparison.
     was_deleted: bool,
     /// The truncation that an earlier leader reported. Only an equal record disproves it.
@@ -105,6 +107,7 @@ impl Partition {
             failures: 0,
             suspicions: 0,
             empty_fetches: 0,
+            gap_end: None,
             was_deleted: false,
             truncation: None,
             probed_end: 0,
@@ -165,7 +168,7 @@ impl Partition {
     pub fn read_offset(&self) -> i64 {
         match &self.phase {
             Phase::Compare(comparison) => comparison.next_read().map_or(0, |(_, offset)| offset),
-            _ => self.fetch_offset,
+            _ => self.gap_end.map_or(self.fetch_offset, |end| end - 1),
         }
     }
 
@@ -300,7 +303,7 @@ impl Partition {
             self.fetched_at,
         ) = (None, None, None, None);
         (self.released_to, self.next_release, self.empty_fetches) = (0, 0, 0);
-        self.queue = VecDeque::new();
+        (self.queue, self.gap_end) = (VecDeque::new(), None);
     }
 
     pub fn fail(&mut self, error: String, now: Instant) {
@@ -505,11 +508,13 @@ impl Partition {
         now: Instant,
     ) -> Result<Option<Chunk>, milena_records::BatchError> {
         let (offset, stable) = (self.read_offset(), stable_offset(data));
-        let log_end = match self.phase {
-            Phase::Copy if self.appending.is_none() && self.queue.is_empty() => self.append_offset,
-            Phase::Copy => offset,
-            _ => 0,
-        };
+        let is_copying = matches!(self.phase, Phase::Copy);
+        if self.gap_end.is_some() && !records_of(data).is_empty() {
+            (self.gap_end, self.empty_fetches) = (None, 0);
+            self.report_no_records(self.fetch_offset);
+            return Ok(None);
+        }
+        let log_end = if is_copying { offset } else { 0 };
         let chunk = committed_chunk(data, offset, log_end)?;
         if chunk.is_some() || offset >= stable {
             (self.served_at, self.empty_fetches) = (now, 0);
@@ -526,15 +531,22 @@ impl Partition {
         if self.empty_fetches < EMPTY_FETCHES_MAX {
             return Ok(None);
         }
-        // A slow remote read also returns nothing, but a compacted topic is never tiered.
         if side == Side::Source && !self.topic.is_compacted {
-            self.progress.error =
-                Some(format!("the source returns no records for offset {offset}"));
+            self.report_no_records(offset);
+            return Ok(None);
+        }
+        if is_copying && self.gap_end.is_none() {
+            // A slow remote read also returns nothing. Then the last offset, which is the newest, still has a batch.
+            (self.gap_end, self.empty_fetches) = (Some(stable), EMPTY_FETCHES_MAX / 2);
             return Ok(None);
         }
         reached("a mirror finds a gap at the end of a log");
         self.empty_fetches = 0;
-        Ok(Some(Chunk::gap(stable)))
+        Ok(Some(Chunk::gap(self.gap_end.take().unwrap_or(stable))))
+    }
+
+    fn report_no_records(&mut self, offset: i64) {
+        self.progress.error = Some(format!("the source returns no records for offset {offset}"));
     }
 
     fn enqueue(&mut self, chunk: Option<Chunk>, now: Now) {

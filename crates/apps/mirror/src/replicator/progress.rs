@@ -1,6 +1,7 @@
 //! What the replicator reports about a partition.
 
 use std::fmt;
+use std::ops::Range;
 
 use milena_base::Timestamp;
 use milena_protocol::Str;
@@ -157,6 +158,12 @@ impl Progress {
         let from = self.copied?.max(self.source_start?);
         let is_waiting = from >= stable && stable < self.source_end?;
         (is_waiting && self.state == State::Copying).then_some(stable)
+    }
+
+    /// The offsets that the source still has, but the target has deleted.
+    pub fn deleted_in_target(&self) -> Option<Range<i64>> {
+        let range = self.source_start?..self.target_start?;
+        (self.state == State::Copying && !range.is_empty()).then_some(range)
     }
 
     /// The offset to which the target's log start must rise, if any. A standby keeps what the source deletes.

@@ -10,7 +10,7 @@ use milena_base::{Instant, Now, list_offsets};
 use milena_protocol::TopicPartition;
 use milena_protocol::produce_request::MirrorPartitionData;
 
-use super::calls::{self, Call, Request, Route};
+use super::calls::{self, Call, Request, Response, Route};
 use super::partition::Partition;
 use super::{InFlight, Mode, Replicator, Side, Step};
 
@@ -23,6 +23,11 @@ const FETCH_PARTITIONS_MAX: usize = 500;
 const TAIL_DIVISOR: usize = 8;
 /// Unused throttle capacity is kept for this long, which makes up for the round trips.
 const THROTTLE_BURST: Duration = Duration::from_millis(250);
+
+/// A transfer that outlasts `request.timeout.ms` is lost, so transfers grow while they are fast, and shrink if slow.
+const FAST_TRANSFER: Duration = Duration::from_secs(2);
+const SLOW_TRANSFER: Duration = Duration::from_secs(8);
+const HALVINGS_MAX: u32 = 8;
 
 /// The partitions that are ready for a kind of request, by leader.
 type Ready = BTreeMap<(Step, i32), Vec<TopicPartition>>;
@@ -62,13 +67,14 @@ impl Replicator {
     /// Also returns the bytes that the partitions hold.
     fn ready(&mut self, now: Instant) -> (Ready, usize) {
         let queued_bytes: usize = self.partitions.values().map(Partition::memory_bytes).sum();
+        let transfer_bytes = self.transfer_bytes();
         let (mut ready, mut deadline) = (Ready::new(), Instant::NEVER);
         for (key, partition) in &mut self.partitions {
             partition.check_fetch_interval(now);
             let append = partition.can_append().then_some(Step::Append);
             for step in append
                 .into_iter()
-                .chain(partition.next_step(self.limits.response_bytes_max, now))
+                .chain(partition.next_step(transfer_bytes, now))
             {
                 let due = match step {
                     Step::Append => Instant::ZERO,
@@ -162,6 +168,7 @@ impl Replicator {
         self.in_flight.insert(
             id,
             InFlight {
+                sent_at: now,
                 route,
                 step,
                 partitions,
@@ -178,11 +185,11 @@ impl Replicator {
 
     /// The limit of a fetch response, or `None` if the budget has no capacity for it.
     fn response_bytes(&self, step: Step, partitions: &[&Partition], free: usize) -> Option<usize> {
-        let full = self.limits.response_bytes_max;
+        let full = self.transfer_bytes();
         let bytes = match step {
             Step::Fetch if partitions.iter().any(|partition| partition.is_behind()) => full,
             // It is always in flight, for each broker, and its first records end the idleness anyway.
-            Step::LongPoll => full / TAIL_DIVISOR / TAIL_DIVISOR,
+            Step::LongPoll => self.limits.response_bytes_max / TAIL_DIVISOR / TAIL_DIVISOR,
             Step::Compare(_) | Step::Inspect => full / 2,
             _ => full / TAIL_DIVISOR,
         };
@@ -216,10 +223,11 @@ impl Replicator {
 
     /// Returns the request, the number of partitions in it, and the size of their batches.
     fn append(&mut self, id: u64, keys: &[TopicPartition]) -> (Request, usize, usize) {
+        let bytes_max = self.transfer_bytes();
         let (mut topics, mut count, mut bytes) = (Vec::new(), 0, 0);
         for key in keys {
             let partition = self.partitions.get_mut(key).expect("it was ready");
-            if count > 0 && bytes + partition.memory_bytes() > self.limits.response_bytes_max {
+            if count > 0 && bytes + partition.memory_bytes() > bytes_max {
                 break;
             }
             let (expected_log_end_offset, batches) = partition.take_append(id);
@@ -236,6 +244,38 @@ impl Replicator {
             count,
             bytes,
         )
+    }
+
+    /// The size of a response or an append that both links can carry in time.
+    fn transfer_bytes(&self) -> usize {
+        (self.limits.response_bytes_max >> self.halvings[0].max(self.halvings[1])).max(1)
+    }
+
+    pub(super) fn adapt_transfer_size(
+        &mut self,
+        call: &InFlight,
+        response: Option<&Response>,
+        now: Instant,
+    ) {
+        let bytes = match response {
+            Some(Response::Fetch(response)) => {
+                let partitions = response
+                    .responses
+                    .iter()
+                    .flat_map(|topic| &topic.partitions);
+                partitions
+                    .filter_map(|data| Some(data.records.as_ref()?.len()))
+                    .sum()
+            }
+            _ => call.bytes,
+        };
+        let (elapsed, is_full) = (now.since(call.sent_at), bytes >= self.transfer_bytes() / 2);
+        let halvings = &mut self.halvings[call.route.side as usize];
+        if elapsed > SLOW_TRANSFER && bytes > 0 {
+            *halvings = (*halvings + 1).min(HALVINGS_MAX);
+        } else if elapsed < FAST_TRANSFER && is_full && response.is_some() {
+            *halvings = halvings.saturating_sub(1);
+        }
     }
 
     /// Delays the next fetches by the time that these bytes take at the throttled rate.

@@ -511,3 +511,21 @@ fn the_short_log_of_a_deposed_leader_stops_the_partition_only_until_the_next_lea
     world.run(&mut replicators, 40);
     assert_eq!(world.targets[0].text(), "0a 1b 2c ");
 }
+
+#[test]
+fn fetches_grow_on_a_fast_link_and_shrink_after_a_timeout() {
+    let mut world = World::new(Log::of(&["a"; 400]), 1);
+    let limits = Limits {
+        response_bytes_max: 2_048,
+        ..Limits::default()
+    };
+    let mut replicators = [world.replicator(Mode::Copy, limits)];
+    world.run(&mut replicators, 12);
+    assert_eq!(replicators[0].halvings, [0, 0]);
+    let calls = replicators[0].poll(world.now);
+    world.now.mono += Duration::from_secs(30);
+    for call in calls {
+        replicators[0].on_response(call.id, Err("timed out".into()), world.now);
+    }
+    assert_eq!(replicators[0].halvings, [1, 1]);
+}

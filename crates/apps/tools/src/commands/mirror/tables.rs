@@ -149,6 +149,7 @@ pub(super) fn report_json(report: &Report) -> String {
             "state": state(partition),
             "source_start_offset": partition.source_start,
             "source_end_offset": partition.source_end,
+            "target_start_offset": partition.target_start,
             "copied_offset": partition.copied,
             "lag_records": partition.lag_records(),
             "lag_seconds": lag_seconds(partition, report),
@@ -179,7 +180,7 @@ fn missing(partition: &Promoted) -> Option<i64> {
 
 pub(super) fn promotion(promoted: &[Promoted], is_forced: bool) -> String {
     if promoted.is_empty() {
-        return "The selected topics are already promoted.\n".into();
+        return "The selected topics are already promoted. Whether the source has grown since was not checked.\n".into();
     }
     let row = |partition: &Promoted| {
         let offsets = [partition.copied, partition.source_end, missing(partition)].map(cell);
