@@ -271,6 +271,19 @@ fn a_standby_keeps_its_records_if_the_source_is_recreated_and_lost() {
     write(&mut source, "t", "a b c");
     let mut mirror = pair.mirror("--standby");
     pair.wait_for_offset("t", LATEST, 3);
+    let mut swapped = Command::new(env!("CARGO_BIN_EXE_milena"));
+    swapped.args([
+        "mirror",
+        "--from",
+        &pair.target.address,
+        "--to",
+        &pair.source.address,
+    ]);
+    Process::start(&mut swapped).wait_for("--from and --to are swapped", TIMEOUT);
+    assert_contains(
+        &pair.run("--status --topics typo", 1),
+        "no selected topic is mirrored",
+    );
     delete_records(&pair.source, &pair.dirs[0], 2);
     for (key, value) in [("retention.ms", "3600000"), ("max.message.bytes", "5000")] {
         assert_eq!(
@@ -431,5 +444,30 @@ fn a_tiered_source_is_copied_into_a_tiered_target() {
     assert_eq!(
         read(&pair.target, "t", 4),
         "Offset:2 a Offset:6 b Offset:8 c Offset:12 d"
+    );
+}
+
+#[test]
+fn a_promotion_is_refused_if_the_target_has_deleted_unread_records() {
+    let pair = Pair::start(|dir, _| dir);
+    let (mut source, _) = pair.wires();
+    source.create_topic("t", 1, &[]);
+    write(&mut source, "t", "a b c");
+    run(
+        &pair.source,
+        "kafka-consumer-groups",
+        "--reset-offsets --group g --topic t --to-offset 1 --execute",
+    );
+    let mut mirror = pair.mirror("");
+    pair.wait_for_offset("t", LATEST, 3);
+    mirror.kill();
+    delete_records(&pair.target, &pair.dirs[1], 2);
+    assert_contains(
+        &pair.run("--verify", 0),
+        "the target has deleted records that the source still has",
+    );
+    assert_contains(
+        &pair.run("--promote", 1),
+        "group g has not read the records of t-0 below offset 2",
     );
 }

@@ -497,3 +497,35 @@ fn verification_accepts_a_missing_record_only_if_a_newer_one_has_its_key() {
         State::Stopped(StopReason::Diverged(0))
     );
 }
+
+#[test]
+fn the_short_log_of_a_deposed_leader_stops_the_partition_only_until_the_next_leader() {
+    let mut world = copied(&["a", "b"], false);
+    world.source = Log::of(&["a"]);
+    let mut replicators = [world.replicator(Mode::Copy, Limits::default())];
+    world.run(&mut replicators, 40);
+    assert!(replicators[0].is_finished());
+    world.source = Log::of(&["a", "b", "c"]);
+    let partition = replicators[0].partitions.values_mut().next().unwrap();
+    partition.set_leader(Side::Source, Some(Leader { node: 1, epoch: 1 }));
+    world.run(&mut replicators, 40);
+    assert_eq!(world.targets[0].text(), "0a 1b 2c ");
+}
+
+#[test]
+fn fetches_grow_on_a_fast_link_and_shrink_after_a_timeout() {
+    let mut world = World::new(Log::of(&["a"; 400]), 1);
+    let limits = Limits {
+        response_bytes_max: 2_048,
+        ..Limits::default()
+    };
+    let mut replicators = [world.replicator(Mode::Copy, limits)];
+    world.run(&mut replicators, 12);
+    assert_eq!(replicators[0].halvings, [0, 0]);
+    let calls = replicators[0].poll(world.now);
+    world.now.mono += Duration::from_secs(30);
+    for call in calls {
+        replicators[0].on_response(call.id, Err("timed out".into()), world.now);
+    }
+    assert_eq!(replicators[0].halvings, [1, 1]);
+}
