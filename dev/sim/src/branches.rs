@@ -27,6 +27,14 @@ const NEVER: &[(&str, &str)] = &[
         "a metadata transaction that its controller left open is aborted",
         "it is written when a cluster is new, and faults begin later",
     ),
+    (
+        "a mirror finds a gap at the end of a log",
+        "no mirrored topic is compacted",
+    ),
+    (
+        "a mirror finds that its source has diverged",
+        "no mirrored topic allows unclean elections",
+    ),
     ("a rebalance ends without any of its static members", STATIC),
     ("a request asks for more than a metadata batch holds", FEW),
     ("a static member's new id can't be recorded", STATIC),

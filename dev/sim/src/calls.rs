@@ -66,9 +66,10 @@ impl World {
 
     fn send_client_request(&mut self, index: usize, sent: SentRequest) {
         let (node, now) = (sent.node, Instant(self.now));
+        let link = sent.connection * self.nodes.len() + node;
         let client = &mut self.clients[index];
         let options = client.link_options();
-        let connection = client.links.entry(node);
+        let connection = client.links.entry(link);
         let connection = connection.or_insert_with(|| {
             let at = Now {
                 mono: now,
@@ -84,6 +85,6 @@ impl World {
             waiter: Some(Waiter::Actor(index, sent.tag)),
         };
         connection.link.call(call, now);
-        self.drive(Initiator::Client { index, node });
+        self.drive(Initiator::Client { index, link });
     }
 }

@@ -28,6 +28,9 @@ const BACKUPS: [Plant; 4] = [
     Plant::RecoveryDeletes,
 ];
 
+/// The bugs that only plans with mirrors can detect.
+const MIRRORS: [Plant; 2] = [Plant::MirrorCopiesAborted, Plant::MirrorKeepsFetchOffset];
+
 /// The result of a search.
 #[derive(Debug)]
 pub enum HuntResult {
@@ -47,6 +50,8 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
         }
         let baseline = if BACKUPS.contains(&plant) {
             Plan::with_backups(seed)
+        } else if MIRRORS.contains(&plant) {
+            Plan::with_mirrors(seed)
         } else {
             Plan::of_seed(seed)
         };

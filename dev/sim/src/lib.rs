@@ -60,6 +60,8 @@ use clients::delivery_history::DeliveryHistory;
 use clients::guest::Guest;
 use clients::ledger::Ledger;
 use clients::member::Member;
+use clients::mirror::Mirror;
+use clients::mirror_operator::MirrorOperator;
 use clients::producer::{Producer, Writes};
 use clients::rereader::Rereader;
 use clients::scanner::Scanner;
@@ -218,7 +220,8 @@ fn share_members(
     (0..plan.shape.share_members).map(member).collect()
 }
 
-/// The clients of the keyed topic, of the topic that is deleted and recreated, and of the bucket, if the plan has those.
+/// The clients of the keyed topic, of the topic that is deleted and recreated, of the bucket and of the copies, if the
+/// plan has those.
 fn special_clients(
     plan: &Plan,
     brokers: &[usize],
@@ -252,6 +255,14 @@ fn special_clients(
         if tiered.has_unclean_topic {
             let writer = UncleanWriter::new(brokers.to_vec());
             clients.push(("unclean-writer", Box::new(writer)));
+        }
+    }
+    if let Some(mirroring) = plan.shape.mirroring {
+        let topics: Vec<String> = (0..plan.shape.topics.len()).map(topic_name).collect();
+        let operator = MirrorOperator::new(brokers.to_vec(), &topics, mirroring);
+        clients.push(("operator", Box::new(operator)));
+        for name in ["mirror0", "mirror1"].into_iter().take(mirroring.mirrors) {
+            clients.push((name, Box::new(Mirror::new(brokers.to_vec(), mirroring))));
         }
     }
     clients

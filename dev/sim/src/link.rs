@@ -145,7 +145,7 @@ impl World {
                     .filter(|_| node.incarnation == incarnation)?;
                 live.links.all.get_mut(&link)
             }
-            Initiator::Client { index, node } => self.clients[index].links.get_mut(&node),
+            Initiator::Client { index, link } => self.clients[index].links.get_mut(&link),
         }
     }
 

@@ -22,6 +22,7 @@ milena-sim --seeds A..B        many, a line for each that fails; at the end the 
 milena-sim --minutes M         as many as fit into that time from the first on, and 100 in any case
   --tiered                     only those with tiered storage
   --backups                    the plans with backups, restores and quorum recoveries instead of the others
+  --mirrors                    the plans with mirrors instead of the others
   --twice K                    the first K of them twice: same digests
   --jobs N                     at a time (2)
   --shrink                     a failing seed is made smaller, and the smaller one's transcript printed
@@ -45,7 +46,8 @@ struct Options {
     jobs: usize,
     shrink: bool,
     is_tiered_only: bool,
-    has_backups: bool,
+    /// Replaces [`Plan::of_seed`].
+    generator: Option<fn(u64) -> Plan>,
     plant: Option<Plant>,
     plants: Vec<Plant>,
     minutes: Option<u64>,
@@ -53,11 +55,7 @@ struct Options {
 
 impl Options {
     fn plan(&self, seed: u64) -> Plan {
-        let plan = if self.has_backups {
-            Plan::with_backups(seed)
-        } else {
-            Plan::of_seed(seed)
-        };
+        let plan = self.generator.unwrap_or(Plan::of_seed)(seed);
         Plan {
             plant: self.plant,
             ..plan
@@ -119,7 +117,8 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options, Strin
             "--twice" => options.twice = number()?.0.map_err(|e| e.to_string())?,
             "--jobs" => options.jobs = number()?.0.map_err(|e| e.to_string())? as usize,
             "--tiered" => options.is_tiered_only = true,
-            "--backups" => options.has_backups = true,
+            "--backups" => options.generator = Some(Plan::with_backups),
+            "--mirrors" => options.generator = Some(Plan::with_mirrors),
             "--shrink" => options.shrink = true,
             "--plants" => options.plants = plants_of(&number()?.1)?,
             "--plant" => options.plant = Some(plant_of(&number()?.1)?),

@@ -24,7 +24,7 @@ pub enum Initiator {
         link: u64,
     },
     /// A client's link to one node.
-    Client { index: usize, node: usize },
+    Client { index: usize, link: usize },
 }
 
 /// A message on a connection.

@@ -3,6 +3,7 @@
 //!
 //! Numbers in brackets refer to INVARIANTS.md.
 
+mod copies;
 mod dead_letter;
 mod replica;
 
@@ -24,6 +25,8 @@ use crate::plan::{KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
 use crate::table::{RetainedRecords, Table, retained_records};
 use crate::tier_checks::TierChecks;
+pub use copies::FIRST_OWN_VALUE;
+use copies::VisibleRecords;
 use dead_letter::DeadLetter;
 
 /// An invariant violation.
@@ -58,6 +61,7 @@ pub struct CommittedPartition {
     batches: BTreeMap<i64, Committed>,
     /// Values of the records, by offset.
     pub values: BTreeMap<i64, u64>,
+    visible: VisibleRecords,
     /// The dead letters in it.
     pub dead_letters: Vec<DeadLetter>,
     /// The largest high watermark that any replica has shown.
@@ -544,13 +548,14 @@ fn compare(
             .batches
             .last_key_value()
             .map(|(_, batch)| batch.last + 1);
-        if end.is_some_and(|end| end != base) {
+        if end.is_some_and(|end| end > base || end < base && !known.is_copy()) {
             return violation(
                 "committed-is-for-good",
                 format!("{replica_name}: a batch at {base}, where {end:?} was the end"),
             );
         }
         known.batches.insert(base, found);
+        known.visible.add_batch(batch);
         record_values(known, locations, id, batch)
     });
     match compared {
@@ -571,7 +576,7 @@ fn record_values(
     id: TopicIdPartition,
     batch: &Batch,
 ) -> Check {
-    if batch.header().is_control() || known.name.starts_with("__") {
+    if batch.header().is_control() || known.name.starts_with("__") || known.is_copy() {
         return Ok(());
     }
     for record in batch.records(Limits::default()) {

@@ -5,6 +5,7 @@ mod backups;
 mod changes;
 mod extras;
 mod losses;
+mod mirrors;
 mod scaling;
 mod scenes;
 mod standalone;
@@ -16,6 +17,7 @@ use milena_base::{Plant, Prng};
 use milena_tiered::SegmentState;
 
 pub use backups::Mistake;
+pub use mirrors::{COPY_PREFIX, Mirroring};
 pub use scaling::Scale;
 pub use tiered::{DELETION_REQUESTS, StoreFault, Tiered, UPLOAD_REQUESTS};
 
@@ -105,6 +107,8 @@ pub struct Shape {
     pub threads: Vec<(&'static str, usize)>,
     /// Set if the plan is about backups. It then has its own workload, faults and checks.
     pub mistake: Option<Mistake>,
+    /// Set if mirrors copy the workload's topics.
+    pub mirroring: Option<Mirroring>,
     /// Set if the workload's topics are tiered.
     pub tiered: Option<Tiered>,
 }
@@ -463,6 +467,7 @@ fn shape(prng: &mut Prng) -> Shape {
         logs_in: false,
         threads: Vec::new(),
         mistake: None,
+        mirroring: None,
         tiered: None,
     }
 }

@@ -132,6 +132,8 @@ pub struct Stats {
     pub offset_commits: u64,
     /// Records that a share group's members finished.
     pub shared: u64,
+    /// Records that mirrors copied.
+    pub copied: u64,
     pub elections: u64,
     pub leader_epochs: u64,
     pub images_compared: u64,
@@ -141,7 +143,7 @@ impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} events, {} messages, {} faults, {} records acked, {} read, {} transactions, {} offset commits, {} records shared, {} quorum leaders, {} partition leaders, {} images compared",
+            "{} events, {} messages, {} faults, {} records acked, {} read, {} transactions, {} offset commits, {} records shared, {} copied, {} quorum leaders, {} partition leaders, {} images compared",
             self.events,
             self.messages,
             self.faults,
@@ -150,6 +152,7 @@ impl fmt::Display for Stats {
             self.transactions,
             self.offset_commits,
             self.shared,
+            self.copied,
             self.elections,
             self.leader_epochs,
             self.images_compared
@@ -336,6 +339,7 @@ impl World {
         self.stats.transactions = done("transactor");
         self.stats.offset_commits = done("member");
         self.stats.shared = done("sharer");
+        self.stats.copied = self.partition_checks.copied_records();
         self.stats.messages = self.net.sent;
         self.stats.elections = self.quorum_checks.elections;
         self.stats.leader_epochs = self.partition_checks.leader_epochs;

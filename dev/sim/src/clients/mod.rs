@@ -12,6 +12,8 @@ pub mod history_writer;
 pub mod jobs;
 pub mod ledger;
 pub mod member;
+pub mod mirror;
+pub mod mirror_operator;
 pub mod producer;
 mod reader;
 mod requests;
@@ -40,6 +42,8 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// A request on its way to a node.
 pub struct SentRequest {
     pub node: usize,
+    /// Most clients have only connection 0 to each node.
+    pub connection: usize,
     pub request: Box<dyn PeerRequest>,
     pub version: i16,
     pub tag: u64,
@@ -60,8 +64,19 @@ pub struct Cx<'a> {
 
 impl Cx<'_> {
     pub fn send(&mut self, node: usize, request: impl Request, version: i16, tag: u64) {
+        self.send_on((node, 0), request, version, tag);
+    }
+
+    pub fn send_on(
+        &mut self,
+        (node, connection): (usize, usize),
+        request: impl Request,
+        version: i16,
+        tag: u64,
+    ) {
         self.requests.push(SentRequest {
             node,
+            connection,
             request: Box::new(request),
             version,
             tag,
@@ -111,7 +126,7 @@ pub struct Client {
     pub name: String,
     pub actor: Box<dyn Actor>,
     pub prng: Prng,
-    /// Its connection to each node.
+    /// Its connections to the nodes.
     pub links: BTreeMap<usize, ClientLink>,
     /// The timer that is scheduled.
     pub timer: Time,

@@ -2,6 +2,7 @@
 
 mod backups;
 mod invariants;
+mod mirrors;
 mod scaling;
 mod tiered;
 

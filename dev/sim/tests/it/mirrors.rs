@@ -1,0 +1,15 @@
+//! Mirrors that crash while the leaders of both sides change.
+
+use milena_sim::plan::Plan;
+use milena_sim::{Transcript, run};
+
+#[test]
+fn a_copy_stays_a_prefix_of_its_source() {
+    // One mirror that copies everything, and two mirrors with a promotion.
+    for seed in [2, 3] {
+        let outcome = run(&Plan::with_mirrors(seed), Transcript::default());
+        let command = format!("cargo xtask sim --mirrors --seed {seed}");
+        assert_eq!(outcome.failure, None, "{command}");
+        assert!(outcome.stats.copied > 20, "{command}");
+    }
+}
