@@ -9,6 +9,7 @@ mod group;
 mod group_offsets;
 mod groups;
 pub mod login;
+mod mirror_marks;
 mod new_topic;
 mod queue;
 mod queues;

@@ -11,7 +11,7 @@ use milena_protocol::{CreatePartitionsRequest, Str, TopicPartition};
 use milena_web::path;
 
 use super::topics::format_rate;
-use super::{brokers, topic_groups};
+use super::{brokers, mirror_marks, topic_groups};
 use crate::load::{Load, STEP_SECONDS};
 use crate::page::{Page, PageContext, PageResponse, new_client};
 use crate::page_error::PageError;
@@ -68,6 +68,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
     // Former leaders hold a part of the history, so all brokers are queried.
     let brokers: Vec<i32> = ctx.client.nodes().keys().copied().collect();
     let load = Load::fetch(&mut ctx.client, &brokers, Some(&name)).await;
+    let mirror_notice = mirror_marks::notice(&mut ctx.client, &name).await;
     let partition_count = topic.partitions.len().to_string();
     let fields = html! {
         (hidden("topic", &name))
@@ -82,6 +83,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         name.clone(),
         html! {
             (tabs(&name, ""))
+            (mirror_notice)
             div id="now" data-fresh=(STEP_SECONDS) data-from="?refresh=1" {
                 (summary(&topic, &details))
                 (parts::throughput(&load))

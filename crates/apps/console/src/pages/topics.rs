@@ -8,6 +8,7 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{Str, TopicPartition};
 use milena_web::path;
 
+use super::mirror_marks::{self, Mirrors};
 use crate::page::{Page, PageContext, PageResponse};
 use crate::page_error::PageError;
 use crate::parts::{
@@ -70,6 +71,8 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
         .iter()
         .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
     let rates = queries::rates(&mut ctx.client, partitions.collect()).await;
+    let names = shown.iter().map(|topic| topic.name.clone());
+    let mirrors = mirror_marks::fetch(&mut ctx.client, names.collect()).await;
     let fields = html! {
         (field("Name", "find", ctx.field("find"), "contains"))
         (choice("Sort by", "sort", &SORTS, &sort))
@@ -83,7 +86,7 @@ async fn show(mut ctx: PageContext) -> Result<PageResponse, PageError> {
                 span.soft { (pluralize(found, "topic")) }
                 a.button href="/new-topic" { "Create a topic" }
             }
-            (topics_table(&shown, &rates))
+            (topics_table(&shown, &rates, &mirrors))
             @if let Some(omission) = queries::unreported_notice(&directories) { p.soft { (omission) } }
             (pagination(&ctx.query, PAGE.path, start, found))
         },
@@ -120,7 +123,11 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> To
     }
 }
 
-fn topics_table(topics: &[Topic], rates: &BTreeMap<TopicPartition, f64>) -> Markup {
+fn topics_table(
+    topics: &[Topic],
+    rates: &BTreeMap<TopicPartition, f64>,
+    mirrors: &Mirrors,
+) -> Markup {
     const SIZE_COLUMN: usize = 3;
     let is_tiered = topics.iter().any(|topic| topic.remote_bytes.is_some());
     let row = |topic: &Topic| {
@@ -130,7 +137,7 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<TopicPartition, f64>) -> Mark
             .take_while(|((name, _), _)| *name == topic.name);
         let rate: Option<f64> = topic_rates.map(|(_, rate)| *rate).reduce(|a, b| a + b);
         let mut cells = vec![
-            html! { a href=(path(&["topics", &topic.name])) { (topic.name) } },
+            html! { a href=(path(&["topics", &topic.name])) { (topic.name) } (mirror_marks::badge(mirrors, &topic.name)) },
             html! { (count(topic.partitions as i64)) },
             html! { (topic.replicas) },
             html! { (topic.bytes.map_or("–".into(), bytes)) },
@@ -209,6 +216,7 @@ mod tests {
         topics_table(
             &[row(&topic, &queries::sizes(&directories))],
             &BTreeMap::new(),
+            &Mirrors::new(),
         )
         .into_string()
     }

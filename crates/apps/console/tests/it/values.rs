@@ -176,3 +176,26 @@ fn escaped_text_is_shown_and_found_as_people_write_it() {
             .contains("u00fc")
     );
 }
+
+#[test]
+fn a_mirror_is_marked_until_it_is_promoted() {
+    let node = Node::start(&[]);
+    let browser = Browser::new(&node.console());
+    for topic in ["copy", "own"] {
+        browser.submit_with_token("/new-topic", &[("topic", topic)]);
+    }
+    let set = |key, value| {
+        let fields = [("key", key), ("value", value)];
+        browser.submit_with_token("/topics/copy/configuration", &fields);
+    };
+    let marks = || {
+        let names = browser.get("/topics").rows().into_iter().skip(1);
+        let is_marked: Vec<bool> = names.map(|row| row[0].ends_with("mirror")).collect();
+        let page = browser.get("/topics/copy").text;
+        (is_marked, page.contains("a copy of orders in cluster old."))
+    };
+    set("mirror.source", "old/orders/AAAAAAAAAAAAAAAAAAAAAQ");
+    assert_eq!(marks(), (vec![true, false], true));
+    set("mirror.promoted", "true");
+    assert_eq!(marks(), (vec![false, false], false));
+}
