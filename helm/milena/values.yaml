@@ -81,7 +81,7 @@ service:
   headlessAnnotations: {}
 
 networkPolicy:
-  # If true, only the nodes and the hooks reach the internal and controller ports.
+  # If true, only the nodes, the hooks and the mirror reach the internal and controller ports.
   enabled: false
   # The NetworkPolicy peers that reach the client, console and registry ports, and the metrics. An empty list allows all.
   clients: []
@@ -118,6 +118,26 @@ tieredStorage:
   credentialsSecretName: ""
   # A positive interval enables backups.
   backupIntervalMs: 0
+
+mirror:
+  # HOST:PORT of another Kafka cluster. If set, `milena mirror` copies that cluster into this one.
+  from: ""
+  # A Secret with the key client.properties, and any files that it names. It is mounted at /etc/milena/from.
+  fromSecretName: ""
+  # The same for this cluster, at /etc/milena/to. By default, the mirror connects as the nodes do, as a super user.
+  toSecretName: ""
+  # Regular expressions. The default is all groups, and all topics whose names do not begin with two underscores.
+  topics: ""
+  groups: ""
+  # If true, this cluster keeps records that the source deletes early.
+  standby: false
+  # 0 is no limit.
+  throttleBytesPerSecond: 0
+  # Further flags, such as [--acls].
+  extraArgs: []
+  # The default is {requests: {cpu: 100m, memory: 128Mi}}.
+  resources: {}
+  podAnnotations: {}
 
 metrics:
   # A Secret with the key `password`. Without it, a cluster with users omits the series that name topics or groups.

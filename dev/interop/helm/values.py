@@ -37,6 +37,7 @@ EVERYTHING = {
         "credentialsSecretName": "store",
         "backupIntervalMs": 3_600_000,
     },
+    "mirror": {"from": "old.test:9096", "fromSecretName": "old", "standby": True, "throttleBytesPerSecond": 50_000_000},
     "serviceAccount": {"annotations": {"role": "store"}},
     "metrics": {"passwordSecretName": "metrics", "serviceMonitor": {"enabled": True}},
 }
@@ -95,6 +96,8 @@ MISTAKES = {
     "tieredStorage.url=bucket": "url",
     "tieredStorage.backupIntervalMs=1": "tieredStorage.url",
     r"config.balancer\.mode=true": "on-join",
+    "mirror.topics=a": "mirror.from",
+    "mirror.from=old.test": "from",
     "image.digest=latest": "digest",
     "tls.trustBundle.secretName=a": "tls.enabled",
     "serviceAccount.create=false": "serviceAccount.name",
@@ -106,6 +109,31 @@ MISTAKES = {
     "acls[0].principal=User:a,acls[0].resourceType=topic,acls[0].name=a,acls[0].operations[0]=Read": "auth.acls",
     f"fullnameOverride={'a' * 42}": "41 characters",
 }
+
+
+def check_mirror(template: list[str], everything: Path) -> None:
+    def render(*flags: str) -> str:
+        return run(*template, "--values", everything, "--show-only=templates/mirror.yaml", *flags)
+
+    def arguments(rendered: str) -> str:
+        (found,) = re.findall(r"args: (.*)", rendered)
+        return " ".join(json.loads(found))
+
+    assert "mirror" not in run(*template)
+    as_node = render("--set=replicas=1", "--namespace=a")
+    assert arguments(as_node) == (
+        "--from old.test:9096 --to milena-0.milena-headless.a.svc.cluster.local:9094"
+        " --to-config /etc/milena/to/client.properties --from-config /etc/milena/from/client.properties"
+        " --standby --throttle 50000000 --metrics :9404"
+    )
+    kinds = re.findall(r"^kind: (.*)", as_node, re.MULTILINE)
+    assert sorted(kinds) == ["Deployment", "NetworkPolicy", "Service", "ServiceMonitor"], kinds
+    assert re.findall(r'secretName: "(.*?)"', as_node) == ["old", "milena-tls", "cas"]
+    assert "milena/cluster" not in as_node, "the mirror's pod would count as a node"
+    as_user = render("--set=mirror.toSecretName=user,mirror.topics=a.*,mirror.groups=b,mirror.extraArgs={--acls}")
+    assert re.findall(r'secretName: "(.*?)"', as_user) == ["old", "user"], "the pod must not have the nodes' key"
+    assert arguments(as_user).count(":9092") == 3
+    assert "--topics a.* --groups b --standby --throttle 50000000 --acls" in arguments(as_user)
 
 
 def check(helm: Path, home: Path) -> None:
@@ -122,6 +150,7 @@ def check(helm: Path, home: Path) -> None:
     assert rendered.count('tolerations: [{"key":"controllers"}]') == 1
     assert all(re.search('"team": ?"data"', resource) for resource in rendered.split("\n---\n"))
     assert run(*template, "--values", everything) == rendered, "GitOps needs the same output each time"
+    check_mirror(template, everything)
     for replicas, voters in [(1, "0"), (2, "0"), (4, "0,1,2"), (9, "0,1,2")]:
         assert f'milena/voters: "{voters}"' in run(*template, "--set", f"replicas={replicas}")
     inexact = ('--set-json=config={"log.retention.ms": 9223372036854775807}', "quotes")

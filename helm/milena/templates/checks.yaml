@@ -54,6 +54,11 @@
 {{- fail "the values below console require console.enabled" }}
 {{- end }}
 {{- end }}
+{{- with $values.mirror }}
+{{- if and (not .from) (or .fromSecretName .toSecretName .topics .groups .standby .throttleBytesPerSecond .extraArgs .resources .podAnnotations) }}
+{{- fail "the values below mirror require mirror.from" }}
+{{- end }}
+{{- end }}
 {{- with $values.tieredStorage }}
 {{- if and (not .url) (or .options .credentialsSecretName .backupIntervalMs) }}
 {{- fail "the values below tieredStorage require tieredStorage.url" }}

@@ -12,12 +12,16 @@ spec:
     matchLabels: {{- include "milena.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # The nodes and the hooks reach all ports.
+    # The nodes, the hooks and the mirror reach all ports.
     - from:
         - podSelector:
             matchLabels: {{- include "milena.selector" . | nindent 14 }}
         - podSelector:
             matchLabels: {milena/hook-of: {{ quote $name }}}
+        {{- if (.Values.mirror).from }}
+        - podSelector:
+            matchLabels: {milena/mirror-of: {{ quote $name }}}
+        {{- end }}
     - ports:
         - port: 9092
         {{- if .Values.console.enabled }}
