@@ -28,6 +28,7 @@ mod mirror;
 mod moves;
 mod node_dir;
 mod oauth;
+mod offset_mirror;
 mod operations;
 mod package;
 mod python;
@@ -393,6 +394,26 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "mirror",
         "Kafka Connect's MirrorMaker between an Apache Kafka and a Milena node, both ways",
         mirror::run,
+    ),
+    (
+        "offset-mirror",
+        "milena mirror from Apache Kafka 4.4.0 with TLS and SCRAM: a group and Kafka Streams move under load",
+        offset_mirror::run,
+    ),
+    (
+        "offset-mirror-old",
+        "the part `offset-mirror` from Apache Kafka 2.5.0",
+        offset_mirror::run_old,
+    ),
+    (
+        "offset-mirror-tiered",
+        "milena mirror into a tiered topic, which is then verified from the bucket",
+        offset_mirror::run_tiered,
+    ),
+    (
+        "offset-mirror-wide",
+        "milena mirror copies, promotes and verifies 5,000 partitions",
+        offset_mirror::run_wide,
     ),
     (
         "operations-long",
