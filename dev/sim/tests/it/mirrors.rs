@@ -6,7 +6,7 @@ use milena_sim::{Transcript, run};
 #[test]
 fn a_copy_stays_a_prefix_of_its_source() {
     // One mirror that copies everything, and two mirrors with a promotion.
-    for seed in [2, 3] {
+    for seed in [2, 9] {
         let outcome = run(&Plan::with_mirrors(seed), Transcript::default());
         let command = format!("cargo xtask sim --mirrors --seed {seed}");
         assert_eq!(outcome.failure, None, "{command}");
