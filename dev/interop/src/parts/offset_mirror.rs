@@ -141,8 +141,10 @@ pub fn run_wide() -> Result<(), String> {
     let records = 2 * WIDE_PARTITIONS;
     let lines: Vec<String> = (0..records).map(|key| format!("{key}\tvalue")).collect();
     let bootstrap = source.dir.bootstrap();
-    let produce =
-        format!("--bootstrap-server {bootstrap} --topic events --property parse.key=true");
+    let produce = format!(
+        "--bootstrap-server {bootstrap} --topic events --reader-property parse.key=true \
+         --request-timeout-ms 100000 --max-block-ms 100000"
+    );
     tool_with_input(
         "kafka-console-producer",
         &words(&produce),
