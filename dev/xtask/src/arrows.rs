@@ -46,7 +46,7 @@ const GROUPS: &[Group] = &[
         "apps",
         6,
         &[
-            "client schemas",
+            "client replicator schemas",
             "admin mirror registry",
             "console tools",
             "container",

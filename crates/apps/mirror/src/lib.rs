@@ -16,7 +16,6 @@ mod inspect;
 mod marks;
 mod offsets;
 mod promotion;
-pub mod replicator;
 mod report;
 mod schemas;
 mod session;
@@ -28,6 +27,7 @@ use milena_base::Prng;
 use milena_client::{Client, ClientConfig};
 
 pub use inspect::{dry_run, status, verify};
+pub use milena_replicator as replicator;
 pub use promotion::{Promoted, force_promote, promote};
 pub use report::{Event, Report};
 pub use schemas::Registry;

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::peers::RawResponse;
 use milena_config::MirrorSource;
-use milena_mirror::replicator::{
-    Call, Limits, MirroredTopic, Mode, Progress, Replicator, Request, Response, Side, State,
-    StopReason,
-};
 use milena_protocol::{
     FetchRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest, Str,
+};
+use milena_replicator::{
+    Call, Limits, MirroredTopic, Mode, Progress, Replicator, Request, Response, Side, State,
+    StopReason,
 };
 
 use super::{Actor, Cx, METADATA_VERSION, RETRY_BACKOFF};

@@ -30,8 +30,6 @@ const USES_FUTURES: &[&str] = &[
     "crates/server/broker/src/remote_reads/",
     "crates/server/broker/src/remote_uploads/",
 ];
-/// The simulator runs this part of a crate that otherwise uses sockets.
-const DETERMINISTIC_FOLDER: &str = "crates/apps/mirror/src/replicator/";
 const FUTURES: &[&str] = &["async fn", ".await"];
 /// Deterministic code may not start threads either. Its tests may, in order to check lock-free readers.
 const THREADS: &[&str] = &["thread::"];
@@ -120,8 +118,7 @@ fn machine_paths(file: &TextFile) -> Vec<String> {
 }
 
 fn banned_words(file: &TextFile) -> Vec<String> {
-    let below_edge = file.krate().is_some_and(is_deterministic) && !file.path.contains("/benches/")
-        || file.path.starts_with(DETERMINISTIC_FOLDER);
+    let below_edge = file.krate().is_some_and(is_deterministic) && !file.path.contains("/benches/");
     let tests = file.path.contains("/tests/");
     let edge_words = if below_edge { BANNED_BELOW_EDGE } else { &[] };
     let may_wait = USES_FUTURES.iter().any(|path| file.path.starts_with(path));

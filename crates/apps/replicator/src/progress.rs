@@ -113,7 +113,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn new(topic: Str, partition: i32) -> Progress {
+    pub fn new(topic: Str, partition: i32) -> Progress {
         Progress {
             topic,
             partition,

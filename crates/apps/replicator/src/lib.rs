@@ -1,11 +1,13 @@
-//! Decides what to fetch and what to append. It performs no I/O and reads no clock, so the simulator can drive it.
+//! `replicator` decides what a mirror fetches and appends. It performs no I/O and reads no clock, so the simulator can
+//! drive it.
 //!
 //! The caller adds topics with [`Replicator::set_topic`], passes each cluster's Metadata response to
 //! [`Replicator::on_metadata`], sends the calls that [`Replicator::poll`] returns, and passes their results to
 //! [`Replicator::on_response`]. It polls again after each of these, and at [`Replicator::deadline`].
 //!
-//! `partition.rs` has the rules for one partition. This module routes responses to partitions, and `schedule.rs`
+//! `partition.rs` has the rules for one partition. This file routes responses to partitions, and `schedule.rs`
 //! combines partitions into requests within the memory budget and the throttle.
+#![forbid(unsafe_code)]
 
 mod calls;
 mod compare;
@@ -27,8 +29,7 @@ use milena_protocol::{
     FetchResponse, ListOffsetsResponse, MetadataResponse, ProduceResponse, Str, TopicPartition,
 };
 
-pub(crate) use calls::mirror_request;
-pub use calls::{Call, Request, Response, Route};
+pub use calls::{Call, Request, Response, Route, mirror_request};
 pub use compare::Totals;
 use partition::Partition;
 pub use progress::{Progress, State, StopReason};

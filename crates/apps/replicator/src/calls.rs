@@ -52,7 +52,7 @@ pub enum Response {
 }
 
 /// A Produce request that carries only a mirror's appends or probes.
-pub(crate) fn mirror_request(mirror_data: Vec<MirrorTopicData>) -> ProduceRequest {
+pub fn mirror_request(mirror_data: Vec<MirrorTopicData>) -> ProduceRequest {
     ProduceRequest {
         acks: -1,
         timeout_ms: TIMEOUT_MS,
