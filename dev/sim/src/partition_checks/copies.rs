@@ -79,7 +79,7 @@ impl PartitionChecks {
         all.filter_map(|copy| Some((copy, self.by_name(copy.name.strip_prefix(COPY_PREFIX)?)?)))
     }
 
-    /// [62] and [63]. Committed records never change, so a violation lasts until the next call.
+    /// Invariants 62 and 63. Committed records never change, so a violation lasts until the next call.
     pub fn check_copies(&self, may_be_promoted: bool) -> Check {
         self.copies().try_for_each(|(copy, source)| {
             copy_is_a_prefix(copy, source)?;
