@@ -88,7 +88,8 @@ impl Neighbors<'_> {
     }
 
     /// Like [`Neighbors::second_writer`], for the clusters of [`Neighbors::related_ids`]. A copy has a generation in the
-    /// store only if it was made writable.
+    /// store only if it was made writable. Any recent heartbeat counts, also one from before `current` began: a copy
+    /// that waited for the original's next heartbeat would delete its segments in the meantime.
     pub async fn related_writer(
         &self,
         current: &Generation,
@@ -101,7 +102,7 @@ impl Neighbors<'_> {
                 .await?;
             for other in &others {
                 if other.is_child_of(&current.id)
-                    || self.is_running(&layout(&other.id), current.started).await?
+                    || self.is_running(&layout(&other.id), Timestamp::NONE).await?
                 {
                     return Ok(Some(format!(
                         "a read-only copy was made writable, so cluster {id} uses the same remote segments in \
