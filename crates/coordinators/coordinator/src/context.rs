@@ -6,7 +6,7 @@ use std::any::Any;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
 use crate::event::Batch;
-use crate::operation::Ticket;
+use crate::operation::ReplyHandle;
 use crate::shard::{Producer, Shard};
 use crate::timers::Timers;
 
@@ -51,8 +51,8 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     }
 
     /// Responds immediately.
-    pub fn reply<A: Send + 'static>(&mut self, ticket: Ticket<A>, response: A) {
-        let pending: PendingResponse = (ticket.number, Box::new(response));
+    pub fn reply<A: Send + 'static>(&mut self, reply_handle: ReplyHandle<A>, response: A) {
+        let pending: PendingResponse = (reply_handle.number, Box::new(response));
         self.outputs.push(Output::Response(pending, Ok(())));
     }
 
@@ -104,8 +104,8 @@ impl<R, A> Write<R, A> {
 
     /// Responds once the records are committed.
     #[must_use]
-    pub fn respond<T: Send + 'static>(mut self, ticket: Ticket<T>, response: T) -> Write<R, A> {
-        self.response = Some((ticket.number, Box::new(response)));
+    pub fn respond<T: Send + 'static>(mut self, reply_handle: ReplyHandle<T>, response: T) -> Write<R, A> {
+        self.response = Some((reply_handle.number, Box::new(response)));
         self
     }
 

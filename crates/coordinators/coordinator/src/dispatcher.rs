@@ -45,7 +45,7 @@ pub struct Dispatcher<S: Shard, To> {
     owner: Owner,
     handoffs: VecDeque<Handoff<S>>,
     partitions: i32,
-    last_ticket: u64,
+    last_reply_id: u64,
     pending: BTreeMap<u64, ResponseRoute<To>>,
     gathers: BTreeMap<u64, Gather<To>>,
     /// A reusable buffer. It is empty between calls.
@@ -61,7 +61,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
             owner: Owner::SOLE,
             handoffs: VecDeque::new(),
             partitions: partitions.max(1),
-            last_ticket: 0,
+            last_reply_id: 0,
             pending: BTreeMap::new(),
             gathers: BTreeMap::new(),
             outputs: Vec::new(),
@@ -187,8 +187,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
             let parts = parts.into_iter().map(|part| *final_result::<S, Q>(part));
             Box::new(compose(parts.collect())) as Box<dyn Response>
         };
-        self.last_ticket += 1;
-        let gather_id = self.last_ticket;
+        self.last_reply_id += 1;
+        let gather_id = self.last_reply_id;
         let gather = Gather {
             to,
             parts: operations.iter().map(|_| None).collect(),
@@ -217,17 +217,17 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     /// Appends the end of a transaction to a shard's log, after all earlier requests to the shard. [`Effect::TransactionEnded`] follows.
     pub fn end_transaction(&mut self, to: To, shard: i32, marker: Marker, now: Now) {
-        self.last_ticket += 1;
-        let ticket = self.last_ticket;
+        self.last_reply_id += 1;
+        let reply_id = self.last_reply_id;
         if let Err(error) = self.runtime.availability(shard) {
             let effect = Effect::TransactionEnded { to, error };
             return self.effects.push_back(effect);
         }
-        self.pending.insert(ticket, ResponseRoute::Marker(to));
+        self.pending.insert(reply_id, ResponseRoute::Marker(to));
         let outputs = &mut self.outputs;
         self.runtime
             .with_slot(shard, now, outputs, |slot, context| {
-                slot.end_transaction(marker, ticket, context)
+                slot.end_transaction(marker, reply_id, context)
             });
         self.deliver();
     }
@@ -239,10 +239,10 @@ impl<S: Shard, To> Dispatcher<S, To> {
         operation: Q,
         now: Now,
     ) {
-        self.last_ticket += 1;
-        let ticket = self.last_ticket;
+        self.last_reply_id += 1;
+        let reply_id = self.last_reply_id;
         if let Some(route) = route {
-            self.pending.insert(ticket, route);
+            self.pending.insert(reply_id, route);
         }
         let to = owner_of(shard, self.owner.count);
         if to != self.owner.index {
@@ -252,17 +252,17 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 partitions: self.partitions,
                 operation: Box::new(operation),
             };
-            return self.hand_off(to, ticket, content);
+            return self.hand_off(to, reply_id, content);
         }
         let outputs = &mut self.outputs;
         match self.runtime.availability(shard) {
             Ok(()) => self
                 .runtime
                 .with_slot(shard, now, outputs, |slot, context| {
-                    slot.submit(ticket, operation, context)
+                    slot.submit(reply_id, operation, context)
                 }),
             Err(error) => {
-                let rejection = (ticket, Box::new(operation.reject(error)) as _);
+                let rejection = (reply_id, Box::new(operation.reject(error)) as _);
                 outputs.push(Output::Response(rejection, Ok(())));
             }
         }
@@ -276,10 +276,10 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.handoffs.pop_front()
     }
 
-    fn hand_off(&mut self, to: usize, ticket: u64, content: Content<S>) {
+    fn hand_off(&mut self, to: usize, reply_id: u64, content: Content<S>) {
         self.handoffs.push_back(Handoff {
             to,
-            ticket,
+            reply_id,
             content,
         });
     }
@@ -293,10 +293,10 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 partitions,
                 operation,
             } => {
-                self.last_ticket += 1;
-                let ticket = self.last_ticket;
+                self.last_reply_id += 1;
+                let reply_id = self.last_reply_id;
                 self.pending
-                    .insert(ticket, ResponseRoute::Dispatcher(from, handoff.ticket));
+                    .insert(reply_id, ResponseRoute::Dispatcher(from, handoff.reply_id));
                 // With an outdated number of partitions, the other front may have chosen the wrong one.
                 let available = if partitions == self.partitions {
                     self.runtime.availability(shard)
@@ -308,11 +308,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
                     Ok(()) => self
                         .runtime
                         .with_slot(shard, now, outputs, |slot, context| {
-                            operation.submit(slot, ticket, context)
+                            operation.submit(slot, reply_id, context)
                         }),
                     Err(error) => {
                         outputs.push(Output::Response(
-                            (ticket, operation.reject_boxed(error)),
+                            (reply_id, operation.reject_boxed(error)),
                             Ok(()),
                         ));
                     }
@@ -320,7 +320,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 self.deliver();
             }
             Content::Result(outcome) => {
-                let effect = self.complete(handoff.ticket, outcome);
+                let effect = self.complete(handoff.reply_id, outcome);
                 self.effects.extend(effect);
             }
         }
@@ -344,8 +344,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             let effect = match output {
-                Output::Response((ticket, response), result) => {
-                    self.complete(ticket, (response, result))
+                Output::Response((reply_id, response), result) => {
+                    self.complete(reply_id, (response, result))
                 }
                 Output::Task(task) => Some(Effect::Task(task)),
                 Output::Load(shard, epoch) => Some(Effect::Load { shard, epoch }),
@@ -360,8 +360,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.outputs = outputs;
     }
 
-    fn complete(&mut self, ticket: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
-        let (to, response) = match self.pending.remove(&ticket)? {
+    fn complete(&mut self, reply_id: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
+        let (to, response) = match self.pending.remove(&reply_id)? {
             ResponseRoute::Single(to, convert) => (to, convert(outcome)),
             ResponseRoute::Part(gather_id, index) => {
                 let gather = self.gathers.get_mut(&gather_id)?;
@@ -379,8 +379,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 }
                 (to, compose(parts))
             }
-            ResponseRoute::Dispatcher(to, ticket) => {
-                self.hand_off(to, ticket, Content::Result(outcome));
+            ResponseRoute::Dispatcher(to, reply_id) => {
+                self.hand_off(to, reply_id, Content::Result(outcome));
                 return None;
             }
             ResponseRoute::Marker(to) => {

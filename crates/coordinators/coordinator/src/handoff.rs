@@ -16,7 +16,7 @@ pub struct Handoff<S: Shard> {
     /// The index of the receiving front.
     pub to: usize,
     /// The ticket of the question at the front that received the request.
-    pub(crate) ticket: u64,
+    pub(crate) reply_id: u64,
     pub(crate) content: Content<S>,
 }
 
@@ -34,12 +34,12 @@ pub(crate) enum Content<S: Shard> {
 
 impl<S: Shard> fmt::Debug for Handoff<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (to, ticket) = (self.to, self.ticket);
+        let (to, reply_id) = (self.to, self.reply_id);
         match &self.content {
             Content::Operation { shard, .. } => {
-                write!(f, "question {ticket} for partition {shard}")
+                write!(f, "question {reply_id} for partition {shard}")
             }
-            Content::Result(_) => write!(f, "result {ticket} for front {to}"),
+            Content::Result(_) => write!(f, "result {reply_id} for front {to}"),
         }
     }
 }
@@ -49,7 +49,7 @@ pub(crate) trait AnyOperation<S: Shard>: Send {
     fn submit(
         self: Box<Self>,
         slot: &mut Slot<S>,
-        ticket: u64,
+        reply_id: u64,
         context: &mut RuntimeContext<'_, S::Task>,
     ) -> Option<Batch>;
 
@@ -60,10 +60,10 @@ impl<S: Shard, Q: ShardOperation<S>> AnyOperation<S> for Q {
     fn submit(
         self: Box<Self>,
         slot: &mut Slot<S>,
-        ticket: u64,
+        reply_id: u64,
         context: &mut RuntimeContext<'_, S::Task>,
     ) -> Option<Batch> {
-        slot.submit(ticket, *self, context)
+        slot.submit(reply_id, *self, context)
     }
 
     fn reject_boxed(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {

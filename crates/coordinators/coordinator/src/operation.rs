@@ -73,7 +73,7 @@ pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
     fn decide(
         self,
         shard: &mut S,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>>;
 
@@ -102,14 +102,14 @@ pub fn append_error(error: ErrorCode) -> ErrorCode {
 }
 
 /// A handle for a pending operation with result type `A`. A shard may keep the ticket and respond later.
-pub struct Ticket<A> {
+pub struct ReplyHandle<A> {
     pub(crate) number: u64,
     output: PhantomData<fn(A)>,
 }
 
-impl<A> Ticket<A> {
-    pub(crate) fn new(number: u64) -> Ticket<A> {
-        Ticket {
+impl<A> ReplyHandle<A> {
+    pub(crate) fn new(number: u64) -> ReplyHandle<A> {
+        ReplyHandle {
             number,
             output: PhantomData,
         }
@@ -117,23 +117,23 @@ impl<A> Ticket<A> {
 }
 
 // Not derived, since that would require the same traits of `A`.
-impl<A> Clone for Ticket<A> {
-    fn clone(&self) -> Ticket<A> {
+impl<A> Clone for ReplyHandle<A> {
+    fn clone(&self) -> ReplyHandle<A> {
         *self
     }
 }
 
-impl<A> Copy for Ticket<A> {}
+impl<A> Copy for ReplyHandle<A> {}
 
-impl<A> PartialEq for Ticket<A> {
-    fn eq(&self, other: &Ticket<A>) -> bool {
+impl<A> PartialEq for ReplyHandle<A> {
+    fn eq(&self, other: &ReplyHandle<A>) -> bool {
         self.number == other.number
     }
 }
 
-impl<A> Debug for Ticket<A> {
+impl<A> Debug for ReplyHandle<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Ticket({})", self.number)
+        write!(f, "ReplyHandle({})", self.number)
     }
 }
 
@@ -177,7 +177,7 @@ pub(crate) trait QueuedOperation<S: Shard>: Send {
     fn decide_boxed(
         self: Box<Self>,
         shard: &mut S,
-        ticket: u64,
+        reply_id: u64,
         context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>>;
 
@@ -188,10 +188,10 @@ impl<S: Shard, Q: ShardOperation<S>> QueuedOperation<S> for Q {
     fn decide_boxed(
         self: Box<Self>,
         shard: &mut S,
-        ticket: u64,
+        reply_id: u64,
         context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>> {
-        self.decide(shard, Ticket::new(ticket), context)
+        self.decide(shard, ReplyHandle::new(reply_id), context)
     }
 
     fn reject_boxed(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {

@@ -22,7 +22,7 @@ use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng, reached};
 
 use crate::context::{Output, PendingResponse, ShardContext, ShardContextOf, WriteOf};
 use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
-use crate::operation::{QueuedOperation, ShardOperation, Ticket};
+use crate::operation::{QueuedOperation, ShardOperation, ReplyHandle};
 use crate::runtime::Options;
 use crate::shard::{KeyValue, Marker, Producer, Shard};
 use crate::timers::Timers;
@@ -96,8 +96,8 @@ pub(crate) struct RuntimeContext<'a, K> {
 type RuntimeContextOf<'a, S> = RuntimeContext<'a, <S as Shard>::Task>;
 
 /// The empty result of a marker.
-fn marker_response(ticket: u64) -> PendingResponse {
-    (ticket, Box::new(()))
+fn marker_response(reply_id: u64) -> PendingResponse {
+    (reply_id, Box::new(()))
 }
 
 impl<S: Shard> Slot<S> {
@@ -197,17 +197,17 @@ impl<S: Shard> Slot<S> {
 
     pub(crate) fn submit<Q: ShardOperation<S>>(
         &mut self,
-        ticket: u64,
+        reply_id: u64,
         operation: Q,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         if self.appending.is_some() || !self.follow_ups.is_empty() || !self.queue.is_empty() {
             self.queue
-                .push_back(Work::Operation(ticket, Box::new(operation)));
+                .push_back(Work::Operation(reply_id, Box::new(operation)));
             return self.drive(context);
         }
         let write = self.with_context(context, |shard, shard_context| {
-            operation.decide(shard, Ticket::new(ticket), shard_context)
+            operation.decide(shard, ReplyHandle::new(reply_id), shard_context)
         });
         self.begin_or_queue(write, context)
             .or_else(|| self.drive(context))
@@ -217,10 +217,10 @@ impl<S: Shard> Slot<S> {
     pub(crate) fn end_transaction(
         &mut self,
         marker: Marker,
-        ticket: u64,
+        reply_id: u64,
         context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
-        self.queue.push_back(Work::EndTransaction(marker, ticket));
+        self.queue.push_back(Work::EndTransaction(marker, reply_id));
         self.drive(context)
     }
 
@@ -285,13 +285,13 @@ impl<S: Shard> Slot<S> {
         context.outputs.extend(parked.chain(pending).map(failed));
         for work in self.queue.drain(..) {
             match work {
-                Work::Operation(ticket, operation) => {
-                    let rejection = (ticket, operation.reject_boxed(error));
+                Work::Operation(reply_id, operation) => {
+                    let rejection = (reply_id, operation.reject_boxed(error));
                     context.outputs.push(Output::Response(rejection, Ok(())));
                 }
                 Work::Write(write) => context.outputs.extend(write.response.map(failed)),
-                Work::EndTransaction(_, ticket) => {
-                    context.outputs.push(failed(marker_response(ticket)))
+                Work::EndTransaction(_, reply_id) => {
+                    context.outputs.push(failed(marker_response(reply_id)))
                 }
             }
         }
@@ -325,13 +325,13 @@ impl<S: Shard> Slot<S> {
                 }
             }
             let write = match self.queue.pop_front() {
-                Some(Work::Operation(ticket, operation)) => self
+                Some(Work::Operation(reply_id, operation)) => self
                     .with_context(context, |shard, shard_context| {
-                        operation.decide_boxed(shard, ticket, shard_context)
+                        operation.decide_boxed(shard, reply_id, shard_context)
                     }),
                 Some(Work::Write(write)) => Some(write),
-                Some(Work::EndTransaction(marker, ticket)) => {
-                    return Some(self.begin_marker(marker, ticket));
+                Some(Work::EndTransaction(marker, reply_id)) => {
+                    return Some(self.begin_marker(marker, reply_id));
                 }
                 None => {
                     let timer = self.timers.pop_due(context.now.mono)?;
@@ -363,12 +363,12 @@ impl<S: Shard> Slot<S> {
         decide(&mut self.shard, &mut shard_context)
     }
 
-    fn begin_marker(&mut self, marker: Marker, ticket: u64) -> Batch {
+    fn begin_marker(&mut self, marker: Marker, reply_id: u64) -> Batch {
         self.appending = Some(Appending {
             in_flight: Vec::new(),
             next_batches: VecDeque::new(),
             kind: BatchKind::Marker(marker),
-            response: Some(marker_response(ticket)),
+            response: Some(marker_response(reply_id)),
             follow_up: None,
         });
         Batch::Marker(marker)

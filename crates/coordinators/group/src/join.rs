@@ -1,7 +1,7 @@
 //! The parts of the classic protocol that several group types share: a JoinGroup with its context, and error responses.
 
 use milena_base::ErrorCode;
-use milena_coordinator::{RequestContext, Ticket};
+use milena_coordinator::{RequestContext, ReplyHandle};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str, SyncGroupResponse};
 
 use crate::config::GroupConfig;
@@ -14,7 +14,7 @@ pub(crate) const MEMBER_ID_REQUIRED_MIN_VERSION: i16 = 4;
 
 /// A JoinGroup request with its context.
 pub(crate) struct JoinAttempt<'a> {
-    pub(crate) ticket: Ticket<JoinGroupResponse>,
+    pub(crate) reply_handle: ReplyHandle<JoinGroupResponse>,
     pub(crate) context: &'a RequestContext,
     pub(crate) request: &'a JoinGroupRequest,
     pub(crate) config: &'a GroupConfig,
@@ -22,7 +22,7 @@ pub(crate) struct JoinAttempt<'a> {
 
 impl JoinAttempt<'_> {
     pub(crate) fn reject(&self, member_id: &Str, error: ErrorCode, context: &mut ShardContext<'_>) {
-        context.reply(self.ticket, join_error(member_id.clone(), error));
+        context.reply(self.reply_handle, join_error(member_id.clone(), error));
     }
 
     /// Version 0 has no rebalance timeout.

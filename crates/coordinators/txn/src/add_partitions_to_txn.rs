@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now, TopicPartition};
-use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -224,21 +224,21 @@ impl ShardOperation<TxnShard> for AddPartitions {
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<MissingPartitions>,
+        reply_handle: ReplyHandle<MissingPartitions>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let found = shard.transactions.get(&self.id);
         let found = found.ok_or(ErrorCode::InvalidProducerIdMapping);
         if self.verify_only {
             let missing = found.and_then(|transaction| self.missing_partitions(transaction));
-            return Some(Write::new(Vec::new()).respond(ticket, missing));
+            return Some(Write::new(Vec::new()).respond(reply_handle, missing));
         }
         let admitted =
             found.and_then(|transaction| self.validate_add(transaction).map(|()| transaction));
         let transaction = match admitted {
             Ok(transaction) => transaction,
             Err(error) => {
-                context.reply(ticket, Err(error));
+                context.reply(reply_handle, Err(error));
                 return None;
             }
         };
@@ -252,7 +252,7 @@ impl ShardOperation<TxnShard> for AddPartitions {
             let next = transaction.with_partitions(self.partitions, version, now_ms);
             vec![shard.record(self.id, next)]
         };
-        Some(Write::new(records).respond(ticket, Ok(BTreeSet::new())))
+        Some(Write::new(records).respond(reply_handle, Ok(BTreeSet::new())))
     }
 
     fn reject(self, error: ErrorCode) -> MissingPartitions {

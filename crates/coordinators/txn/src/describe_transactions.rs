@@ -1,7 +1,7 @@
 //! DescribeTransactions (KIP-664).
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::describe_transactions_response::{TopicData, TransactionState as Described};
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse, Failable, Str};
 
@@ -34,11 +34,11 @@ impl ShardOperation<TxnShard> for Describe {
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Described>,
+        reply_handle: ReplyHandle<Described>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let described = describe(&context.committed(shard), self.0);
-        context.reply(ticket, described);
+        context.reply(reply_handle, described);
         None
     }
 

@@ -1,7 +1,7 @@
 //! How transactions end: by EndTxn, because another producer fences the old one, or after a timeout.
 
 use milena_base::{ErrorCode, reached};
-use milena_coordinator::{Producer, Ticket};
+use milena_coordinator::{Producer, ReplyHandle};
 use milena_protocol::Str;
 
 use crate::shard::{FollowUp, TxnShard};
@@ -39,7 +39,7 @@ impl TxnShard {
     /// Aborts the open transaction of the previous producer. The new producer has to retry.
     pub(crate) fn fence(
         &mut self,
-        ticket: Ticket<Result<Producer, ErrorCode>>,
+        reply_handle: ReplyHandle<Result<Producer, ErrorCode>>,
         id: Str,
         transaction: &Transaction,
         context: &mut ShardContext<'_>,
@@ -49,11 +49,11 @@ impl TxnShard {
                 reached("a producer that starts aborts what the one before left open");
                 let response = Err(ErrorCode::ConcurrentTransactions);
                 let write =
-                    Write::new(vec![self.record(id.clone(), next)]).respond(ticket, response);
+                    Write::new(vec![self.record(id.clone(), next)]).respond(reply_handle, response);
                 Some(write.follow_up(FollowUp::Prepared(vec![id])))
             }
             Err(error) => {
-                context.reply(ticket, Err(error));
+                context.reply(reply_handle, Err(error));
                 None
             }
         }

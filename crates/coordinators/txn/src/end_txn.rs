@@ -1,7 +1,7 @@
 //! EndTxn: a producer commits or aborts its transaction. v2: PRODUCER_FENCED. v5: the response has the producer's next epoch (KIP-890).
 
 use milena_base::{ErrorCode, Now, Plant, planted, reached};
-use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{EndTxnRequest, EndTxnResponse, ErrorResponse, Str};
 
 use crate::init_producer_id::producer_of;
@@ -78,18 +78,18 @@ impl ShardOperation<TxnShard> for EndTxn {
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match self.transition(shard, context.now.wall.0) {
-            Ok((producer, None)) => Some(Write::new(Vec::new()).respond(ticket, Ok(producer))),
+            Ok((producer, None)) => Some(Write::new(Vec::new()).respond(reply_handle, Ok(producer))),
             Ok((producer, Some(next))) => {
                 let record = shard.record(self.id.clone(), next);
-                let write = Write::new(vec![record]).respond(ticket, Ok(producer));
+                let write = Write::new(vec![record]).respond(reply_handle, Ok(producer));
                 Some(write.follow_up(FollowUp::Prepared(vec![self.id])))
             }
             Err(error) => {
-                context.reply(ticket, Err(error));
+                context.reply(reply_handle, Err(error));
                 None
             }
         }

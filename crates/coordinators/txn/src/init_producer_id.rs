@@ -2,7 +2,7 @@
 //! v6: two-phase commit.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Dispatcher, Producer, Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str};
 
 use crate::config::TxnConfig;
@@ -98,7 +98,7 @@ impl ShardOperation<TxnShard> for InitProducer {
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let InitProducer {
@@ -111,7 +111,7 @@ impl ShardOperation<TxnShard> for InitProducer {
             Some(transaction) if transaction.state == State::Ongoing => {
                 match validate_init(&transaction, expected) {
                     // The producer has to retry, until the transaction of the previous producer is aborted.
-                    Ok(()) => return shard.fence(ticket, id, &transaction, context),
+                    Ok(()) => return shard.fence(reply_handle, id, &transaction, context),
                     Err(error) => Err(error),
                 }
             }
@@ -121,10 +121,10 @@ impl ShardOperation<TxnShard> for InitProducer {
         match result {
             Ok(next) => {
                 let response = Ok(producer_of(&next));
-                Some(Write::new(vec![shard.record(id, next)]).respond(ticket, response))
+                Some(Write::new(vec![shard.record(id, next)]).respond(reply_handle, response))
             }
             Err(error) => {
-                context.reply(ticket, Err(error));
+                context.reply(reply_handle, Err(error));
                 None
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Dispatcher, Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::list_transactions_response::TransactionState as Listed;
 use milena_protocol::{ErrorResponse, ListTransactionsRequest, ListTransactionsResponse, Str};
 use regex_lite::Regex;
@@ -66,11 +66,11 @@ impl ShardOperation<TxnShard> for List {
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let listed = list(&context.committed(shard), &self.0, context.now.wall.0);
-        context.reply(ticket, Ok(listed));
+        context.reply(reply_handle, Ok(listed));
         None
     }
 

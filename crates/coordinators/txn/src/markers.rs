@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, TopicPartition, reached};
-use milena_coordinator::{Marker, Producer, ShardOperation, Ticket};
+use milena_coordinator::{Marker, Producer, ShardOperation, ReplyHandle};
 use milena_protocol::Str;
 
 use crate::init_producer_id::producer_of;
@@ -42,10 +42,10 @@ impl ShardOperation<TxnShard> for MarkersWritten {
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        context.reply(ticket, Ok(()));
+        context.reply(reply_handle, Ok(()));
         let transaction = shard.transactions.get(&self.transactional_id)?;
         if !transaction.state.is_prepared() || producer_of(transaction) != self.producer {
             reached("the markers of a transaction are written once more after its end");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::{ErrorCode, Offset};
 use milena_coordinator::{
-    KeyValue, Options, Response, Shard, ShardContextOf, ShardOperation, Ticket, Write, WriteOf,
+    KeyValue, Options, Response, Shard, ShardContextOf, ShardOperation, ReplyHandle, Write, WriteOf,
 };
 use milena_protocol::{EncodeError, Writer};
 
@@ -15,7 +15,7 @@ type ShardContext<'a> = ShardContextOf<'a, Toy>;
 #[derive(Debug, Default)]
 pub struct Toy {
     numbers: BTreeMap<String, i64>,
-    deferred: Vec<Ticket<ToyResponse>>,
+    deferred: Vec<ReplyHandle<ToyResponse>>,
     pub failures: Vec<ErrorCode>,
 }
 
@@ -72,7 +72,7 @@ impl ShardOperation<Toy> for ToyOperation {
     fn decide(
         self,
         shard: &mut Toy,
-        ticket: Ticket<ToyResponse>,
+        reply_handle: ReplyHandle<ToyResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<WriteOf<Toy>> {
         let write = match self {
@@ -95,23 +95,23 @@ impl ShardOperation<Toy> for ToyOperation {
             ToyOperation::PutUnencodable => Write::new(vec![put("unwritable", 0)]),
             ToyOperation::Get(key) => {
                 let value = context.committed(shard).get(key).copied();
-                context.reply(ticket, ToyResponse::Value(value));
+                context.reply(reply_handle, ToyResponse::Value(value));
                 return None;
             }
             ToyOperation::GetUncommitted(key) => {
                 let value = ToyResponse::Value(shard.numbers.get(key).copied());
-                return Some(Write::new(Vec::new()).respond(ticket, value));
+                return Some(Write::new(Vec::new()).respond(reply_handle, value));
             }
             ToyOperation::SetTimer(at) => {
                 context.schedule("alarm", milena_base::Instant::from_millis(at));
                 return None;
             }
             ToyOperation::Defer => {
-                shard.deferred.push(ticket);
+                shard.deferred.push(reply_handle);
                 return None;
             }
         };
-        Some(write.respond(ticket, ToyResponse::Done))
+        Some(write.respond(reply_handle, ToyResponse::Done))
     }
 
     fn reject(self, error: ErrorCode) -> ToyResponse {
@@ -168,8 +168,8 @@ impl Shard for Toy {
     }
 
     fn on_unloaded(&mut self, context: &mut ShardContext<'_>) {
-        for ticket in self.deferred.drain(..) {
-            context.reply(ticket, ToyResponse::Failed(ErrorCode::NotCoordinator));
+        for reply_handle in self.deferred.drain(..) {
+            context.reply(reply_handle, ToyResponse::Failed(ErrorCode::NotCoordinator));
         }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ApiError, ErrorCode, Now, TopicIdPartition, Uuid};
-use milena_coordinator::{Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ReplyHandle};
 use milena_protocol::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use milena_protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -54,7 +54,7 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
     fn change(
         &self,
         shard: &mut GroupShard,
-        ticket: Ticket<AlterShareGroupOffsetsResponse>,
+        reply_handle: ReplyHandle<AlterShareGroupOffsetsResponse>,
     ) -> Result<Write, ApiError> {
         let group = shard.share_group_for(&self.group_id, true)?;
         group.validate_delete()?;
@@ -82,13 +82,13 @@ impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
             response.responses.push(result);
         }
         if partitions.is_empty() {
-            return Ok(Write::new(Vec::new()).respond(ticket, response));
+            return Ok(Write::new(Vec::new()).respond(reply_handle, response));
         }
         let records = vec![
             group.epoch_record(epoch, group.metadata_hash),
             group.topics_record(with_initializing(&group.topics, topics)),
         ];
-        let callback = StateCallback::Altered(ticket, response);
+        let callback = StateCallback::Altered(reply_handle, response);
         let write = shard
             .share_manager
             .request_after_commit(&group.id, records, partitions, callback);

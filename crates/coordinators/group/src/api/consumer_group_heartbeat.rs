@@ -2,7 +2,7 @@
 //! expressions and client-generated member ids.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ErrorResponse, Str,
 };
@@ -62,7 +62,7 @@ impl ShardOperation<GroupShard> for Heartbeat {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<ConsumerGroupHeartbeatResponse>,
+        reply_handle: ReplyHandle<ConsumerGroupHeartbeatResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let result = match self.request.member_epoch {
@@ -73,7 +73,7 @@ impl ShardOperation<GroupShard> for Heartbeat {
             let response = error_response(rejection.code, rejection.message);
             (Write::new(Vec::new()), response)
         });
-        Some(write.respond(ticket, response))
+        Some(write.respond(reply_handle, response))
     }
 
     fn reject(self, error: ErrorCode) -> ConsumerGroupHeartbeatResponse {

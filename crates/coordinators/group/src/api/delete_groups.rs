@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse, Str};
 
@@ -45,10 +45,10 @@ impl ShardOperation<GroupShard> for Delete {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<DeletableGroupResult>,
+        reply_handle: ReplyHandle<DeletableGroupResult>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        if let Some(write) = shard.delete_share_group(&self.0, ticket) {
+        if let Some(write) = shard.delete_share_group(&self.0, reply_handle) {
             return Some(write);
         }
         let id = &self.0;
@@ -61,7 +61,7 @@ impl ShardOperation<GroupShard> for Delete {
             Ok(())
         });
         let response = self.reject(deleted.err().unwrap_or(ErrorCode::None));
-        Some(Write::new(records).respond(ticket, response))
+        Some(Write::new(records).respond(reply_handle, response))
     }
 
     fn reject(self, error: ErrorCode) -> DeletableGroupResult {

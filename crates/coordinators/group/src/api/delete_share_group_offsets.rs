@@ -1,7 +1,7 @@
 //! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
 use milena_base::{ApiError, ErrorCode, Now, TopicIdPartition};
-use milena_coordinator::{Request, RequestContext, Ticket};
+use milena_coordinator::{Request, RequestContext, ReplyHandle};
 use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use milena_protocol::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, ErrorResponse, Str,
@@ -45,7 +45,7 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
     fn change(
         &self,
         shard: &mut GroupShard,
-        ticket: Ticket<DeleteShareGroupOffsetsResponse>,
+        reply_handle: ReplyHandle<DeleteShareGroupOffsetsResponse>,
     ) -> Result<Write, ApiError> {
         let group = shard.share_group_for(&self.group_id, false)?;
         group.validate_delete()?;
@@ -71,10 +71,10 @@ impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
             topics.deleting.insert(id, name);
         }
         if partitions.is_empty() {
-            return Ok(Write::new(Vec::new()).respond(ticket, response));
+            return Ok(Write::new(Vec::new()).respond(reply_handle, response));
         }
         let records = vec![group.topics_record(topics)];
-        let callback = StateCallback::OffsetsDeleted(ticket, response);
+        let callback = StateCallback::OffsetsDeleted(reply_handle, response);
         let write = shard
             .share_manager
             .request_after_commit(&group.id, records, partitions, callback);

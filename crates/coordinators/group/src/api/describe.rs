@@ -1,7 +1,7 @@
 //! Code shared by the describe APIs of all group types: the lookup, and the error for a missing group.
 
 use milena_base::ErrorCode;
-use milena_coordinator::{ShardOperation, Ticket};
+use milena_coordinator::{ShardOperation, ReplyHandle};
 use milena_protocol::{
     Failable, Str, consumer_group_describe_response as consumer,
     share_group_describe_response as share, streams_group_describe_response as streams,
@@ -46,7 +46,7 @@ where
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<D>,
+        reply_handle: ReplyHandle<D>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let committed = context.committed(shard);
@@ -63,7 +63,7 @@ where
                 D::missing(id, ErrorCode::GroupIdNotFound, Some(reason.into()))
             }
         };
-        context.reply(ticket, described);
+        context.reply(reply_handle, described);
         None
     }
 

@@ -1,7 +1,7 @@
 //! DescribeGroups: groups of the classic protocol. v6: GROUP_ID_NOT_FOUND.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{DescribeGroupsRequest, DescribeGroupsResponse, Failable, Str};
 
@@ -55,7 +55,7 @@ impl ShardOperation<GroupShard> for Describe {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<DescribedGroup>,
+        reply_handle: ReplyHandle<DescribedGroup>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let committed = context.committed(shard);
@@ -65,7 +65,7 @@ impl ShardOperation<GroupShard> for Describe {
             Some(_) => self.dead_group("is not a classic group"),
             None => self.dead_group("not found"),
         };
-        context.reply(ticket, described);
+        context.reply(reply_handle, described);
         None
     }
 

@@ -1,7 +1,7 @@
 //! DescribeShareGroupOffsets: returns the start offsets of share groups. v1: lag.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
@@ -53,7 +53,7 @@ impl ShardOperation<GroupShard> for Describe {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<DescribeShareGroupOffsetsResponseGroup>,
+        reply_handle: ReplyHandle<DescribeShareGroupOffsetsResponseGroup>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group_id = self.0.group_id.detached();
@@ -86,7 +86,7 @@ impl ShardOperation<GroupShard> for Describe {
         };
         shard
             .share_manager
-            .read_progress(&group_id, ticket, response, context);
+            .read_progress(&group_id, reply_handle, response, context);
         None
     }
 

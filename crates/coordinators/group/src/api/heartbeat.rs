@@ -1,7 +1,7 @@
 //! Heartbeat: keeps the session of a classic protocol member alive. v3: group instance id.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{ErrorResponse, HeartbeatRequest, HeartbeatResponse};
 
 use super::GroupCoordinator;
@@ -34,7 +34,7 @@ impl ShardOperation<GroupShard> for HeartbeatRequest {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<HeartbeatResponse>,
+        reply_handle: ReplyHandle<HeartbeatResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let error = match shard.consumer_group_with_members(&self.group_id) {
@@ -44,7 +44,7 @@ impl ShardOperation<GroupShard> for HeartbeatRequest {
                 None => ErrorCode::UnknownMemberId,
             },
         };
-        Some(Write::new(Vec::new()).respond(ticket, self.error_response(error)))
+        Some(Write::new(Vec::new()).respond(reply_handle, self.error_response(error)))
     }
 
     fn reject(self, error: ErrorCode) -> HeartbeatResponse {

@@ -2,7 +2,7 @@
 //! protocol type. v8: reason. v9: the response can make the leader skip the assignment.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 
 use super::GroupCoordinator;
@@ -75,12 +75,12 @@ impl ShardOperation<GroupShard> for Join {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<JoinGroupResponse>,
+        reply_handle: ReplyHandle<JoinGroupResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, request) = (shard.config.clone(), &self.request);
         let attempt = JoinAttempt {
-            ticket,
+            reply_handle,
             context: &self.context,
             request,
             config: &config,
@@ -141,7 +141,7 @@ fn create_and_join(
     shard.insert_group(id.clone(), Group::Classic(Box::new(group)));
     let follow_up = FollowUp::Created {
         group: id,
-        ticket: attempt.ticket,
+        reply_handle: attempt.reply_handle,
         replaced,
     };
     Some(Write::new(records).without_replay().follow_up(follow_up))

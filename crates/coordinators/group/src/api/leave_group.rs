@@ -1,7 +1,7 @@
 //! LeaveGroup: members leave, or an administrator removes static ones. v3: several members, by instance id too. v5: reasons.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::leave_group_response::MemberResponse;
 use milena_protocol::{ErrorResponse, LeaveGroupRequest, LeaveGroupResponse};
@@ -55,12 +55,12 @@ impl ShardOperation<GroupShard> for LeaveGroupRequest {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<LeaveGroupResponse>,
+        reply_handle: ReplyHandle<LeaveGroupResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
             let (response, write) = shard.classic_leave(&group, &self, context);
-            return Some(write.respond(ticket, response));
+            return Some(write.respond(reply_handle, response));
         }
         let mut response = None;
         let write = shard.with_classic(self.group_id.detached(), |group, config| {
@@ -70,7 +70,7 @@ impl ShardOperation<GroupShard> for LeaveGroupRequest {
         });
         let response = response.unwrap_or_else(|| all_unknown(self));
         let write = write.unwrap_or_else(|| Write::new(Vec::new()));
-        Some(write.respond(ticket, response))
+        Some(write.respond(reply_handle, response))
     }
 
     fn reject(self, error: ErrorCode) -> LeaveGroupResponse {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse, Str};
 
@@ -88,7 +88,7 @@ impl ShardOperation<GroupShard> for List {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let committed = context.committed(shard);
@@ -101,7 +101,7 @@ impl ShardOperation<GroupShard> for List {
                 group_type: group.type_name().into(),
             })
         });
-        context.reply(ticket, Ok(listed.collect()));
+        context.reply(reply_handle, Ok(listed.collect()));
         None
     }
 

@@ -2,7 +2,7 @@
 //! GROUP_ID_NOT_FOUND for an unknown group. v10: topic ids.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Producer, Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Producer, Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -72,7 +72,7 @@ impl ShardOperation<GroupShard> for Commit {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<OffsetCommitResponse>,
+        reply_handle: ReplyHandle<OffsetCommitResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, topics) = (shard.config.clone(), shard.topics.clone());
@@ -84,10 +84,10 @@ impl ShardOperation<GroupShard> for Commit {
         };
         if let Err(error) = self.validate(&attempt, shard, context) {
             let response = self.request.error_response(error);
-            return Some(Write::new(Vec::new()).respond(ticket, response));
+            return Some(Write::new(Vec::new()).respond(reply_handle, response));
         }
         let (records, response) = commit(&attempt, context.now);
-        let write = Write::new(records).respond(ticket, response);
+        let write = Write::new(records).respond(reply_handle, response);
         Some(match self.producer {
             Some(producer) => write.transactional(producer),
             None => write,

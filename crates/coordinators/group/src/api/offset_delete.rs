@@ -1,7 +1,7 @@
 //! OffsetDelete (KIP-496). Unknown partitions are rejected before the request reaches the group.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::offset_delete_request::OffsetDeleteRequestPartition;
 use milena_protocol::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -45,7 +45,7 @@ impl ShardOperation<GroupShard> for OffsetDeleteRequest {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<OffsetDeleteResponse>,
+        reply_handle: ReplyHandle<OffsetDeleteResponse>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let mut records = Vec::new();
@@ -62,7 +62,7 @@ impl ShardOperation<GroupShard> for OffsetDeleteRequest {
             },
             Err(error) => self.error_response(error),
         };
-        Some(Write::new(records).respond(ticket, response))
+        Some(Write::new(records).respond(reply_handle, response))
     }
 
     fn reject(self, error: ErrorCode) -> OffsetDeleteResponse {

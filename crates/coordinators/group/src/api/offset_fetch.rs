@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
@@ -84,7 +84,7 @@ impl ShardOperation<GroupShard> for Fetch {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let id = &self.group.group_id;
@@ -95,7 +95,7 @@ impl ShardOperation<GroupShard> for Fetch {
             shard.committed_group(id, &committed)
         };
         if let Some(Err(error)) = group.map(|group| group.validate_offset_fetch(&self.group)) {
-            context.reply(ticket, Err(error));
+            context.reply(reply_handle, Err(error));
             return None;
         }
         let exists = group.is_some();
@@ -105,13 +105,13 @@ impl ShardOperation<GroupShard> for Fetch {
                 table: exists.then(|| offsets.table.clone()),
                 open: offsets.open.keys_of(id).cloned().collect(),
             };
-            return Some(Write::new(Vec::new()).respond(ticket, Ok((view, self.group))));
+            return Some(Write::new(Vec::new()).respond(reply_handle, Ok((view, self.group))));
         }
         let view = View {
             table: exists.then_some(committed.offsets),
             open: BTreeSet::new(),
         };
-        context.reply(ticket, Ok((view, self.group)));
+        context.reply(reply_handle, Ok((view, self.group)));
         None
     }
 

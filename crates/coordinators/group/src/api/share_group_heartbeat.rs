@@ -2,7 +2,7 @@
 //! id.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{
     ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str,
 };
@@ -81,7 +81,7 @@ impl ShardOperation<GroupShard> for Heartbeat {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<ShareGroupHeartbeatResponse>,
+        reply_handle: ReplyHandle<ShareGroupHeartbeatResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let result = match self.request.member_epoch {
@@ -92,7 +92,7 @@ impl ShardOperation<GroupShard> for Heartbeat {
             let response = error_response(rejection.code, rejection.message);
             (Write::new(Vec::new()), response)
         });
-        Some(write.respond(ticket, response))
+        Some(write.respond(reply_handle, response))
     }
 
     fn reject(self, error: ErrorCode) -> ShareGroupHeartbeatResponse {

@@ -1,7 +1,7 @@
 //! Code shared by the requests that change the offsets of a share group.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Response, ShardOperation, Ticket};
+use milena_coordinator::{Response, ShardOperation, ReplyHandle};
 use milena_protocol::{ErrorResponse, Failable};
 
 use super::GroupCoordinator;
@@ -15,7 +15,7 @@ pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
     fn change(
         &self,
         shard: &mut GroupShard,
-        ticket: Ticket<Self::Response>,
+        reply_handle: ReplyHandle<Self::Response>,
     ) -> Result<Write, ApiError>;
 
     /// Builds a response that rejects the whole request with a reason.
@@ -53,13 +53,13 @@ where
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<R::Response>,
+        reply_handle: ReplyHandle<R::Response>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match self.0.change(shard, ticket) {
+        match self.0.change(shard, reply_handle) {
             Ok(write) => Some(write),
             Err(rejection) => {
-                context.reply(ticket, self.0.rejection_response(rejection));
+                context.reply(reply_handle, self.0.rejection_response(rejection));
                 None
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_coordinator::{ShardOperation, Ticket};
+use milena_coordinator::{ShardOperation, ReplyHandle};
 
 use crate::context::{ShardContext, StateTaskId};
 use crate::shard::{FollowUp, GroupShard, Write};
@@ -23,7 +23,7 @@ impl ShardOperation<GroupShard> for StateTaskResults {
     fn decide(
         self,
         shard: &mut GroupShard,
-        _: Ticket<Self::Output>,
+        _: ReplyHandle<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = shard.share_manager.group_of(self.task_id)?.clone();

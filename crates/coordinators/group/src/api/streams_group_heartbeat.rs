@@ -2,7 +2,7 @@
 //! response can request a topology description and reports missing client tags.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
 use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest};
 
@@ -114,7 +114,7 @@ impl ShardOperation<GroupShard> for Heartbeat {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<StreamsHeartbeatResult>,
+        reply_handle: ReplyHandle<StreamsHeartbeatResult>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let result = self.handle(shard, context);
@@ -122,7 +122,7 @@ impl ShardOperation<GroupShard> for Heartbeat {
             let response = StreamsHeartbeatResult::error(rejection.code, rejection.message);
             (Write::new(Vec::new()), response)
         });
-        Some(write.respond(ticket, response))
+        Some(write.respond(reply_handle, response))
     }
 
     fn reject(self, error: ErrorCode) -> StreamsHeartbeatResult {

@@ -2,7 +2,7 @@
 //! requested it.
 
 use milena_base::{ApiError, ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{
     ErrorResponse, Str, StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
@@ -63,7 +63,7 @@ impl ShardOperation<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<Self::Output>,
+        reply_handle: ReplyHandle<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (records, response) = match description_record(shard, &self) {
@@ -73,7 +73,7 @@ impl ShardOperation<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest
                 build_response(rejection.code, rejection.message),
             ),
         };
-        Some(Write::new(records).respond(ticket, response))
+        Some(Write::new(records).respond(reply_handle, response))
     }
 
     fn reject(self, error: ErrorCode) -> Self::Output {

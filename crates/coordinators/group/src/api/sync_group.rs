@@ -2,7 +2,7 @@
 //! v5: protocol type and name, checked by both sides.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Request, RequestContext, ShardOperation, Ticket};
+use milena_coordinator::{Request, RequestContext, ShardOperation, ReplyHandle};
 use milena_protocol::{ErrorResponse, SyncGroupRequest, SyncGroupResponse};
 
 use super::GroupCoordinator;
@@ -46,20 +46,20 @@ impl ShardOperation<GroupShard> for SyncGroupRequest {
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<SyncGroupResponse>,
+        reply_handle: ReplyHandle<SyncGroupResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
             let response = shard.classic_sync(&group, &self, context);
             let response = response.unwrap_or_else(sync_error);
-            return Some(Write::new(Vec::new()).respond(ticket, response));
+            return Some(Write::new(Vec::new()).respond(reply_handle, response));
         }
         if shard.classic_mut(&self.group_id).is_none() {
-            context.reply(ticket, self.error_response(ErrorCode::UnknownMemberId));
+            context.reply(reply_handle, self.error_response(ErrorCode::UnknownMemberId));
             return None;
         }
         let id = self.group_id.detached();
-        shard.with_classic(id, |group, _| group.sync(ticket, self, context))
+        shard.with_classic(id, |group, _| group.sync(reply_handle, self, context))
     }
 
     fn reject(self, error: ErrorCode) -> SyncGroupResponse {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
-use milena_coordinator::{ShardOperation, Ticket};
+use milena_coordinator::{ShardOperation, ReplyHandle};
 use milena_protocol::Str;
 
 use crate::context::ShardContext;
@@ -20,7 +20,7 @@ impl ShardOperation<GroupShard> for TopicsDeleted {
     fn decide(
         self,
         shard: &mut GroupShard,
-        _: Ticket<Self::Output>,
+        _: ReplyHandle<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let mut records = shard.offsets.delete_topics(&self.0);
@@ -47,7 +47,7 @@ impl ShardOperation<GroupShard> for TopicsChanged {
     fn decide(
         self,
         shard: &mut GroupShard,
-        _: Ticket<Self::Output>,
+        _: ReplyHandle<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         shard.topics_changed(&self.names, self.created);

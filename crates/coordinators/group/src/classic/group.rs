@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
-use milena_coordinator::Ticket;
+use milena_coordinator::ReplyHandle;
 use milena_protocol::group_metadata_value::MemberMetadata;
 use milena_protocol::join_group_response::JoinGroupResponseMember;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
@@ -472,13 +472,13 @@ impl ClassicGroup {
     pub(crate) fn await_join(
         &mut self,
         member_id: &Str,
-        ticket: Ticket<JoinGroupResponse>,
+        reply_handle: ReplyHandle<JoinGroupResponse>,
         context: &mut ShardContext<'_>,
     ) {
         let superseded = join_error(member_id.clone(), ErrorCode::RebalanceInProgress);
         self.respond_to_join(member_id, context, |_| superseded);
         if let Some(member) = self.members.get_mut(member_id) {
-            member.awaiting_join = Some(ticket);
+            member.awaiting_join = Some(reply_handle);
             self.awaiting_join += 1;
         }
     }
@@ -491,9 +491,9 @@ impl ClassicGroup {
         build_response: impl FnOnce(&ClassicGroup) -> JoinGroupResponse,
     ) {
         let member = self.members.get_mut(member_id);
-        if let Some(ticket) = member.and_then(|member| member.awaiting_join.take()) {
+        if let Some(reply_handle) = member.and_then(|member| member.awaiting_join.take()) {
             self.awaiting_join -= 1;
-            context.reply(ticket, build_response(self));
+            context.reply(reply_handle, build_response(self));
         }
     }
 

@@ -134,7 +134,7 @@ impl ClassicGroup {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let response = self.join_response(&attempt.request.member_id);
-        context.reply(attempt.ticket, response);
+        context.reply(attempt.reply_handle, response);
         None
     }
 
@@ -161,7 +161,7 @@ impl ClassicGroup {
             session_timeout_ms: request.session_timeout_ms,
             protocols: detach_protocols(&request.protocols),
             assignment: Default::default(),
-            awaiting_join: Some(attempt.ticket),
+            awaiting_join: Some(attempt.reply_handle),
             awaiting_sync: None,
             is_new: true,
         });
@@ -197,6 +197,6 @@ impl ClassicGroup {
             attempt.rebalance_timeout_ms(),
             request.session_timeout_ms,
         );
-        self.await_join(member_id, attempt.ticket, context);
+        self.await_join(member_id, attempt.reply_handle, context);
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_base::Prng;
-use milena_coordinator::Ticket;
+use milena_coordinator::ReplyHandle;
 use milena_protocol::describe_groups_response::DescribedGroupMember;
 use milena_protocol::group_metadata_value::MemberMetadata;
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
@@ -35,9 +35,9 @@ pub(crate) struct Member {
     pub(crate) protocols: Vec<Protocol>,
     pub(crate) assignment: Bytes,
     /// The JoinGroup that waits for the next generation.
-    pub(crate) awaiting_join: Option<Ticket<JoinGroupResponse>>,
+    pub(crate) awaiting_join: Option<ReplyHandle<JoinGroupResponse>>,
     /// The SyncGroup that waits for the assignment.
-    pub(crate) awaiting_sync: Option<Ticket<SyncGroupResponse>>,
+    pub(crate) awaiting_sync: Option<ReplyHandle<SyncGroupResponse>>,
     /// Has no generation yet, so it cannot send heartbeats.
     pub(crate) is_new: bool,
 }

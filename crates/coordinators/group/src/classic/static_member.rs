@@ -1,7 +1,7 @@
 //! A static member that rejoins without a member id gets a new id and keeps the old id's assignment (KIP-345).
 
 use milena_base::{ErrorCode, reached};
-use milena_coordinator::{Ticket, append_error};
+use milena_coordinator::{ReplyHandle, append_error};
 use milena_protocol::{JoinGroupResponse, Str};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
@@ -26,7 +26,7 @@ pub struct StaticReplacement {
     protocols: Vec<Protocol>,
     rebalance_timeout_ms: i32,
     session_timeout_ms: i32,
-    ticket: Ticket<JoinGroupResponse>,
+    reply_handle: ReplyHandle<JoinGroupResponse>,
     api_version: i16,
 }
 
@@ -84,7 +84,7 @@ impl ClassicGroup {
             protocols: member.protocols.clone(),
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             session_timeout_ms: member.session_timeout_ms,
-            ticket: attempt.ticket,
+            reply_handle: attempt.reply_handle,
             api_version: attempt.context.api_version,
         })
     }
@@ -155,7 +155,7 @@ impl ClassicGroup {
         let Some(awaiting) = awaiting else {
             return;
         };
-        if awaiting == Some(change.ticket) {
+        if awaiting == Some(change.reply_handle) {
             let build_response = |group: &ClassicGroup| JoinGroupResponse {
                 error_code: append_error(error).code(),
                 member_id: Str::EMPTY,
@@ -194,10 +194,10 @@ impl ClassicGroup {
         build_response: impl FnOnce() -> milena_protocol::SyncGroupResponse,
     ) -> bool {
         let member = self.members.get_mut(member_id);
-        let Some(ticket) = member.and_then(|member| member.awaiting_sync.take()) else {
+        let Some(reply_handle) = member.and_then(|member| member.awaiting_sync.take()) else {
             return false;
         };
-        context.reply(ticket, build_response());
+        context.reply(reply_handle, build_response());
         true
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::ErrorCode;
-use milena_coordinator::{Ticket, append_error};
+use milena_coordinator::{ReplyHandle, append_error};
 use milena_protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
@@ -16,22 +16,22 @@ use crate::join::sync_error;
 impl ClassicGroup {
     pub(crate) fn sync(
         &mut self,
-        ticket: Ticket<SyncGroupResponse>,
+        reply_handle: ReplyHandle<SyncGroupResponse>,
         request: SyncGroupRequest,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Err(error) = self.validate_sync(&request) {
-            context.reply(ticket, sync_error(error));
+            context.reply(reply_handle, sync_error(error));
             return None;
         }
         self.mark_synced(&request.member_id, context);
         match self.state {
             ClassicState::Stable => {
                 let response = self.sync_response(&request.member_id);
-                context.reply(ticket, response);
+                context.reply(reply_handle, response);
                 None
             }
-            _ => self.await_assignment(ticket, &request, context),
+            _ => self.await_assignment(reply_handle, &request, context),
         }
     }
 
@@ -67,7 +67,7 @@ impl ClassicGroup {
     /// Parks a member's SyncGroup. If the member is the leader, writes its assignment.
     fn await_assignment(
         &mut self,
-        ticket: Ticket<SyncGroupResponse>,
+        reply_handle: ReplyHandle<SyncGroupResponse>,
         request: &SyncGroupRequest,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
@@ -76,7 +76,7 @@ impl ClassicGroup {
         self.respond_to_sync(member_id, context, || {
             sync_error(ErrorCode::RebalanceInProgress)
         });
-        self.members.get_mut(member_id)?.awaiting_sync = Some(ticket);
+        self.members.get_mut(member_id)?.awaiting_sync = Some(reply_handle);
         if !self.is_leader(member_id) {
             return None;
         }

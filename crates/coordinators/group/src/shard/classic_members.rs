@@ -131,7 +131,7 @@ impl GroupShard {
                 needs_rebalance: stale,
             };
             let write = self.downgrade(&downgrade, change.records, context)?;
-            return Ok(write.respond(attempt.ticket, join_response(&new)));
+            return Ok(write.respond(attempt.reply_handle, join_response(&new)));
         }
         let new = self.consumer_manager.assign_and_reconcile(
             &mut change,
@@ -146,7 +146,7 @@ impl GroupShard {
         context.schedule(sync, after_ms(context.now, attempt.rebalance_timeout_ms()));
         let write = self.consumer_manager.build_write(change, attempt.context);
         let write = write.map_follow_up(FollowUp::Consumer);
-        Ok(write.respond(attempt.ticket, join_response(&new)))
+        Ok(write.respond(attempt.reply_handle, join_response(&new)))
     }
 
     /// Returns the SyncGroup response or an error.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
 use milena_base::{ErrorCode, Offset, reached};
-use milena_coordinator::{KeyValue, Options, Shard, Ticket, append_error};
+use milena_coordinator::{KeyValue, Options, Shard, ReplyHandle, append_error};
 use milena_protocol::{GroupMetadataValue, JoinGroupResponse, Str};
 
 use crate::classic::{self, ClassicGroup};
@@ -62,7 +62,7 @@ pub enum FollowUp {
     /// A group was written for the first time. If the write fails, the group is removed.
     Created {
         group: Str,
-        ticket: Ticket<JoinGroupResponse>,
+        reply_handle: ReplyHandle<JoinGroupResponse>,
         replaced: Option<Group>,
     },
     Classic(Str, classic::FollowUp),
@@ -319,7 +319,7 @@ impl GroupShard {
     fn on_create_failed(
         &mut self,
         id: &Str,
-        ticket: Ticket<JoinGroupResponse>,
+        reply_handle: ReplyHandle<JoinGroupResponse>,
         replaced: Option<Group>,
         error: ErrorCode,
         context: &mut ShardContext<'_>,
@@ -331,7 +331,7 @@ impl GroupShard {
         let awaiting = group
             .members
             .values()
-            .find(|member| member.awaiting_join == Some(ticket));
+            .find(|member| member.awaiting_join == Some(reply_handle));
         if let Some(member_id) = awaiting.map(|member| member.id.clone()) {
             group.respond_to_join(&member_id, context, |_| join_error(Str::EMPTY, code));
         }
@@ -440,11 +440,11 @@ impl Shard for GroupShard {
         match follow_up {
             FollowUp::Created {
                 group,
-                ticket,
+                reply_handle,
                 replaced,
             } => {
                 let error = result.err()?;
-                self.on_create_failed(&group, ticket, replaced, error, context);
+                self.on_create_failed(&group, reply_handle, replaced, error, context);
                 None
             }
             FollowUp::Classic(id, follow_up) => self.with_classic(id, |group, config| {
@@ -530,11 +530,11 @@ impl Shard for GroupShard {
                 continue;
             };
             for member in group.members.values_mut() {
-                if let Some(ticket) = member.awaiting_join.take() {
-                    context.reply(ticket, join_error(member.id.clone(), error));
+                if let Some(reply_handle) = member.awaiting_join.take() {
+                    context.reply(reply_handle, join_error(member.id.clone(), error));
                 }
-                if let Some(ticket) = member.awaiting_sync.take() {
-                    context.reply(ticket, sync_error(error));
+                if let Some(reply_handle) = member.awaiting_sync.take() {
+                    context.reply(reply_handle, sync_error(error));
                 }
             }
         }

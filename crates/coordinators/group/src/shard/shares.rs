@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_base::{ApiError, ErrorCode, TopicIdPartition};
-use milena_coordinator::Ticket;
+use milena_coordinator::ReplyHandle;
 use milena_protocol::Str;
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 
@@ -58,7 +58,7 @@ impl GroupShard {
     pub(crate) fn delete_share_group(
         &mut self,
         id: &Str,
-        ticket: Ticket<DeletableGroupResult>,
+        reply_handle: ReplyHandle<DeletableGroupResult>,
     ) -> Option<Write> {
         let group = self.share_group(id)?;
         group.validate_delete().ok()?;
@@ -85,7 +85,7 @@ impl GroupShard {
         let operations = partitions
             .into_iter()
             .map(|partition| (partition, StateOperation::Delete));
-        let callback = StateCallback::GroupDeleted(ticket, id.clone());
+        let callback = StateCallback::GroupDeleted(reply_handle, id.clone());
         let write =
             self.share_manager
                 .request_after_commit(id, records, operations.collect(), callback);

@@ -6,7 +6,7 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use milena_base::{Epoch, ErrorCode, TopicIdPartition, Uuid};
-use milena_coordinator::{Ticket, append_error};
+use milena_coordinator::{ReplyHandle, append_error};
 use milena_protocol::alter_share_group_offsets_response::AlterShareGroupOffsetsResponsePartition;
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
@@ -43,16 +43,16 @@ pub(crate) enum StateCallback {
     /// No request waits: new partitions are assigned in later heartbeats.
     Initialized,
     Altered(
-        Ticket<AlterShareGroupOffsetsResponse>,
+        ReplyHandle<AlterShareGroupOffsetsResponse>,
         AlterShareGroupOffsetsResponse,
     ),
     OffsetsDeleted(
-        Ticket<DeleteShareGroupOffsetsResponse>,
+        ReplyHandle<DeleteShareGroupOffsetsResponse>,
         DeleteShareGroupOffsetsResponse,
     ),
-    GroupDeleted(Ticket<DeletableGroupResult>, Str),
+    GroupDeleted(ReplyHandle<DeletableGroupResult>, Str),
     Described(
-        Ticket<DescribeShareGroupOffsetsResponseGroup>,
+        ReplyHandle<DescribeShareGroupOffsetsResponseGroup>,
         DescribeShareGroupOffsetsResponseGroup,
     ),
 }
@@ -211,8 +211,8 @@ impl ShareGroups {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let pending = self.pending.remove(&results.task_id.number)?;
-        if let StateCallback::Described(ticket, response) = pending.callback {
-            context.reply(ticket, with_progress(response, results));
+        if let StateCallback::Described(reply_handle, response) = pending.callback {
+            context.reply(reply_handle, with_progress(response, results));
             return None;
         }
         let Some(group) = group else {
@@ -231,7 +231,7 @@ impl ShareGroups {
                     group.topics_record(with_initialized(group, results, true)),
                 ]))
             }
-            StateCallback::Altered(ticket, mut response) => {
+            StateCallback::Altered(reply_handle, mut response) => {
                 for topic in &mut response.responses {
                     for partition in &mut topic.partitions {
                         let partition_id =
@@ -246,13 +246,13 @@ impl ShareGroups {
                     }
                 }
                 let record = group.topics_record(with_initialized(group, results, false));
-                Some(Write::new(vec![record]).respond(ticket, response))
+                Some(Write::new(vec![record]).respond(reply_handle, response))
             }
-            StateCallback::OffsetsDeleted(ticket, response) => {
-                Some(complete_delete_offsets(group, results, response, ticket))
+            StateCallback::OffsetsDeleted(reply_handle, response) => {
+                Some(complete_delete_offsets(group, results, response, reply_handle))
             }
-            StateCallback::GroupDeleted(ticket, _) => {
-                Some(complete_delete_group(group, results, ticket))
+            StateCallback::GroupDeleted(reply_handle, _) => {
+                Some(complete_delete_group(group, results, reply_handle))
             }
             StateCallback::Described(..) => unreachable!("it needs no group"),
         }
@@ -269,7 +269,7 @@ impl ShareGroups {
     pub(crate) fn read_progress(
         &mut self,
         group: &Str,
-        ticket: Ticket<DescribeShareGroupOffsetsResponseGroup>,
+        reply_handle: ReplyHandle<DescribeShareGroupOffsetsResponseGroup>,
         response: DescribeShareGroupOffsetsResponseGroup,
         context: &mut ShardContext<'_>,
     ) {
@@ -286,12 +286,12 @@ impl ShareGroups {
         });
         let partitions: Vec<_> = partitions.collect();
         if partitions.is_empty() {
-            return context.reply(ticket, response);
+            return context.reply(reply_handle, response);
         }
         let number = self.register(
             group,
             partitions,
-            StateCallback::Described(ticket, response),
+            StateCallback::Described(reply_handle, response),
         );
         self.on_write_complete(FollowUp(number), Ok(()), context);
     }
@@ -301,21 +301,21 @@ impl StateCallback {
     fn fail(self, error: ErrorCode, context: &mut ShardContext<'_>) {
         match self {
             StateCallback::Initialized => {}
-            StateCallback::Altered(ticket, response) => {
-                context.reply(ticket, response.failed(error))
+            StateCallback::Altered(reply_handle, response) => {
+                context.reply(reply_handle, response.failed(error))
             }
-            StateCallback::OffsetsDeleted(ticket, response) => {
-                context.reply(ticket, response.failed(error))
+            StateCallback::OffsetsDeleted(reply_handle, response) => {
+                context.reply(reply_handle, response.failed(error))
             }
-            StateCallback::GroupDeleted(ticket, group_id) => {
+            StateCallback::GroupDeleted(reply_handle, group_id) => {
                 let response = DeletableGroupResult {
                     group_id,
                     ..Default::default()
                 };
-                context.reply(ticket, response.failed(error));
+                context.reply(reply_handle, response.failed(error));
             }
-            StateCallback::Described(ticket, response) => {
-                context.reply(ticket, response.failed(error))
+            StateCallback::Described(reply_handle, response) => {
+                context.reply(reply_handle, response.failed(error))
             }
         }
     }
@@ -392,7 +392,7 @@ fn complete_delete_offsets(
     group: &ShareGroup,
     results: &StateResults,
     mut response: DeleteShareGroupOffsetsResponse,
-    ticket: Ticket<DeleteShareGroupOffsetsResponse>,
+    reply_handle: ReplyHandle<DeleteShareGroupOffsetsResponse>,
 ) -> Write {
     let mut topics = ShareTopics::clone(&group.topics);
     let ids: BTreeSet<Uuid> = results
@@ -416,13 +416,13 @@ fn complete_delete_offsets(
                 error_message: None,
             });
     }
-    Write::new(vec![group.topics_record(topics)]).respond(ticket, response)
+    Write::new(vec![group.topics_record(topics)]).respond(reply_handle, response)
 }
 
 fn complete_delete_group(
     group: &ShareGroup,
     results: &StateResults,
-    ticket: Ticket<DeletableGroupResult>,
+    reply_handle: ReplyHandle<DeletableGroupResult>,
 ) -> Write {
     let error = match deletion_error(results, ..) {
         ErrorCode::None => group.validate_delete().err().unwrap_or(ErrorCode::None),
@@ -437,7 +437,7 @@ fn complete_delete_group(
         error_code: error.code(),
         ..Default::default()
     };
-    Write::new(records).respond(ticket, response)
+    Write::new(records).respond(reply_handle, response)
 }
 
 fn with_progress(

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use milena_base::{ErrorCode, Now, Uuid};
-use milena_coordinator::{Dispatcher, ShardOperation, Ticket};
+use milena_coordinator::{Dispatcher, ShardOperation, ReplyHandle};
 use milena_protocol::{Failable, Request, Str};
 
 use super::record::ShareRecord;
@@ -67,7 +67,7 @@ impl<R: StateHandler> ShardOperation<ShareShard> for PartitionOperation<R> {
     fn decide(
         self,
         shard: &mut ShareShard,
-        ticket: Ticket<R::PartitionResult>,
+        ticket: ReplyHandle<R::PartitionResult>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let outcome = R::decide(self.data, &self.key, shard, context.now.wall.0);

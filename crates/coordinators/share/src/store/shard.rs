@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use imbl::OrdMap;
 use milena_base::{ErrorCode, Offset, Plant, Uuid, planted, reached};
-use milena_coordinator::{KeyValue, Options, Shard, ShardOperation, Ticket};
+use milena_coordinator::{KeyValue, Options, Shard, ShardOperation, ReplyHandle};
 use tracing::warn;
 
 use super::record::{ShareRecord, Snapshot, Update};
@@ -302,7 +302,7 @@ impl ShardOperation<ShareShard> for TopicsRemoved {
     fn decide(
         self,
         shard: &mut ShareShard,
-        _: Ticket<Self::Output>,
+        _: ReplyHandle<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         shard.tombstones(|key| self.0.contains(&key.topic_id))

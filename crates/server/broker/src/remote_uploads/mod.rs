@@ -217,9 +217,9 @@ impl RemoteLogManager {
     /// Whether the last steps of `advance` left work for its first steps.
     fn has_work(&self) -> bool {
         let changes = &self.topic.changes;
-        let is_reached = |(index, tickets): (&usize, &BTreeMap<u64, _>)| {
-            let first = tickets.keys().next();
-            first.is_some_and(|ticket| *ticket <= self.topic.reached(*index))
+        let is_reached = |(index, barrier_ids): (&usize, &BTreeMap<u64, _>)| {
+            let first = barrier_ids.keys().next();
+            first.is_some_and(|barrier_id| *barrier_id <= self.topic.reached(*index))
         };
         changes.is_reset
             || !changes.partitions.is_empty()

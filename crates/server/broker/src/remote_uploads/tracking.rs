@@ -42,7 +42,7 @@ pub(super) struct Tracked {
     pub copy_lag: Option<CopyLag>,
     retention: Retention,
     /// The ticket that must be reached before the partition's metadata is current for its mode.
-    ticket: Option<u64>,
+    barrier_id: Option<u64>,
     inspect_at: Instant,
     changed_at: Instant,
     /// The segments to delete, with their total size.
@@ -62,7 +62,7 @@ impl Tracked {
     }
 
     pub fn is_current(&self) -> bool {
-        self.ticket.is_none()
+        self.barrier_id.is_none()
     }
 }
 
@@ -153,14 +153,14 @@ impl RemoteLogManager {
                 self.untrack(id, now);
             }
             let index = self.topic.index_of(id);
-            let ticket = self.topic.barrier(index);
-            self.loading.entry(index).or_default().insert(ticket, id);
+            let barrier_id = self.topic.barrier(index);
+            self.loading.entry(index).or_default().insert(barrier_id, id);
             let tracked = Tracked {
                 topic: topic.into(),
                 mode,
                 copy_lag: None,
                 retention: Retention::default(),
-                ticket: Some(ticket),
+                barrier_id: Some(barrier_id),
                 inspect_at: Instant::NEVER,
                 changed_at: now.mono,
                 expired: VecDeque::new(),
@@ -180,8 +180,8 @@ impl RemoteLogManager {
         self.health.remove_partition(id, now.mono);
         self.timers.remove(&(tracked.inspect_at, id));
         let loading = self.loading.get_mut(&self.topic.index_of(id));
-        if let Some((loading, ticket)) = loading.zip(tracked.ticket) {
-            loading.remove(&ticket);
+        if let Some((loading, barrier_id)) = loading.zip(tracked.barrier_id) {
+            loading.remove(&barrier_id);
         }
         self.counts().partitions.remove(&id);
         Some(tracked)
@@ -227,8 +227,8 @@ impl RemoteLogManager {
     /// Activates the partitions whose tickets are reached.
     pub(super) fn finish_loading(&mut self, now: Now, out: &mut Outbox) {
         let mut loaded = Vec::new();
-        for (index, tickets) in &mut self.loading {
-            while let Some(first) = tickets.first_entry()
+        for (index, barrier_ids) in &mut self.loading {
+            while let Some(first) = barrier_ids.first_entry()
                 && *first.key() <= self.topic.reached(*index)
             {
                 loaded.push(first.remove());
@@ -238,7 +238,7 @@ impl RemoteLogManager {
             let Some(tracked) = self.tracked.get_mut(&id) else {
                 continue;
             };
-            tracked.ticket = None;
+            tracked.barrier_id = None;
             if tracked.is_tiered() {
                 self.broker.remote.catalog.publish(self.remote_log(id));
                 self.refresh(id, now, out);

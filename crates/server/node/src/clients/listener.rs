@@ -16,7 +16,7 @@ use tracing::{debug, warn};
 use crate::clients::connection::{Peer, serve};
 use crate::clients::excess::is_protected;
 use crate::connections::ConnectionHandles;
-use crate::connections::admission::{AdmissionError, Limits, Ticket, named_hosts};
+use crate::connections::admission::{AdmissionError, Limits, ConnectionPermit, named_hosts};
 use crate::connections::connection_rates::Rates;
 use crate::edge::Edge;
 use crate::os::socket::SocketOptions;
@@ -72,12 +72,12 @@ pub async fn accept(sockets: Sockets, index: usize, edge: Arc<Edge>) {
 }
 
 async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &Arc<Edge>) {
-    let ticket = match edge.broker.view.listener_kind(listener) {
+    let permit = match edge.broker.view.listener_kind(listener) {
         ListenerKind::Controller => admit_to_quorum(address, listener, edge).await,
         ListenerKind::Broker => admit(address, listener, edge).await,
     };
-    let ticket = match ticket {
-        Ok(ticket) => ticket,
+    let permit = match permit {
+        Ok(permit) => permit,
         Err(AdmissionError::Rate(delay)) => return reject_after(delay, stream, address, edge),
         Err(AdmissionError::Files) => {
             return log_accept_error(
@@ -95,7 +95,7 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
         if let Some(accepted) = accept_tls(stream, address, listener, &edge).await {
             serve_accepted(accepted, address, listener, login_deadline, edge).await;
         }
-        drop(ticket);
+        drop(permit);
     });
 }
 
@@ -175,10 +175,10 @@ async fn serve_accepted(
 /// reconnect immediately.
 fn reject_after(delay: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
     debug!(%peer, pause = ?delay, "connection refused: the client's address exceeds its connection creation rate");
-    if let Some(ticket) = edge.admission.reject() {
+    if let Some(permit) = edge.admission.reject() {
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
-            drop((stream, ticket));
+            drop((stream, permit));
         });
     }
 }
@@ -194,7 +194,7 @@ async fn admit_to_quorum(
     address: SocketAddr,
     listener: usize,
     edge: &Edge,
-) -> Result<Ticket, AdmissionError> {
+) -> Result<ConnectionPermit, AdmissionError> {
     let listener_limit = |key: &str| {
         let name = edge.broker.view.listener_name(listener).to_lowercase();
         let layers = edge.broker.view.layers();
@@ -216,7 +216,7 @@ async fn admit(
     address: SocketAddr,
     listener: usize,
     edge: &Arc<Edge>,
-) -> Result<Ticket, AdmissionError> {
+) -> Result<ConnectionPermit, AdmissionError> {
     let name = edge.broker.view.listener_name(listener);
     let is_protected = is_protected(edge, listener);
     let rates = {
@@ -252,8 +252,8 @@ async fn wait_for_rate_limit(
 }
 
 async fn wait_for_capacity(
-    admit: impl Fn() -> Result<Ticket, AdmissionError>,
-) -> Result<Ticket, AdmissionError> {
+    admit: impl Fn() -> Result<ConnectionPermit, AdmissionError>,
+) -> Result<ConnectionPermit, AdmissionError> {
     loop {
         match admit() {
             Err(AdmissionError::Total) => tokio::time::sleep(ACCEPT_BACKOFF).await,

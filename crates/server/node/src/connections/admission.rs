@@ -133,7 +133,7 @@ impl Admission {
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
     /// cannot lock out other nodes.
-    pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<Ticket, AdmissionError> {
+    pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<ConnectionPermit, AdmissionError> {
         let mut counts = self.counts();
         if self.is_out_of_files(&counts, true) {
             return Err(AdmissionError::Files);
@@ -144,20 +144,20 @@ impl Admission {
         }
         *per_listener += 1;
         counts.quorum += 1;
-        Ok(self.ticket(TicketKind::Quorum(listener)))
+        Ok(self.new_permit(PermitKind::Quorum(listener)))
     }
 
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
-    pub fn reject(&self) -> Option<Ticket> {
+    pub fn reject(&self) -> Option<ConnectionPermit> {
         let mut counts = self.counts();
         let has_capacity = counts.rejected < REJECTED_MAX && !self.is_out_of_files(&counts, false);
         counts.rejected += usize::from(has_capacity);
-        has_capacity.then(|| self.ticket(TicketKind::Refused))
+        has_capacity.then(|| self.new_permit(PermitKind::Refused))
     }
 
-    fn ticket(&self, kind: TicketKind) -> Ticket {
+    fn new_permit(&self, kind: PermitKind) -> ConnectionPermit {
         let admission = self.clone();
-        Ticket { admission, kind }
+        ConnectionPermit { admission, kind }
     }
 
     /// Counts a connection until its ticket is dropped.
@@ -166,7 +166,7 @@ impl Admission {
         address: IpAddr,
         listener: usize,
         limits: &Limits,
-    ) -> Result<Ticket, AdmissionError> {
+    ) -> Result<ConnectionPermit, AdmissionError> {
         let mut counts = self.counts();
         let per_address = counts.per_address.get(&address).copied().unwrap_or(0);
         if per_address >= limits.per_address {
@@ -183,17 +183,17 @@ impl Admission {
         counts.total += 1;
         counts.per_listener.insert(listener, per_listener + 1);
         counts.per_address.insert(address, per_address + 1);
-        Ok(self.ticket(TicketKind::Client(address, listener)))
+        Ok(self.new_permit(PermitKind::Client(address, listener)))
     }
 }
 
 /// Counts as a connection until it is dropped.
-pub struct Ticket {
+pub struct ConnectionPermit {
     admission: Admission,
-    kind: TicketKind,
+    kind: PermitKind,
 }
 
-enum TicketKind {
+enum PermitKind {
     /// A client's address and listener.
     Client(IpAddr, usize),
     /// A controller's listener.
@@ -201,16 +201,16 @@ enum TicketKind {
     Refused,
 }
 
-impl Drop for Ticket {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut counts = self.admission.counts();
         let (address, listener) = match self.kind {
-            TicketKind::Client(address, listener) => (address, listener),
-            TicketKind::Quorum(listener) => {
+            PermitKind::Client(address, listener) => (address, listener),
+            PermitKind::Quorum(listener) => {
                 *counts.per_listener.entry(listener).or_default() -= 1;
                 return counts.quorum -= 1;
             }
-            TicketKind::Refused => return counts.rejected -= 1,
+            PermitKind::Refused => return counts.rejected -= 1,
         };
         counts.total -= 1;
         if let Some(count) = counts.per_listener.get_mut(&listener) {

@@ -402,9 +402,9 @@ fn a_rejected_login_closes_the_connection_with_its_reason() {
 }
 
 /// A mechanism whose first message is produced externally.
-struct Ticket;
+struct BlockingMechanism;
 
-impl Login for Ticket {
+impl Login for BlockingMechanism {
     fn mechanism(&self) -> &str {
         "TICKET"
     }
@@ -420,7 +420,7 @@ impl Login for Ticket {
 #[test]
 fn a_login_that_waits_for_external_work_times_out() {
     let start_login = || {
-        let mut harness = Harness(Link::new(options(), Some(Box::new(Ticket))));
+        let mut harness = Harness(Link::new(options(), Some(Box::new(BlockingMechanism))));
         harness.0.connected(at(0));
         let header = harness.next_header();
         let apis = [(ApiKey::SaslAuthenticate, 2)];

@@ -45,7 +45,7 @@ impl MetadataTopic {
         let hosted = self.hosted(query.index)?;
         let role = hosted.partition.leader_for(query.epoch.0)?;
         let offsets = hosted.partition.offsets();
-        match query.ticket {
+        match query.barrier_id {
             None => Ok(offsets.log_start),
             Some(_) if offsets.high_watermark < role.epoch_start => {
                 Err(ErrorCode::OffsetNotAvailable)

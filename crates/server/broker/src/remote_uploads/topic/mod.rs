@@ -58,7 +58,7 @@ struct Reader {
     needs_start: bool,
     is_looking_up: bool,
     /// The latest ticket that was taken, and the latest that was reached.
-    last_ticket: u64,
+    last_barrier_id: u64,
     reached: u64,
     /// A ticket and the offset at which it is reached.
     target: Option<(u64, Offset)>,
@@ -76,7 +76,7 @@ impl Reader {
     }
 
     fn needs_lookup(&self) -> bool {
-        let needs_end = self.target.is_none() && self.reached < self.last_ticket;
+        let needs_end = self.target.is_none() && self.reached < self.last_barrier_id;
         !self.is_looking_up && (self.needs_start || needs_end)
     }
 
@@ -88,11 +88,11 @@ impl Reader {
     fn check_target(&mut self) {
         let position = self.shard.position;
         let is_trusted = self.is_verified || position.last_crc.is_none();
-        if let Some((ticket, _)) = self
+        if let Some((barrier_id, _)) = self
             .target
             .take_if(|(_, end)| is_trusted && position.next >= *end)
         {
-            self.reached = ticket;
+            self.reached = barrier_id;
         }
     }
 }
@@ -105,7 +105,7 @@ struct Query {
     /// The fetch offset, or for a lookup the position.
     offset: Offset,
     /// The ticket of an end offset lookup.
-    ticket: Option<u64>,
+    barrier_id: Option<u64>,
 }
 
 pub(super) struct MetadataTopic {
@@ -167,8 +167,8 @@ impl MetadataTopic {
 
     /// Takes a ticket that is reached once all records that are committed now have been replayed.
     pub fn barrier(&mut self, index: usize) -> u64 {
-        self.readers[index].last_ticket += 1;
-        self.readers[index].last_ticket
+        self.readers[index].last_barrier_id += 1;
+        self.readers[index].last_barrier_id
     }
 
     pub fn reached(&self, index: usize) -> u64 {
@@ -221,16 +221,16 @@ impl MetadataTopic {
                 reader.fail(ErrorCode::LeaderNotAvailable, now.mono);
                 continue;
             };
-            let query = |offset, ticket| Query {
+            let query = |offset, barrier_id| Query {
                 index,
                 epoch,
                 offset,
-                ticket,
+                barrier_id,
             };
             if reader.needs_lookup() {
                 reader.is_looking_up = true;
-                let ticket = (!reader.needs_start).then_some(reader.last_ticket);
-                let query = query(reader.shard.position.next, ticket);
+                let barrier_id = (!reader.needs_start).then_some(reader.last_barrier_id);
+                let query = query(reader.shard.position.next, barrier_id);
                 lookups.entry(leader).or_default().push(query);
             }
             if !reader.needs_start && !self.fetching.contains(&leader) {
@@ -278,10 +278,10 @@ impl MetadataTopic {
         if reader.leader.is_none_or(|(_, epoch)| epoch != query.epoch) {
             return;
         }
-        match (result, query.ticket) {
+        match (result, query.barrier_id) {
             (Err(code), _) => reader.fail(code, now),
             (Ok(end), Some(_)) if end < query.offset => self.reset(query.index, Offset::ZERO),
-            (Ok(end), Some(ticket)) => reader.target = Some((ticket, end)),
+            (Ok(end), Some(barrier_id)) => reader.target = Some((barrier_id, end)),
             (Ok(start), None) if start == reader.shard.position.next => {
                 (reader.needs_start, reader.is_verified) = (false, true);
             }
@@ -300,7 +300,7 @@ impl MetadataTopic {
         let reader = &mut self.readers[query.index];
         match result {
             // A fetch can succeed while the lookup keeps failing.
-            Ok(()) if reader.target.is_none() && reader.reached < reader.last_ticket => {}
+            Ok(()) if reader.target.is_none() && reader.reached < reader.last_barrier_id => {}
             Ok(()) => reader.failure = None,
             Err(code) => {
                 reader.needs_start = code == ErrorCode::OffsetOutOfRange;

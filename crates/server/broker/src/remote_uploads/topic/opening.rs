@@ -90,7 +90,7 @@ impl MetadataTopic {
         self.readers.fill_with(|| Reader {
             shard: shards.next().unwrap_or_default(),
             // This ticket shows when the shard is loaded.
-            last_ticket: 1,
+            last_barrier_id: 1,
             ..Reader::default()
         });
         self.merge_all_logs();

@@ -66,7 +66,7 @@ impl MetadataTopic {
         let partition = |query: &Query| ListOffsetsPartition {
             partition_index: query.index as i32,
             current_leader_epoch: query.epoch.0,
-            timestamp: query.ticket.map_or(EARLIEST, |_| LATEST),
+            timestamp: query.barrier_id.map_or(EARLIEST, |_| LATEST),
         };
         let partitions = queries.iter().map(partition).collect();
         let request = ListOffsetsRequest::for_consumer([(TOPIC.into(), partitions)]);
