@@ -47,7 +47,7 @@ pub mod mailbox {
     pub use crate::events::reply::Outbox;
     pub use crate::events::shards::{HasShards, Router, Sharded};
     pub use crate::events::share_state::ShareStateKind;
-    pub use crate::events::survey::SurveyEvent;
+    pub use crate::events::lag_sampler::LagSamplerEvent;
     pub use crate::events::tiering::TieringEvent;
     pub use crate::maintenance::cleaner::Cleaner;
     pub use crate::maintenance::housekeeping::Housekeeper;

@@ -111,10 +111,10 @@ macro_rules! each_mailbox {
                 stop: $crate::mailbox::CoordinatorEvent::Stop,
             }
             lag_sampler: $crate::mailbox::LagSampler {
-                action: Survey($crate::mailbox::SurveyEvent),
+                action: Survey($crate::mailbox::LagSamplerEvent),
                 thread: "survey",
                 runs: Dedicated,
-                stop: $crate::mailbox::SurveyEvent::Stop,
+                stop: $crate::mailbox::LagSamplerEvent::Stop,
                 new: |s| $crate::mailbox::LagSampler::new(s.broker.clone()),
             }
             tiering: $crate::mailbox::Tiering {

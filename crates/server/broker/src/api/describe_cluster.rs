@@ -5,7 +5,7 @@ use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSamp
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
 use super::{Api, Broker, Caller, Operation, Outbox, Reply, Resource, ServedOn};
-use crate::events::survey::SurveyEvent;
+use crate::events::lag_sampler::LagSamplerEvent;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
@@ -65,7 +65,7 @@ pub(super) fn handle(
                 return reject(caller, code, "Not authorized to describe the load.".into());
             }
         }
-        out.post(SurveyEvent::HistoryRequested);
+        out.post(LagSamplerEvent::HistoryRequested);
     }
     let listener = broker.view.listener_name(caller.listener);
     match kind {

@@ -15,7 +15,7 @@ use super::{
     Action, Api, Broker, Caller, Operation, Outbox, Reply, Resource, ResponseFilters, ServedOn,
 };
 use super::{authorize_topic, to_coordinator};
-use crate::events::survey::SurveyEvent;
+use crate::events::lag_sampler::LagSamplerEvent;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
@@ -84,7 +84,7 @@ fn add_lag_history(
         }
     }
     if !included.is_empty() {
-        out.post(SurveyEvent::HistoryRequested);
+        out.post(LagSamplerEvent::HistoryRequested);
     }
 }
 

@@ -47,7 +47,7 @@ impl OffsetsPartitions {
                     shard_of_tag(*collector_id, count)
                 }
                 GroupsEvent::EndOffsetResult(response) => shard_of_tag(response.tag, count),
-                GroupsEvent::Survey { mailbox, .. } => *mailbox,
+                GroupsEvent::SampleLag { mailbox, .. } => *mailbox,
                 GroupsEvent::Handoff(handoff) => handoff.to,
                 GroupsEvent::TopicDeleted { id, name } => {
                     return broadcast(count, deliver, || {

@@ -28,7 +28,7 @@ use crate::events::coordinators::{
 };
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
-use crate::events::survey::{SampledGroups, SurveyEvent};
+use crate::events::lag_sampler::{SampledGroups, LagSamplerEvent};
 use crate::view::group_cache::MetadataMemo;
 use crate::view::{View, configs, topics};
 use crate::waiting::Waiting;
@@ -294,7 +294,7 @@ impl GroupHooks {
         add_groups(dispatcher, &mut sampled, now);
         let mailbox = self.owner.index + 1;
         if mailbox < self.owner.count {
-            out.post(GroupsEvent::Survey {
+            out.post(GroupsEvent::SampleLag {
                 include_shares,
                 mailbox,
                 sampled,
@@ -359,7 +359,7 @@ impl CoordinatorHooks for GroupHooks {
                     dispatcher.notify(shard, results, now);
                 }
             }
-            GroupsEvent::Survey {
+            GroupsEvent::SampleLag {
                 include_shares,
                 sampled,
                 ..
@@ -392,13 +392,13 @@ impl CoordinatorHooks for GroupHooks {
             GroupsRequester::Marker(_) => {
                 unreachable!("a marker's only response is that it was written")
             }
-            GroupsRequester::Survey => {
+            GroupsRequester::LagSampler => {
                 let response: Box<dyn Any> = response;
                 out.actions.extend(
                     response
                         .downcast()
                         .ok()
-                        .map(|offsets| SurveyEvent::Shares(offsets).into()),
+                        .map(|offsets| LagSamplerEvent::Shares(offsets).into()),
                 );
             }
         }
@@ -474,13 +474,13 @@ fn report(
     });
     let groups: Vec<_> = groups.filter(|_| include_shares).collect();
     sampled.awaits_shares = !groups.is_empty();
-    out.post(SurveyEvent::Groups(sampled));
+    out.post(LagSamplerEvent::Groups(sampled));
     if !groups.is_empty() {
         let context = RequestContext::internal(1);
         let request = DescribeShareGroupOffsetsRequest { groups };
         request.dispatch(
             dispatcher,
-            RespondTo::Other(GroupsRequester::Survey),
+            RespondTo::Other(GroupsRequester::LagSampler),
             context,
             now,
         );

@@ -19,7 +19,7 @@ use crate::coordinators::markers::{MarkerTask, WriteMarker};
 use crate::events::coordinators::{CoordinatorRequest, DispatcherOf, TxnEvent, TxnKind};
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
-use crate::events::survey::SurveyEvent;
+use crate::events::lag_sampler::LagSamplerEvent;
 use crate::events::verification::VerificationRequest;
 use crate::view::{View, topics};
 
@@ -290,11 +290,11 @@ impl CoordinatorHooks for TxnHooks {
             TxnEvent::VerificationResponse(response) => {
                 self.verifications.on_remote_response(response, now, out)
             }
-            TxnEvent::Survey => {
+            TxnEvent::SampleTransactions => {
                 let runtime = dispatcher.runtime();
                 let shards = runtime.active().filter_map(|shard| runtime.peek(shard));
                 let transactions = shards.map(|(_, committed)| committed).collect();
-                out.post(SurveyEvent::Transactions(transactions));
+                out.post(LagSamplerEvent::Transactions(transactions));
             }
             TxnEvent::MarkersResponse(response) => {
                 for (task, partition, error) in self.calls.on_response(response) {

@@ -14,7 +14,7 @@ use milena_txn::TxnShard;
 use super::caller::{ClientRequest, ResponseFilters};
 use super::peers::{PeerChannel, PeerResponse, Requester};
 use super::reply::{Outbox, ReplyTo};
-use super::survey::SampledGroups;
+use super::lag_sampler::SampledGroups;
 use super::verification::VerificationRequest;
 
 /// The types that distinguish one kind of coordinator's events.
@@ -130,7 +130,7 @@ pub enum GroupsRequester {
     Producer(ReplyTo, ResponseFilters, (i32, i64)),
     Marker(Box<dyn MarkerCallback>),
     /// A survey of share group progress.
-    Survey,
+    LagSampler,
 }
 
 /// Events specific to the group coordinator.
@@ -161,7 +161,7 @@ pub enum GroupsEvent {
     EndOffsetResult(PeerResponse),
     /// Requests a report of all groups, including share group progress if `include_shares` is true. Each mailbox adds its
     /// groups and passes the event to the next.
-    Survey {
+    SampleLag {
         include_shares: bool,
         mailbox: usize,
         sampled: Box<SampledGroups>,
@@ -214,7 +214,7 @@ pub enum TxnEvent {
     /// The result of a WriteTxnMarkers request to another broker.
     MarkersResponse(PeerResponse),
     /// Requests a report of all transactions.
-    Survey,
+    SampleTransactions,
 }
 
 /// A response that may contain all groups or offsets of a coordinator. It is built on the `aside` thread so that it

@@ -12,7 +12,7 @@ pub(crate) mod replication;
 pub(crate) mod reply;
 pub(crate) mod shards;
 pub(crate) mod share_state;
-pub(crate) mod survey;
+pub(crate) mod lag_sampler;
 pub(crate) mod task;
 pub(crate) mod tiering;
 pub(crate) mod verification;

@@ -26,5 +26,5 @@ mod shares;
 mod stalled_disks;
 mod start;
 mod streams;
-mod survey;
+mod lag_sampler;
 mod test_node;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_broker::mailbox::{Action, CoordinatorEvent, Mailbox, Outbox, SurveyEvent};
+use milena_broker::mailbox::{Action, CoordinatorEvent, Mailbox, Outbox, LagSamplerEvent};
 use milena_broker::peers::PeerChannel;
 use milena_disk::OsDisk;
 use milena_protocol::offset_commit_request::{
@@ -129,18 +129,18 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
 }
 
 #[test]
-fn surveys_and_topic_deletions_reach_every_mailbox() {
+fn lag_sampling_and_topic_deletions_reach_every_mailbox() {
     let node = &mut with_groups(3, 7);
     let shards = node.parts.groups.shards.iter();
     let leader_counts =
         shards.map(|shard| shard.coordinator().runtime().leader_partitions().count());
     let leader_counts: Vec<usize> = leader_counts.collect();
     assert!(!leader_counts.contains(&0) && leader_counts.iter().sum::<usize>() == 7);
-    node.post(SurveyEvent::MetricsRequested);
+    node.post(LagSamplerEvent::MetricsRequested);
     node.advance(1000);
-    let survey = node.parts.broker.samples.newest().unwrap();
-    assert_eq!(survey.groups.len(), GROUPS);
-    assert_eq!(survey.group_positions(node.now).count(), GROUPS);
+    let snapshot = node.parts.broker.samples.newest().unwrap();
+    assert_eq!(snapshot.groups.len(), GROUPS);
+    assert_eq!(snapshot.group_positions(node.now).count(), GROUPS);
     let delete = DeleteTopicsRequest {
         topic_names: vec![TOPIC.into()],
         timeout_ms: 1000,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::mailbox::SurveyEvent;
+use milena_broker::mailbox::LagSamplerEvent;
 use milena_broker::monitoring::{SystemStats, metrics};
 use milena_config::{NodeConfig, Secret, keys};
 use milena_metrics::{AnonymousSink, BeanQuery, Beans, FamilyFilter, FilteredSink, Sink, Text};
@@ -178,7 +178,7 @@ pub fn export_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
         only,
         except: layers.current().get(keys::METRICS_EXCLUDE).to_vec(),
     };
-    if metrics::needs_survey(|name| filter.includes(name)) {
+    if metrics::needs_lag_sample(|name| filter.includes(name)) {
         sample_group_lag(edge);
     }
     let mut filtered = FilteredSink {
@@ -192,7 +192,7 @@ pub fn export_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
 /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
 fn sample_group_lag(edge: &Edge) {
     let deadline = edge.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
-    edge.post(SurveyEvent::MetricsRequested.into());
+    edge.post(LagSamplerEvent::MetricsRequested.into());
     while edge.broker.samples.newest().is_none() && edge.clock.now().mono < deadline {
         std::thread::sleep(LAG_SAMPLE_POLL_INTERVAL);
     }

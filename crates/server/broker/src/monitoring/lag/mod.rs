@@ -26,23 +26,23 @@ pub(crate) type Position = (TopicPartition, i64);
 /// The newest survey, and the lags that the surveys of the last hour found.
 #[derive(Default)]
 pub struct Samples {
-    newest: ArcSwapOption<Survey>,
+    newest: ArcSwapOption<LagSnapshot>,
     history: ArcSwap<LagHistory>,
     load: Mutex<LoadHistory>,
 }
 
 impl Samples {
     /// `None` if metrics have not been scraped recently.
-    pub fn newest(&self) -> Option<Arc<Survey>> {
+    pub fn newest(&self) -> Option<Arc<LagSnapshot>> {
         self.newest.load_full()
     }
 
-    pub(crate) fn set(&self, survey: Option<Arc<Survey>>) {
-        self.newest.store(survey);
+    pub(crate) fn set(&self, snapshot: Option<Arc<LagSnapshot>>) {
+        self.newest.store(snapshot);
     }
 
-    pub(crate) fn add_to_history(&self, survey: &Survey, now: Now) {
-        let group_positions = survey.committed_positions(now);
+    pub(crate) fn add_to_history(&self, snapshot: &LagSnapshot, now: Now) {
+        let group_positions = snapshot.committed_positions(now);
         if let Some(extended) = self.history.load().with(group_positions, now.mono) {
             self.history.store(Arc::new(extended));
         }
@@ -73,7 +73,7 @@ pub struct SharePosition {
 
 /// The result of a survey.
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
+pub struct LagSnapshot {
     pub groups: Vec<GroupSummary>,
     /// One table for each partition of `__consumer_offsets` that is led here.
     pub offsets: Vec<OffsetTable>,
@@ -103,7 +103,7 @@ pub struct GroupPosition<'a> {
     pub lag_seconds: Option<f64>,
 }
 
-impl Survey {
+impl LagSnapshot {
     /// The position of each group in each of its partitions.
     pub(crate) fn positions(&self) -> impl Iterator<Item = Position> {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);

@@ -13,7 +13,7 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str, T
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
 use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
-use crate::monitoring::lag::{Position, Survey};
+use crate::monitoring::lag::{Position, LagSnapshot};
 
 /// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -60,7 +60,7 @@ impl Calls {
         &mut self,
         (leader, lookup): (BrokerId, Lookup),
         positions: Vec<Position>,
-        survey: &mut Survey,
+        snapshot: &mut LagSnapshot,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -68,7 +68,7 @@ impl Calls {
         for position in positions {
             if chosen.len() < LOOKUPS_MAX
                 && !chosen.contains_key(&position.0)
-                && let Some(next) = survey.next_records.get_mut(&position)
+                && let Some(next) = snapshot.next_records.get_mut(&position)
             {
                 next.attempts = next.attempts.saturating_add(1);
                 starts.insert(position.0.clone(), next.offset);
@@ -104,7 +104,7 @@ impl Calls {
             PeerChannel::Survey,
             request,
             deadline,
-            Requester::SURVEY,
+            Requester::LAG_SAMPLER,
             self.last_tag,
         );
         out.call(PeerCall {
@@ -114,19 +114,19 @@ impl Calls {
     }
 
     /// Adds a response to the survey. The next survey retries the partitions with errors.
-    pub fn on_response(&mut self, response: PeerResponse, survey: &mut Survey, now: Now) {
+    pub fn on_response(&mut self, response: PeerResponse, snapshot: &mut LagSnapshot, now: Now) {
         match self.by_tag.remove(&response.tag) {
             None => {}
             Some(Call::EndOffsets) => {
                 for (name, end) in offsets(response) {
-                    let growth = survey.partitions.entry(name).or_default();
+                    let growth = snapshot.partitions.entry(name).or_default();
                     growth.record(end, now.wall.0);
                 }
             }
             Some(Call::Lookups(Lookup::LogStart, chosen)) => {
                 for (name, log_start) in offsets(response) {
                     let position = chosen.get(&name).map(|offset| (name, *offset));
-                    if let Some(next) = position.and_then(|it| survey.next_records.get_mut(&it)) {
+                    if let Some(next) = position.and_then(|it| snapshot.next_records.get_mut(&it)) {
                         next.skip_to(log_start);
                         next.lookup = Lookup::Committed;
                     }
@@ -135,7 +135,7 @@ impl Calls {
             Some(Call::Lookups(_, chosen)) => {
                 for (name, data) in fetched_partitions(response) {
                     if let Some(offset) = chosen.get(&name) {
-                        survey.search(&(name, *offset), |next| advance(next, data));
+                        snapshot.search(&(name, *offset), |next| advance(next, data));
                     }
                 }
             }

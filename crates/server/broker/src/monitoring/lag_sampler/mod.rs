@@ -22,14 +22,14 @@ use crate::events::coordinators::{GroupsEvent, TxnEvent};
 use crate::events::mailbox::Mailbox;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
-use crate::events::survey::{SampledGroups, SurveyEvent};
+use crate::events::lag_sampler::{SampledGroups, LagSamplerEvent};
 use crate::monitoring::lag::load::{LoadHistory, SAMPLE_INTERVAL};
-use crate::monitoring::lag::{EndOffsetHistory, SharePosition, Survey};
+use crate::monitoring::lag::{EndOffsetHistory, SharePosition, LagSnapshot};
 use leaders::Calls;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
 const SCRAPE_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
-const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+const LAG_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// A little less than a minute, so that each minute has a sample.
 const HISTORY_INTERVAL: Duration = Duration::from_secs(55);
@@ -46,7 +46,7 @@ pub struct LagSampler {
     metrics_until: Instant,
     history_until: Instant,
     /// The previous survey, which records how the partitions have grown.
-    last: Option<Arc<Survey>>,
+    last: Option<Arc<LagSnapshot>>,
     /// When the next survey starts. `NEVER` if there is no demand for one.
     next: Instant,
     next_shares: Instant,
@@ -55,16 +55,16 @@ pub struct LagSampler {
     oldest_txn_start: Option<Timestamp>,
     /// The groups of a survey that is waiting for the share coordinators, and its deadline.
     awaiting_shares: Option<(Instant, Box<SampledGroups>)>,
-    in_progress: Option<PendingSurvey>,
+    in_progress: Option<PendingSnapshot>,
     calls: Calls,
     stopped: bool,
 }
 
 /// A survey that waits for other brokers.
-struct PendingSurvey {
-    survey: Survey,
+struct PendingSnapshot {
+    snapshot: LagSnapshot,
     /// The previous survey, until the end offsets are known.
-    previous: Option<Arc<Survey>>,
+    previous: Option<Arc<LagSnapshot>>,
     /// Whether the end offsets are known, so that the pending requests are for the next records.
     has_end_offsets: bool,
 }
@@ -74,7 +74,7 @@ impl LagSampler {
         let layers = broker.view.layers();
         let console = layers.current().get(keys::CONSOLE_LISTENER);
         let (history_until, next) = if console.is_some_and(|at| !at.trim().is_empty()) {
-            (Instant::NEVER, Instant::ZERO + SURVEY_INTERVAL)
+            (Instant::NEVER, Instant::ZERO + LAG_SAMPLE_INTERVAL)
         } else {
             (Instant::ZERO, Instant::NEVER)
         };
@@ -125,14 +125,14 @@ impl LagSampler {
     }
 
     /// Drops data that was not requested recently, and starts a survey for the rest.
-    fn start_survey(&mut self, now: Now, out: &mut Outbox) {
+    fn start_sampling(&mut self, now: Now, out: &mut Outbox) {
         let for_metrics = now.mono < self.metrics_until;
         if !for_metrics {
             self.shares.clear();
             self.broker.samples.set(None);
         }
         self.next = match (for_metrics, now.mono < self.history_until) {
-            (true, _) => now.mono + SURVEY_INTERVAL,
+            (true, _) => now.mono + LAG_SAMPLE_INTERVAL,
             (false, true) => now.mono + HISTORY_INTERVAL,
             (false, false) => {
                 (self.next, self.last) = (Instant::NEVER, None);
@@ -146,8 +146,8 @@ impl LagSampler {
         if shares {
             self.next_shares = now.mono + SHARES_INTERVAL;
         }
-        out.post(TxnEvent::Survey);
-        out.post(GroupsEvent::Survey {
+        out.post(TxnEvent::SampleTransactions);
+        out.post(GroupsEvent::SampleLag {
             include_shares: shares,
             mailbox: 0,
             sampled: Box::default(),
@@ -178,7 +178,7 @@ impl LagSampler {
             self.shares.clear();
         }
         let shares = self.shares.clone();
-        let mut survey = Survey {
+        let mut snapshot = LagSnapshot {
             groups: sampled.groups,
             offsets: sampled.offsets,
             shares,
@@ -190,7 +190,7 @@ impl LagSampler {
         let previous = self.last.take();
         let image = self.broker.view.image();
         let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
-        for (name, min_offset) in min_offsets(&survey) {
+        for (name, min_offset) in min_offsets(&snapshot) {
             let Some((id, leader)) = leader_of(&image, &name) else {
                 continue;
             };
@@ -202,13 +202,13 @@ impl LagSampler {
                 false if leader.0 >= 0 => by_leader.entry(leader).or_default().push(name.clone()),
                 false => {}
             }
-            survey.partitions.insert(name, growth);
+            snapshot.partitions.insert(name, growth);
         }
         for (leader, partitions) in by_leader {
             self.calls.request_end_offsets(leader, partitions, now, out);
         }
-        self.in_progress = Some(PendingSurvey {
-            survey,
+        self.in_progress = Some(PendingSnapshot {
+            snapshot,
             previous,
             has_end_offsets: false,
         });
@@ -227,16 +227,16 @@ impl LagSampler {
             && let Some(mut in_progress) = self.in_progress.take()
         {
             if in_progress.has_end_offsets {
-                return self.finish(Arc::new(in_progress.survey), now);
+                return self.finish(Arc::new(in_progress.snapshot), now);
             }
             in_progress.has_end_offsets = true;
             if let Some(previous) = in_progress.previous.take() {
-                in_progress.survey.next_records =
-                    next_records::carry_over(&in_progress.survey, &previous);
+                in_progress.snapshot.next_records =
+                    next_records::carry_over(&in_progress.snapshot, &previous);
             }
             next_records::look_up(
                 &self.broker,
-                &mut in_progress.survey,
+                &mut in_progress.snapshot,
                 &mut self.calls,
                 now,
                 out,
@@ -245,21 +245,21 @@ impl LagSampler {
         }
     }
 
-    fn finish(&mut self, survey: Arc<Survey>, now: Now) {
+    fn finish(&mut self, snapshot: Arc<LagSnapshot>, now: Now) {
         if self.next == Instant::NEVER {
             return;
         }
-        self.broker.samples.add_to_history(&survey, now);
+        self.broker.samples.add_to_history(&snapshot, now);
         // Clear the result when scraping stops, so that a later scrape does not see stale values.
         let is_scraped = now.mono < self.metrics_until;
-        self.broker.samples.set(is_scraped.then(|| survey.clone()));
-        self.last = Some(survey);
+        self.broker.samples.set(is_scraped.then(|| snapshot.clone()));
+        self.last = Some(snapshot);
     }
 
     fn on_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
         if let Some(in_progress) = &mut self.in_progress {
             self.calls
-                .on_response(response, &mut in_progress.survey, now);
+                .on_response(response, &mut in_progress.snapshot, now);
         }
         self.advance(now, out);
     }
@@ -273,9 +273,9 @@ fn oldest_txn_start(shards: &[Transactions]) -> Option<Timestamp> {
 }
 
 /// The partitions that groups consume, each with the lowest offset that any group still has to read.
-fn min_offsets(survey: &Survey) -> BTreeMap<TopicPartition, i64> {
+fn min_offsets(snapshot: &LagSnapshot) -> BTreeMap<TopicPartition, i64> {
     let mut min_offsets = BTreeMap::new();
-    for (name, offset) in survey.positions() {
+    for (name, offset) in snapshot.positions() {
         let min = min_offsets.entry(name).or_insert(offset);
         *min = offset.min(*min);
     }
@@ -296,25 +296,25 @@ fn leader_of(
 }
 
 impl Mailbox for LagSampler {
-    type Event = SurveyEvent;
+    type Event = LagSamplerEvent;
 
-    fn step(&mut self, event: SurveyEvent, now: Now, out: &mut Outbox) {
+    fn step(&mut self, event: LagSamplerEvent, now: Now, out: &mut Outbox) {
         match event {
-            SurveyEvent::MetricsRequested => self.on_metrics_requested(now),
-            SurveyEvent::HistoryRequested => self.on_history_requested(now),
-            SurveyEvent::Groups(sampled) if sampled.awaits_shares => {
+            LagSamplerEvent::MetricsRequested => self.on_metrics_requested(now),
+            LagSamplerEvent::HistoryRequested => self.on_history_requested(now),
+            LagSamplerEvent::Groups(sampled) if sampled.awaits_shares => {
                 self.awaiting_shares = Some((now.mono + SHARES_TIMEOUT, sampled));
             }
-            SurveyEvent::Groups(sampled) => self.begin(*sampled, now, out),
-            SurveyEvent::Shares(response) => {
+            LagSamplerEvent::Groups(sampled) => self.begin(*sampled, now, out),
+            LagSamplerEvent::Shares(response) => {
                 self.update_shares(&response);
                 if let Some((_, sampled)) = self.awaiting_shares.take() {
                     self.begin(*sampled, now, out);
                 }
             }
-            SurveyEvent::Transactions(shards) => self.oldest_txn_start = oldest_txn_start(&shards),
-            SurveyEvent::Response(response) => self.on_response(response, now, out),
-            SurveyEvent::Stop => self.stopped = true,
+            LagSamplerEvent::Transactions(shards) => self.oldest_txn_start = oldest_txn_start(&shards),
+            LagSamplerEvent::Response(response) => self.on_response(response, now, out),
+            LagSamplerEvent::Stop => self.stopped = true,
         }
     }
 
@@ -329,7 +329,7 @@ impl Mailbox for LagSampler {
             self.sample_load(now);
         }
         if self.next <= now.mono {
-            self.start_survey(now, out);
+            self.start_sampling(now, out);
         }
     }
 

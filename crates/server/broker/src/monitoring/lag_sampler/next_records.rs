@@ -12,7 +12,7 @@ use super::leaders::Calls;
 use crate::broker::Broker;
 use crate::events::reply::Outbox;
 use crate::monitoring::lag::next_record::{Lookup, NextRecord, Read};
-use crate::monitoring::lag::{Position, Survey};
+use crate::monitoring::lag::{Position, LagSnapshot};
 use crate::partitions::hosted::Hosted;
 use crate::remote_reads::reads::{ConsumerRead, RemoteRead};
 
@@ -24,23 +24,23 @@ const READ_BYTES: u32 = 4096;
 const READS_PER_LOOKUP_MAX: usize = 32;
 
 /// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
-pub(super) fn carry_over(survey: &Survey, previous: &Survey) -> BTreeMap<Position, NextRecord> {
-    let end = |survey: &Survey, name: &TopicPartition| survey.partitions.get(name)?.end();
-    let retained = survey.positions().filter_map(|position| {
+pub(super) fn carry_over(snapshot: &LagSnapshot, previous: &LagSnapshot) -> BTreeMap<Position, NextRecord> {
+    let end = |snapshot: &LagSnapshot, name: &TopicPartition| snapshot.partitions.get(name)?.end();
+    let retained = snapshot.positions().filter_map(|position| {
         let next = *previous.next_records.get(&position)?;
-        (end(survey, &position.0) >= end(previous, &position.0)).then_some((position, next))
+        (end(snapshot, &position.0) >= end(previous, &position.0)).then_some((position, next))
     });
     retained.collect()
 }
 
 /// The positions that need a lookup, those with the fewest attempts first.
-fn due_lookups(survey: &mut Survey, now: Now) -> Vec<(Position, NextRecord)> {
+fn due_lookups(snapshot: &mut LagSnapshot, now: Now) -> Vec<(Position, NextRecord)> {
     let mut searches = BTreeMap::new();
     let mut due = BTreeMap::new();
-    for position in survey.positions() {
-        let previous = survey.next_records.get(&position).copied();
+    for position in snapshot.positions() {
+        let previous = snapshot.next_records.get(&position).copied();
         let next = previous.unwrap_or(NextRecord::at(position.1));
-        let Some(growth) = survey.partitions.get(&position.0) else {
+        let Some(growth) = snapshot.partitions.get(&position.0) else {
             continue;
         };
         if let Some(appended) = growth.append_time(next.offset, now.wall.0) {
@@ -54,7 +54,7 @@ fn due_lookups(survey: &mut Survey, now: Now) -> Vec<(Position, NextRecord)> {
         }
         searches.insert(position, next);
     }
-    survey.next_records = searches;
+    snapshot.next_records = searches;
     let mut due: Vec<_> = due.into_iter().collect();
     due.sort_by_key(|(_, next)| next.attempts);
     due
@@ -63,7 +63,7 @@ fn due_lookups(survey: &mut Survey, now: Now) -> Vec<(Position, NextRecord)> {
 /// Looks up the groups' next records and their timestamps.
 pub(super) fn look_up(
     broker: &Broker,
-    survey: &mut Survey,
+    snapshot: &mut LagSnapshot,
     calls: &mut Calls,
     now: Now,
     out: &mut Outbox,
@@ -71,7 +71,7 @@ pub(super) fn look_up(
     let image = broker.view.image();
     let mut local: Vec<(TopicIdPartition, Position)> = Vec::new();
     let mut remote: BTreeMap<(BrokerId, Lookup), Vec<Position>> = BTreeMap::new();
-    for (position, next) in due_lookups(survey, now) {
+    for (position, next) in due_lookups(snapshot, now) {
         match leader_of(&image, &position.0) {
             Some((id, leader)) if leader == broker.view.node() => local.push((id, position)),
             Some((_, leader)) if leader.0 >= 0 => {
@@ -83,11 +83,11 @@ pub(super) fn look_up(
     }
     for (id, position) in local.into_iter().take(LOCAL_LOOKUPS_MAX) {
         if let Some(hosted) = broker.partitions.hosted(id) {
-            survey.search(&position, |next| search(broker, &hosted, next, now, out));
+            snapshot.search(&position, |next| search(broker, &hosted, next, now, out));
         }
     }
     for ((leader, lookup), positions) in remote {
-        calls.request_next_records((leader, lookup), positions, survey, now, out);
+        calls.request_next_records((leader, lookup), positions, snapshot, now, out);
     }
 }
 

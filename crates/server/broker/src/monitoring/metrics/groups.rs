@@ -8,7 +8,7 @@ use milena_group::GroupSummary;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::monitoring::lag::{GroupPosition, Survey};
+use crate::monitoring::lag::{GroupPosition, LagSnapshot};
 
 static MEMBERS: Family = Family::without_bean(
     Kind::Gauge,
@@ -123,7 +123,7 @@ const fn classic(name: &'static str, bean: &'static str, help: &'static str) -> 
 }
 
 /// Whether any requested metric needs a survey.
-pub fn needs_survey(is_requested: impl Fn(&str) -> bool) -> bool {
+pub fn needs_lag_sample(is_requested: impl Fn(&str) -> bool) -> bool {
     let group_families = [
         &MEMBERS,
         &REBALANCES,
@@ -140,18 +140,18 @@ pub fn needs_survey(is_requested: impl Fn(&str) -> bool) -> bool {
 }
 
 pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
-    let Some(survey) = broker.samples.newest() else {
+    let Some(snapshot) = broker.samples.newest() else {
         return;
     };
-    coordinator(&survey, sink);
+    coordinator(&snapshot, sink);
     if sink.family(&MEMBERS) {
-        for group in &survey.groups {
+        for group in &snapshot.groups {
             let labels = [("consumergroup", Label::Text(&group.id))];
             sink.series(&labels, group.members as f64);
         }
     }
     if sink.family(&REBALANCES) {
-        for group in &survey.groups {
+        for group in &snapshot.groups {
             if let Some(count) = group.rebalances {
                 let labels = [("consumergroup", Label::Text(&group.id))];
                 sink.series(&labels, count as f64);
@@ -160,30 +160,30 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     }
     let offset = |position: &GroupPosition<'_>| Some(position.offset as f64);
     let lag = |position: &GroupPosition<'_>| position.lag.map(|lag| lag as f64);
-    collect_by_partition(&CURRENT_OFFSET, &survey, now, offset, sink);
-    collect_by_topic(&CURRENT_OFFSET_SUM, &survey, now, offset, sink);
-    collect_by_partition(&LAG, &survey, now, lag, sink);
-    collect_by_topic(&LAG_SUM, &survey, now, lag, sink);
+    collect_by_partition(&CURRENT_OFFSET, &snapshot, now, offset, sink);
+    collect_by_topic(&CURRENT_OFFSET_SUM, &snapshot, now, offset, sink);
+    collect_by_partition(&LAG, &snapshot, now, lag, sink);
+    collect_by_topic(&LAG_SUM, &snapshot, now, lag, sink);
     collect_by_partition(
         &LAG_SECONDS,
-        &survey,
+        &snapshot,
         now,
         |position| position.lag_seconds,
         sink,
     );
-    beyond_end(&survey, now, sink);
-    let open = survey
+    beyond_end(&snapshot, now, sink);
+    let open = snapshot
         .oldest_txn_start
         .map_or(0, |since| (now.wall.0 - since.0).max(0));
     sink.single(&OPEN_TRANSACTION, open as f64 / 1_000.0);
 }
 
-fn beyond_end(survey: &Survey, now: Now, sink: &mut dyn Sink) {
+fn beyond_end(snapshot: &LagSnapshot, now: Now, sink: &mut dyn Sink) {
     if !sink.family(&BEYOND_END) {
         return;
     }
     let mut counts: BTreeMap<&str, f64> = BTreeMap::new();
-    for position in survey.group_positions(now) {
+    for position in snapshot.group_positions(now) {
         *counts.entry(position.group).or_default() += f64::from(position.is_beyond_end);
     }
     for (group, count) in counts {
@@ -191,23 +191,23 @@ fn beyond_end(survey: &Survey, now: Now, sink: &mut dyn Sink) {
     }
 }
 
-fn groups_of_kind<'a>(survey: &'a Survey, kind: &'a str) -> impl Iterator<Item = &'a GroupSummary> {
-    survey.groups.iter().filter(move |group| group.kind == kind)
+fn groups_of_kind<'a>(snapshot: &'a LagSnapshot, kind: &'a str) -> impl Iterator<Item = &'a GroupSummary> {
+    snapshot.groups.iter().filter(move |group| group.kind == kind)
 }
 
-fn coordinator(survey: &Survey, sink: &mut dyn Sink) {
-    sink.single(&GROUPS, groups_of_kind(survey, "classic").count() as f64);
-    let offsets: usize = survey.offsets.iter().map(|table| table.len()).sum();
+fn coordinator(snapshot: &LagSnapshot, sink: &mut dyn Sink) {
+    sink.single(&GROUPS, groups_of_kind(snapshot, "classic").count() as f64);
+    let offsets: usize = snapshot.offsets.iter().map(|table| table.len()).sum();
     sink.single(&OFFSETS, offsets as f64);
     for (state, family) in &BY_STATE {
-        let groups = groups_of_kind(survey, "classic").filter(|group| group.state == *state);
+        let groups = groups_of_kind(snapshot, "classic").filter(|group| group.state == *state);
         sink.single(family, groups.count() as f64);
     }
     if sink.family(&BY_KIND) {
         for kind in KINDS {
             sink.series(
                 &[("protocol", kind.into())],
-                groups_of_kind(survey, kind).count() as f64,
+                groups_of_kind(snapshot, kind).count() as f64,
             );
         }
     }
@@ -215,7 +215,7 @@ fn coordinator(survey: &Survey, sink: &mut dyn Sink) {
 
 fn collect_by_partition(
     family: &Family<'_>,
-    survey: &Survey,
+    snapshot: &LagSnapshot,
     now: Now,
     value: impl Fn(&GroupPosition<'_>) -> Option<f64>,
     sink: &mut dyn Sink,
@@ -223,7 +223,7 @@ fn collect_by_partition(
     if !sink.family(family) {
         return;
     }
-    for position in survey.group_positions(now) {
+    for position in snapshot.group_positions(now) {
         if let Some(value) = value(&position) {
             let labels = [
                 ("consumergroup", Label::Text(position.group)),
@@ -238,7 +238,7 @@ fn collect_by_partition(
 /// Sums over the partitions of each topic.
 fn collect_by_topic(
     family: &Family<'_>,
-    survey: &Survey,
+    snapshot: &LagSnapshot,
     now: Now,
     value: impl Fn(&GroupPosition<'_>) -> Option<f64>,
     sink: &mut dyn Sink,
@@ -247,7 +247,7 @@ fn collect_by_topic(
         return;
     }
     let mut sums: BTreeMap<(&str, &str), f64> = BTreeMap::new();
-    for position in survey.group_positions(now) {
+    for position in snapshot.group_positions(now) {
         if let Some(value) = value(&position) {
             *sums.entry((position.group, position.topic)).or_default() += value;
         }

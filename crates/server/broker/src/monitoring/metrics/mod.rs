@@ -31,7 +31,7 @@ use milena_base::Now;
 use milena_metrics::Sink;
 
 use crate::broker::Broker;
-pub use groups::needs_survey;
+pub use groups::needs_lag_sample;
 pub use server::is_ready;
 
 /// Collects all metrics. This never blocks requests: expensive values are computed from copies, without holding locks.

@@ -7,7 +7,7 @@ use milena_txn::Transactions;
 use super::peers::PeerResponse;
 
 #[derive(Debug)]
-pub enum SurveyEvent {
+pub enum LagSamplerEvent {
     /// Metrics are being scraped.
     MetricsRequested,
     /// A client requested a group's lag history and may do so again.
@@ -26,6 +26,6 @@ pub enum SurveyEvent {
 pub struct SampledGroups {
     pub groups: Vec<GroupSummary>,
     pub offsets: Vec<OffsetTable>,
-    /// Whether [`SurveyEvent::Shares`] follows.
+    /// Whether [`LagSamplerEvent::Shares`] follows.
     pub awaits_shares: bool,
 }

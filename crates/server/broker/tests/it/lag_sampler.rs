@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::mailbox::SurveyEvent;
-use milena_broker::monitoring::lag::Survey;
+use milena_broker::mailbox::LagSamplerEvent;
+use milena_broker::monitoring::lag::LagSnapshot;
 use milena_broker::peers::{CallError, PeerCall, PeerChannel, RawResponse};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -83,17 +83,17 @@ fn commit(node: &mut TestNode, topic: &'static str, committed_offset: i64) {
 }
 
 /// Reads the metrics once a minute for so long.
-fn scrape(node: &mut TestNode, seconds: u64) -> Arc<Survey> {
+fn scrape(node: &mut TestNode, seconds: u64) -> Arc<LagSnapshot> {
     for _ in 0..seconds.div_ceil(60) {
-        node.post(SurveyEvent::MetricsRequested);
+        node.post(LagSamplerEvent::MetricsRequested);
         node.advance(1_000 * seconds.min(60));
     }
     node.parts.broker.samples.newest().unwrap()
 }
 
 /// Offset, lag, and lag in whole seconds, of the group's only partition.
-fn position_of(node: &TestNode, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
-    let positions: Vec<_> = survey.group_positions(node.now).collect();
+fn position_of(node: &TestNode, snapshot: &LagSnapshot) -> (i64, Option<i64>, Option<i64>) {
+    let positions: Vec<_> = snapshot.group_positions(node.now).collect();
     let [position] = positions[..] else {
         panic!("{positions:?}");
     };
@@ -109,18 +109,18 @@ fn lag_is_measured_in_records_and_by_the_brokers_clock() {
     assert!(node.parts.broker.samples.newest().is_none(), "no scrape");
 
     // Records that predate the first survey are dated by their timestamps.
-    let survey = scrape(&mut node, 10);
-    assert_eq!(position_of(&node, &survey), (1, Some(2), Some(610)));
-    assert_eq!(survey.groups[0].members, 0);
+    let snapshot = scrape(&mut node, 10);
+    assert_eq!(position_of(&node, &snapshot), (1, Some(2), Some(610)));
+    assert_eq!(snapshot.groups[0].members, 0);
 
     commit(&mut node, TOPIC, 3);
-    let survey = scrape(&mut node, 10);
-    assert_eq!(position_of(&node, &survey), (3, Some(0), Some(0)));
+    let snapshot = scrape(&mut node, 10);
+    assert_eq!(position_of(&node, &snapshot), (3, Some(0), Some(0)));
 
     // Its producer's clock has stopped in 1970.
     produce(&mut node, 1, 1);
-    let survey = scrape(&mut node, 120);
-    let (_, lag, seconds) = position_of(&node, &survey);
+    let snapshot = scrape(&mut node, 120);
+    let (_, lag, seconds) = position_of(&node, &snapshot);
     assert_eq!(lag, Some(1));
     assert!((115..=125).contains(&seconds.unwrap()), "{seconds:?}");
 }
@@ -144,21 +144,21 @@ fn markers_and_aborted_records_are_not_lag() {
     let transaction = begin_transaction(&mut node, connection, 1);
     end_transaction(&mut node, transaction, true);
     commit(&mut node, TOPIC, 4);
-    let survey = scrape(&mut node, 600);
-    assert_eq!(position_of(&node, &survey), (4, Some(0), Some(0)));
+    let snapshot = scrape(&mut node, 600);
+    assert_eq!(position_of(&node, &snapshot), (4, Some(0), Some(0)));
 
     let transaction = begin_transaction(&mut node, connection, 2);
-    let survey = scrape(&mut node, 6);
-    let (_, lag, seconds) = position_of(&node, &survey);
+    let snapshot = scrape(&mut node, 6);
+    let (_, lag, seconds) = position_of(&node, &snapshot);
     assert!(lag == Some(2) && seconds <= Some(11), "{lag:?} {seconds:?}");
     end_transaction(&mut node, transaction, false);
-    let survey = scrape(&mut node, 600);
-    assert_eq!(position_of(&node, &survey), (4, Some(0), Some(0)));
+    let snapshot = scrape(&mut node, 600);
+    assert_eq!(position_of(&node, &snapshot), (4, Some(0), Some(0)));
 
     // The time lag is the age of the new record, not that of the first marker.
     produce(&mut node, 1, 1);
-    let survey = scrape(&mut node, 60);
-    let (_, lag, seconds) = position_of(&node, &survey);
+    let snapshot = scrape(&mut node, 60);
+    let (_, lag, seconds) = position_of(&node, &snapshot);
     assert_eq!(lag, Some(4));
     assert!((55..=65).contains(&seconds.unwrap()), "{seconds:?}");
 }
@@ -168,9 +168,9 @@ fn an_offset_beyond_the_end_has_no_lag() {
     let mut node = two_records_behind("");
     for (offset, lag) in [(3, Some(0)), (4, None)] {
         commit(&mut node, TOPIC, offset);
-        let survey = scrape(&mut node, 10);
-        assert_eq!(position_of(&node, &survey), (offset, lag, lag));
-        let is_beyond_end = survey
+        let snapshot = scrape(&mut node, 10);
+        assert_eq!(position_of(&node, &snapshot), (offset, lag, lag));
+        let is_beyond_end = snapshot
             .group_positions(node.now)
             .any(|position| position.is_beyond_end);
         assert_eq!(is_beyond_end, lag.is_none());
@@ -299,9 +299,9 @@ fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
         create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
         node.peers = leader;
         commit(&mut node, REMOTE_TOPIC, REMOTE_END - 1);
-        let survey = scrape(&mut node, 12);
+        let snapshot = scrape(&mut node, 12);
         assert_eq!(
-            position_of(&node, &survey),
+            position_of(&node, &snapshot),
             (REMOTE_END - 1, Some(0), Some(0))
         );
     }
@@ -326,9 +326,9 @@ fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
     node.peers = remote_leader;
     commit(&mut node, REMOTE_TOPIC, 30);
-    let survey = scrape(&mut node, 10);
+    let snapshot = scrape(&mut node, 10);
     let age = (node.now.wall.0 - REMOTE_TIME) / 1_000;
-    let (offset, lag, seconds) = position_of(&node, &survey);
+    let (offset, lag, seconds) = position_of(&node, &snapshot);
     assert_eq!((offset, lag), (30, Some(20)));
     assert!((age..=age + 1).contains(&seconds.unwrap()), "{seconds:?}");
 
