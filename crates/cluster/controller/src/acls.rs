@@ -18,7 +18,7 @@ use milena_protocol::{
 
 use crate::Controller;
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
-use crate::refusal::error_fields;
+use crate::error_text::error_fields;
 
 /// A DeleteAcls request with more filters than this indexes the ACLs first.
 const SCANS_MAX: usize = 16;
@@ -282,11 +282,11 @@ fn check_host(host: &str, version: MetadataVersion) -> Result<(), ApiError> {
 }
 
 /// The results if the whole request is rejected.
-pub(crate) fn refused_creations(
+pub(crate) fn create_error_response(
     creations: &[AclCreation],
-    refusal: &ApiError,
+    error: &ApiError,
 ) -> CreateAclsResponse {
-    let (error_code, error_message) = error_fields(&Err(refusal.clone()));
+    let (error_code, error_message) = error_fields(&Err(error.clone()));
     let error_result = |_| AclCreationResult {
         error_code,
         error_message: error_message.clone(),
@@ -297,11 +297,11 @@ pub(crate) fn refused_creations(
     }
 }
 
-pub(crate) fn refused_deletions(
+pub(crate) fn delete_error_response(
     filters: &[DeleteAclsFilter],
-    refusal: &ApiError,
+    error: &ApiError,
 ) -> DeleteAclsResponse {
-    let (error_code, error_message) = error_fields(&Err(refusal.clone()));
+    let (error_code, error_message) = error_fields(&Err(error.clone()));
     let error_result = |_| DeleteAclsFilterResult {
         error_code,
         error_message: error_message.clone(),

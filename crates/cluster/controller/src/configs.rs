@@ -16,7 +16,7 @@ use milena_protocol::{
 use milena_protocol::{alter_configs_response, incremental_alter_configs_response};
 
 use crate::decision::{Decision, RecordList};
-use crate::refusal::error_fields;
+use crate::error_text::error_fields;
 use crate::{Controller, RequestContext};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = keys::MIN_INSYNC_REPLICAS.name();

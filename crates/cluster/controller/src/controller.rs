@@ -16,7 +16,7 @@ use crate::placement::UsableBroker;
 use crate::state::ControllerState;
 use crate::timers::Timers;
 use crate::tokens::TokenIndex;
-use crate::{ControllerRequest, RequestContext, refuse};
+use crate::{ControllerRequest, RequestContext, error_responses};
 
 /// The options of a controller.
 #[derive(Clone, Debug)]
@@ -210,15 +210,15 @@ impl Controller {
         now: Now,
     ) -> Decision {
         if self.epoch.is_none() {
-            return refuse::whole_request(request, &self.not_controller(), ctx.version);
+            return error_responses::whole_request(request, &self.not_controller(), ctx.version);
         }
         let decision = self.decide(request, ctx, now);
         match decision {
-            Err(refusal) => refuse::whole_request(request, &refusal, ctx.version),
+            Err(error) => error_responses::whole_request(request, &error, ctx.version),
             Ok(decision) if decision.atomic && decision.records.len() > RECORDS_PER_BATCH_MAX => {
                 let text = "Unable to perform excessively large batch operation.";
-                let refusal = ApiError::new(ErrorCode::PolicyViolation, text);
-                refuse::whole_request(request, &refusal, ctx.version)
+                let error = ApiError::new(ErrorCode::PolicyViolation, text);
+                error_responses::whole_request(request, &error, ctx.version)
             }
             Ok(decision) => decision,
         }

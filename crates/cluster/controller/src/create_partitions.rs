@@ -9,7 +9,7 @@ use milena_protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
 use crate::Controller;
 use crate::create_topics::{all_fenced, duplicate_names};
 use crate::decision::{Decision, RECORDS_PER_BATCH_MAX, RecordList};
-use crate::refusal::error_fields;
+use crate::error_text::error_fields;
 
 impl Controller {
     pub(crate) fn create_partitions(

@@ -37,7 +37,7 @@ impl Controller {
                     records.append(new_records);
                     result
                 }
-                Err(refusal) => error_result(&topic.name, &refusal),
+                Err(error) => error_result(&topic.name, &error),
             });
         }
         let invalid = |text: String| ApiError::new(ErrorCode::InvalidRequest, text);
@@ -130,7 +130,7 @@ impl Controller {
                 let text = "Topic name is invalid: the empty string is not allowed";
                 Err(ApiError::new(ErrorCode::InvalidTopicException, text))
             }
-            Err(refused) => Err(refused.into()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -308,11 +308,11 @@ pub(crate) fn duplicate_names<'a>(names: impl Iterator<Item = &'a Str>) -> BTree
     names.filter(|name| !seen.insert(*name)).cloned().collect()
 }
 
-fn error_result(name: &Str, refusal: &ApiError) -> CreatableTopicResult {
+fn error_result(name: &Str, error: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.clone(),
-        error_code: refusal.code.code(),
-        error_message: refusal.message.clone().map(Into::into),
+        error_code: error.code.code(),
+        error_message: error.message.clone().map(Into::into),
         ..CreatableTopicResult::default()
     }
 }

@@ -8,7 +8,7 @@ use milena_protocol::delete_topics_response::DeletableTopicResult;
 use milena_protocol::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord, Str};
 
 use crate::decision::{Decision, RecordList};
-use crate::refusal::with_default_text;
+use crate::error_text::with_default_text;
 use crate::{Controller, RequestContext};
 
 /// The deduplicated topics of a request, and the errors for invalid entries.
@@ -64,12 +64,12 @@ impl RequestedTopics {
         }
     }
 
-    fn reject(&mut self, name: Option<&Str>, topic_id: Uuid, refusal: ApiError) {
+    fn reject(&mut self, name: Option<&Str>, topic_id: Uuid, error: ApiError) {
         self.results.push(DeletableTopicResult {
             name: name.cloned(),
             topic_id,
-            error_code: refusal.code.code(),
-            error_message: refusal.message.map(Into::into),
+            error_code: error.code.code(),
+            error_message: error.message.map(Into::into),
         });
     }
 }
@@ -96,8 +96,8 @@ impl Controller {
         for (topic_id, name) in found {
             let topic = self.state.topic(topic_id);
             let partitions = topic.map_or(0, |topic| topic.partitions.len());
-            if let Err(refusal) = self.charge_quota(partitions) {
-                requested.reject(Some(&name), topic_id, refusal);
+            if let Err(error) = self.charge_quota(partitions) {
+                requested.reject(Some(&name), topic_id, error);
                 continue;
             }
             records.push(RemoveTopicRecord { topic_id }, 0);

@@ -27,11 +27,11 @@ impl Controller {
         ctx: &RequestContext,
     ) -> Decision {
         match self.feature_records(request) {
-            Err(refusal) => Decision::response(UpdateFeaturesResponse {
-                error_code: refusal.code.code(),
+            Err(error) => Decision::response(UpdateFeaturesResponse {
+                error_code: error.code.code(),
                 error_message: Some(Str::from(format!(
                     "The update failed for all features since the following feature had an error: {}",
-                    refusal.message.as_deref().unwrap_or("null")
+                    error.message.as_deref().unwrap_or("null")
                 ))),
                 ..UpdateFeaturesResponse::default()
             }),

@@ -14,7 +14,7 @@ use milena_protocol::{
 
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
-use crate::refusal::error_fields;
+use crate::error_text::error_fields;
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -214,10 +214,10 @@ fn entry(entity: &QuotaEntity, result: &Result<(), ApiError>) -> response::Entry
 /// The response if the whole request is rejected.
 pub(crate) fn error_response(
     request: &AlterClientQuotasRequest,
-    refusal: &ApiError,
+    error: &ApiError,
 ) -> AlterClientQuotasResponse {
     let entries = request.entries.iter();
-    let error = Err(refusal.clone());
+    let error = Err(error.clone());
     AlterClientQuotasResponse {
         entries: entries
             .map(|e| entry(&entity_of(&e.entity), &error))

@@ -20,7 +20,7 @@ use milena_protocol::{
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
 use crate::partition_change::ElectionKind;
-use crate::refusal::error_fields;
+use crate::error_text::error_fields;
 
 /// The replicas and the ISR after a reassignment, if it is complete. All added replicas have to be in sync. If fewer
 /// replicas are added than removed, all remaining ones have to be in sync, too.

@@ -23,8 +23,8 @@ use milena_protocol::{
     UpdateFeaturesRequest, UpdateFeaturesResponse, Writer,
 };
 
-use crate::refusal::default_text;
-use crate::refuse;
+use crate::error_text::default_text;
+use crate::error_responses;
 
 macro_rules! requests {
     ($($variant:ident $request:ident $response:ident,)*) => {
@@ -165,7 +165,7 @@ impl ControllerRequest {
     /// Builds the error response for this request, as Kafka does. `version` is the request version.
     pub fn error_response(&self, code: ErrorCode, version: i16) -> ControllerResponse {
         let text = default_text(code);
-        let decision = refuse::whole_request(self, &ApiError::new(code, text), version);
+        let decision = error_responses::whole_request(self, &ApiError::new(code, text), version);
         decision.response.expect("a refusal answers")
     }
 }

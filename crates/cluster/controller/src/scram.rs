@@ -16,7 +16,7 @@ use milena_protocol::{
 
 use crate::Controller;
 use crate::decision::{Decision, RecordList};
-use crate::refusal::error_fields;
+use crate::error_text::error_fields;
 
 /// The change of one user, or the reason for refusing it.
 enum UserChange<'a> {
@@ -54,7 +54,7 @@ impl Controller {
         let mut results = Vec::with_capacity(changes.len());
         for (user, change) in changes {
             let result = match change {
-                UserChange::Rejected(refusal) => Err(refusal),
+                UserChange::Rejected(error) => Err(error),
                 UserChange::Delete(deletion) => {
                     let record = RemoveUserScramCredentialRecord {
                         name: deletion.name.clone(),
@@ -84,7 +84,7 @@ impl Controller {
         }
         match check {
             Ok(()) => change,
-            Err(refusal) => UserChange::Rejected(refusal),
+            Err(error) => UserChange::Rejected(error),
         }
     }
 
@@ -147,13 +147,13 @@ fn result_of(user: &Str, result: &Result<(), ApiError>) -> AlterUserScramCredent
 /// The response if the whole request is rejected, with each user once.
 pub(crate) fn error_response(
     request: &AlterUserScramCredentialsRequest,
-    refusal: &ApiError,
+    error: &ApiError,
 ) -> AlterUserScramCredentialsResponse {
     let deletions = request.deletions.iter().map(|d| &d.name);
     let users: std::collections::BTreeSet<&Str> = deletions
         .chain(request.upsertions.iter().map(|u| &u.name))
         .collect();
-    let error = Err(refusal.clone());
+    let error = Err(error.clone());
     AlterUserScramCredentialsResponse {
         results: users
             .into_iter()

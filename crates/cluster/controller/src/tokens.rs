@@ -101,9 +101,9 @@ impl Controller {
         now: Timestamp,
     ) -> Decision {
         let result = self.create_token(request, ctx, now);
-        result.unwrap_or_else(|refusal| {
+        result.unwrap_or_else(|error| {
             Decision::response(CreateDelegationTokenResponse {
-                error_code: refusal.code.code(),
+                error_code: error.code.code(),
                 ..base_response(request, ctx)
             })
         })

@@ -41,7 +41,7 @@ mod quotas;
 mod recover_quorum;
 mod recovery;
 mod recreated;
-mod refusals;
+mod startup_errors;
 mod remote_reads;
 mod replication;
 mod responses;

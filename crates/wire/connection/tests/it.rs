@@ -125,10 +125,10 @@ fn a_truncated_header_is_rejected() {
         connection.read_buffer().put_u32(length as u32);
         connection.read_buffer().put_slice(&header[..length]);
         assert!(next_request(&mut connection).is_none());
-        let refused = connection.close_reason();
+        let close_reason = connection.close_reason();
         assert!(
-            matches!(refused, Some(ProtocolError::Header(_))),
-            "{length}: {refused:?}"
+            matches!(close_reason, Some(ProtocolError::Header(_))),
+            "{length}: {close_reason:?}"
         );
     }
 }

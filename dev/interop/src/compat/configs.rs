@@ -26,7 +26,7 @@ const IGNORED_TESTS: &[&str] = &[
     "crates/cluster/controller/tests/transcripts/one_node.txt",
     "dev/interop/",
     "crates/milena/tests/it/lost_metadata.rs",
-    "crates/milena/tests/it/refusals.rs",
+    "crates/milena/tests/it/startup_errors.rs",
     "crates/milena/tests/it/soak/",
     "crates/apps/tools/",
 ];

@@ -200,7 +200,7 @@ fn requests_are_queued_during_an_append() {
 }
 
 #[test]
-fn a_refused_append_changes_nothing() {
+fn a_rejected_append_changes_nothing() {
     let mut harness = Harness::active();
     let (put_id, _) = harness.dispatch(ToyOperation::Put("a", 1));
     let (get_id, _) = harness.dispatch(ToyOperation::GetUncommitted("a"));

@@ -53,7 +53,7 @@ impl GroupShard {
         let request = attempt.request;
         let instance_id = request.group_instance_id.as_ref();
         let is_new = request.member_id.is_empty();
-        let to_error = |refusal: ApiError| (Str::EMPTY, refusal.code);
+        let to_error = |error: ApiError| (Str::EMPTY, error.code);
         if self.config.consumer.migration == MigrationPolicy::Disabled {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }

@@ -67,7 +67,7 @@ impl GroupShard {
             };
             match self.downgrade(&downgrade, Vec::new(), context) {
                 Ok(write) => return write,
-                Err(refusal) => tracing::warn!(group = %group.id, "why" = refusal.message),
+                Err(error) => tracing::warn!(group = %group.id, "why" = error.message),
             }
         }
         let write = self.consumer_manager.fence(group, &members, context);

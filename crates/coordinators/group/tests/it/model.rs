@@ -410,7 +410,7 @@ impl Run {
         for output in outputs {
             match output {
                 Output::Appended(record) => self.on_record(&record),
-                Output::Refused(_) => self.rejected += 1,
+                Output::Rejected(_) => self.rejected += 1,
                 Output::AppendedInTransaction(..)
                 | Output::Marker(..)
                 | Output::Task(_)

@@ -233,7 +233,7 @@ impl TranscriptRunner {
                     if committed { "commit" } else { "abort" }
                 )
             }
-            Output::Refused(record) => format!("refused {}", self.names.record(&record)),
+            Output::Rejected(record) => format!("refused {}", self.names.record(&record)),
             Output::Loading(shard) => format!("load {shard}"),
             Output::Task(task) => format!("ask the store for {}", task.group),
             Output::TransactionEnded(token, error) => {

@@ -153,7 +153,7 @@ pub enum Output {
     AppendedInTransaction(i64, KeyValue),
     /// The end of this producer's transaction: whether committed.
     Marker(i64, bool),
-    Refused(KeyValue),
+    Rejected(KeyValue),
     Loading(i32),
     Reply(Token, GroupResponse),
     /// A request to the share coordinator.
@@ -340,7 +340,7 @@ impl World {
             Payload::EndTransaction { committed } => Output::Marker(producer_id, *committed),
         };
         let to_rejected = |payload: &Payload| match payload {
-            Payload::Data(record) => Some(Output::Refused(record.clone())),
+            Payload::Data(record) => Some(Output::Rejected(record.clone())),
             Payload::EndTransaction { .. } => None,
         };
         let mut outputs: Vec<Output> = match self.logs.append_error {

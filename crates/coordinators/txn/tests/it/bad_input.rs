@@ -279,7 +279,7 @@ impl Run {
                 }
                 Output::Markers(markers) => self.check_markers(&markers),
                 Output::Appended(record) => self.check_record(record),
-                Output::Refused(_) | Output::Loading(_) => {}
+                Output::Rejected(_) | Output::Loading(_) => {}
             }
         }
     }

@@ -235,7 +235,7 @@ fn topics(c: &Command) -> Vec<AddPartitionsToTxnTopic> {
 fn print(output: Output) -> String {
     match output {
         Output::Appended(record) => format!("write {}", record_text(&record)),
-        Output::Refused(record) => format!("refused {}", record_text(&record)),
+        Output::Rejected(record) => format!("refused {}", record_text(&record)),
         Output::Loading(shard) => format!("load {shard}"),
         Output::Markers(markers) => markers_text(&markers),
         Output::Reply(token, response) => format!("[{}] {}", token.0, response_text(&response)),

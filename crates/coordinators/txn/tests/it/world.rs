@@ -80,7 +80,7 @@ impl Cluster for FakeCluster {
 /// An observable output.
 pub enum Output {
     Appended(KeyValue),
-    Refused(KeyValue),
+    Rejected(KeyValue),
     Loading(i32),
     Markers(Markers),
     Reply(Token, Box<TxnResponse>),
@@ -229,7 +229,7 @@ impl World {
     fn append(&mut self, shard: i32, records: Vec<KeyValue>) -> Vec<Output> {
         let to_output = match self.logs.append_error {
             None => Output::Appended,
-            Some(_) => Output::Refused,
+            Some(_) => Output::Rejected,
         };
         let mut outputs: Vec<Output> = records.iter().cloned().map(to_output).collect();
         let payloads = records.into_iter().map(Payload::Data).collect();

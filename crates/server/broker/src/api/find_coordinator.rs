@@ -168,9 +168,9 @@ fn is_valid_key(caller: &Caller, kind: i8, key: &str) -> bool {
 
 fn error_message(view: &View, kind: i8, code: ErrorCode) -> Str {
     let log = internal_topic(kind).filter(|_| code == ErrorCode::CoordinatorNotAvailable);
-    let refusal = log.and_then(|log| view.creations.error(log));
+    let creation_error = log.and_then(|log| view.creations.error(log));
     match code {
-        _ if refusal.is_some() => refusal.unwrap_or_default().into(),
+        _ if creation_error.is_some() => creation_error.unwrap_or_default().into(),
         ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.".into(),
         ErrorCode::InvalidRequest => {
             "There is no coordinator of this type, or the key is malformed.".into()

@@ -60,7 +60,7 @@ pub(super) fn authorize_offset_change<Q: ErrorResponse, T, A: Send + Sync + 'sta
     topics: fn(&mut Q) -> &mut Vec<T>,
     name: fn(&T) -> &Str,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
-    refusal: fn(Q, ErrorCode) -> Q::Response,
+    error_response: fn(Q, ErrorCode) -> Q::Response,
 ) -> Result<ResponseFilters, ErrorCode> {
     caller.authorize(operation, Resource::Group(group))?;
     let mut filters = ResponseFilters::default();
@@ -70,7 +70,7 @@ pub(super) fn authorize_offset_change<Q: ErrorResponse, T, A: Send + Sync + 'sta
         request,
         topics,
         results,
-        refusal,
+        error_response,
         authorize,
         &mut filters,
     );

@@ -63,7 +63,7 @@ impl AlterConfigsApi for IncrementalAlterConfigsRequest {
             ListenerKind::Controller => Ok(()),
         };
         match (checked, listener) {
-            (Err(refusal), _) => Some(Err(refusal)),
+            (Err(error), _) => Some(Err(error)),
             (Ok(()), _) if is_logger => Some(alter_loggers(view, resource, self.validate_only)),
             (Ok(()), ListenerKind::Broker) => check_incremental(view, resource).err().map(Err),
             (Ok(()), ListenerKind::Controller) => None,

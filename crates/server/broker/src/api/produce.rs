@@ -236,8 +236,8 @@ enum Outcome {
 }
 
 impl From<PartitionError> for Outcome {
-    fn from(refusal: PartitionError) -> Outcome {
-        Outcome::Done(Err(refusal))
+    fn from(error: PartitionError) -> Outcome {
+        Outcome::Done(Err(error))
     }
 }
 
@@ -402,9 +402,9 @@ impl<'a> Produce<'a> {
             self.plan_verification(&hosted, &batch)
                 .map(|plan| (batch, plan))
         }) {
-            Err(refusal) => {
-                hosted.traffic.record_failed_append(refusal.code, bytes);
-                refusal.into()
+            Err(error) => {
+                hosted.traffic.record_failed_append(error.code, bytes);
+                error.into()
             }
             Ok((batch, VerificationPlan::Coordinator(guard))) => {
                 Outcome::AwaitsVerification(hosted, id, batch, guard)
@@ -555,15 +555,15 @@ impl<'a> Produce<'a> {
                 log_start_offset: appended.log_start.0,
                 ..PartitionProduceResponse::default()
             },
-            Err(refusal) => {
+            Err(error) => {
                 self.has_failed = true;
                 PartitionProduceResponse {
                     index,
-                    error_code: refusal.code.code(),
+                    error_code: error.code.code(),
                     base_offset: Offset::NONE.0,
                     log_start_offset: Offset::NONE.0,
-                    record_errors: refusal.record_errors,
-                    error_message: refusal
+                    record_errors: error.record_errors,
+                    error_message: error
                         .message
                         .filter(|reason| !reason.is_empty())
                         .map(Str::from),

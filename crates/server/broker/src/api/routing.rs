@@ -191,9 +191,9 @@ pub(super) fn remove_unauthorized<Q: ErrorResponse, I, A: Send + Sync + 'static>
     authorize: impl Fn(&I) -> Result<(), ErrorCode>,
     filters: &mut ResponseFilters,
 ) {
-    let refusal = |request: Q, code| request.error_response(code);
+    let error_response = |request: Q, code| request.error_response(code);
     remove_unauthorized_with(
-        caller, request, entries, results, refusal, authorize, filters,
+        caller, request, entries, results, error_response, authorize, filters,
     );
 }
 
@@ -209,12 +209,12 @@ pub(super) fn remove_unauthorized_for_controller<Q, I, A: Send + Sync + 'static>
     Q: Request + Into<ControllerRequest>,
     Q::Response: TryFrom<ControllerResponse>,
 {
-    let refusal = |request: Q, code| {
+    let error_response = |request: Q, code| {
         let errors = request.into().error_response(code, caller.version());
         Q::Response::try_from(errors).unwrap_or_default()
     };
     remove_unauthorized_with(
-        caller, request, entries, results, refusal, authorize, filters,
+        caller, request, entries, results, error_response, authorize, filters,
     );
 }
 
@@ -224,7 +224,7 @@ pub(super) fn remove_unauthorized_with<Q: Request, I, A: Send + Sync + 'static>(
     request: &mut Q,
     entries: fn(&mut Q) -> &mut Vec<I>,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
-    refusal: impl Fn(Q, ErrorCode) -> Q::Response,
+    error_response: impl Fn(Q, ErrorCode) -> Q::Response,
     authorize: impl Fn(&I) -> Result<(), ErrorCode>,
     filters: &mut ResponseFilters,
 ) {
@@ -238,7 +238,7 @@ pub(super) fn remove_unauthorized_with<Q: Request, I, A: Send + Sync + 'static>(
             Err(code) => {
                 let mut single = Q::default();
                 entries(&mut single).push(item);
-                errors.append(results(&mut refusal(single, code)));
+                errors.append(results(&mut error_response(single, code)));
             }
         }
     }

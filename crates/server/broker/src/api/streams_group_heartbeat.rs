@@ -108,11 +108,11 @@ fn create_missing_topics(
             &format!("Unauthorized to CREATE on topics {names}."),
         );
     }
-    let refusal = |topic: &CreatableTopic| {
+    let creation_error = |topic: &CreatableTopic| {
         let reason = view.creations.error(&topic.name)?;
         Some(format!("{} ({reason})", topic.name))
     };
-    let errors: Vec<String> = missing.iter().filter_map(refusal).collect();
+    let errors: Vec<String> = missing.iter().filter_map(creation_error).collect();
     if !errors.is_empty() {
         let more = match errors.len().saturating_sub(REPORTED_ERRORS_MAX) {
             0 => String::new(),

@@ -39,7 +39,7 @@ struct ProbeState {
 pub(crate) struct ProbeResult {
     pub broker: i32,
     /// Whether the connection was refused.
-    pub is_refused: bool,
+    pub connection_refused: bool,
     /// When its connection was lost, if it was reachable before.
     pub lost_at: Option<Instant>,
 }
@@ -142,7 +142,7 @@ impl Probes {
         }
         Some(ProbeResult {
             broker,
-            is_refused: expected,
+            connection_refused,
             lost_at,
         })
     }
@@ -212,7 +212,7 @@ mod tests {
         let lost_at = Some(at(6).mono);
         let expected = ProbeResult {
             broker: 3,
-            is_refused: true,
+            connection_refused: true,
             lost_at,
         };
         assert_eq!(result, expected);
@@ -228,7 +228,7 @@ mod tests {
         heartbeat(&mut probes, 7, at(1), &mut out);
         let refused = sent_call(&mut out).complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(2), &mut out).unwrap();
-        assert_eq!((result.is_refused, result.lost_at), (true, None));
+        assert_eq!((result.connection_refused, result.lost_at), (true, None));
         probes.on_disconnect(ConnectionId(7), at(3), &mut out);
         let refused = sent_call(&mut out).complete(Err(CallError::Refused));
         let result = probes.on_response(&refused, at(4), &mut out).unwrap();

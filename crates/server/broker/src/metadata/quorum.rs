@@ -618,7 +618,7 @@ impl Quorum {
     /// Handles the result of a probe.
     fn on_probe_result(&mut self, result: &ProbeResult, now: Now) {
         let (broker, lost_at) = (result.broker, result.lost_at);
-        if result.is_refused
+        if result.connection_refused
             && self.active.is_some()
             && self.controller.presume_exited(broker, lost_at, now)
         {

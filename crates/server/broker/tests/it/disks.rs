@@ -97,7 +97,7 @@ fn set_meta(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
 }
 
 #[test]
-fn an_empty_directory_is_refused_if_it_held_partitions() {
+fn an_empty_directory_is_rejected_if_it_held_partitions() {
     let disk = used_disk();
     rename(&disk, TWO, SPARE);
     disk.create_dir_all(Path::new(TWO)).unwrap();
@@ -115,7 +115,7 @@ fn an_empty_directory_is_refused_if_it_held_partitions() {
 
 /// Formatting it automatically would lose the controller's votes and committed records.
 #[test]
-fn an_empty_metadata_log_directory_is_refused_with_the_same_hint() {
+fn an_empty_metadata_log_directory_is_rejected_with_the_same_hint() {
     let disk = used_disk();
     rename(&disk, ONE, SPARE);
     disk.create_dir_all(Path::new(ONE)).unwrap();
@@ -132,7 +132,7 @@ fn a_newly_added_empty_directory_is_accepted() {
 
 /// Without a metadata log that describes the node, the directory's former contents are unknown.
 #[test]
-fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
+fn an_empty_directory_next_to_partitions_is_rejected_if_the_metadata_is_lost() {
     let disk = used_disk();
     let metadata = Path::new(ONE).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
@@ -151,7 +151,7 @@ fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
 }
 
 #[test]
-fn swapped_disks_are_refused() {
+fn swapped_disks_are_rejected() {
     let disk = used_disk();
     let swap = || {
         rename(&disk, ONE, SPARE);
@@ -169,7 +169,7 @@ fn swapped_disks_are_refused() {
 }
 
 #[test]
-fn a_copy_of_another_directory_is_refused() {
+fn a_copy_of_another_directory_is_rejected() {
     let disk = used_disk();
     set_meta(&disk, TWO, &meta(&disk, ONE).unwrap());
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
@@ -178,7 +178,7 @@ fn a_copy_of_another_directory_is_refused() {
 
 /// A refused directory may belong to another node. The other directories keep their clean shutdown markers.
 #[test]
-fn a_refused_start_changes_no_directory() {
+fn a_failed_startup_changes_no_directory() {
     let disk = used_disk();
     let marker = Path::new(ONE).join(".kafka_cleanshutdown");
     replace(&*disk, &marker, b"{\"version\":0,\"brokerEpoch\":9}").unwrap();

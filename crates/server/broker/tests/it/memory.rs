@@ -68,8 +68,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("commits offsets for a group without members", commit),
     ("ends a transaction", transact),
     ("leaves a transaction open", leave_transaction_open),
-    ("writes to an unknown transaction", produce_refused),
-    ("commits offsets in an unknown transaction", commit_refused),
+    ("writes to an unknown transaction", produce_in_unknown_txn),
+    ("commits offsets in an unknown transaction", commit_in_unknown_txn),
     ("produces with a producer id of its own", produce_idempotent),
     ("asks for topics that are not there", metadata),
     ("makes a topic and deletes it", create_and_delete_topic),
@@ -333,7 +333,7 @@ fn transact(node: &mut TestNode, connection: ConnectionId, number: u64) {
     assert_eq!(node.request(connection, 3, &request).error_code, 0);
 }
 
-fn produce_refused(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn produce_in_unknown_txn(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let producer = (1_000_000_000 + number as i64, 0);
     assert_ne!(
         produce(node, connection, Some("nobody".into()), producer),
@@ -341,7 +341,7 @@ fn produce_refused(node: &mut TestNode, connection: ConnectionId, number: u64) {
     );
 }
 
-fn commit_refused(node: &mut TestNode, connection: ConnectionId, number: u64) {
+fn commit_in_unknown_txn(node: &mut TestNode, connection: ConnectionId, number: u64) {
     let request = TxnOffsetCommitRequest {
         transactional_id: "nobody".into(),
         group_id: format!("nobody-{number}").into(),

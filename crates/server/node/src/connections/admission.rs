@@ -152,7 +152,7 @@ impl Admission {
         let mut counts = self.counts();
         let has_capacity = counts.rejected < REJECTED_MAX && !self.is_out_of_files(&counts, false);
         counts.rejected += usize::from(has_capacity);
-        has_capacity.then(|| self.new_permit(PermitKind::Refused))
+        has_capacity.then(|| self.new_permit(PermitKind::Rejected))
     }
 
     fn new_permit(&self, kind: PermitKind) -> ConnectionPermit {
@@ -198,7 +198,7 @@ enum PermitKind {
     Client(IpAddr, usize),
     /// A controller's listener.
     Quorum(usize),
-    Refused,
+    Rejected,
 }
 
 impl Drop for ConnectionPermit {
@@ -210,7 +210,7 @@ impl Drop for ConnectionPermit {
                 *counts.per_listener.entry(listener).or_default() -= 1;
                 return counts.quorum -= 1;
             }
-            PermitKind::Refused => return counts.rejected -= 1,
+            PermitKind::Rejected => return counts.rejected -= 1,
         };
         counts.total -= 1;
         if let Some(count) = counts.per_listener.get_mut(&listener) {

@@ -1,13 +1,13 @@
 //! Generates Rust from messages. The output is formatted only enough to make compiler errors readable.
 //!
 //! Each message becomes a module with its structures and their `Element` impls (`codec.rs`), and its constants and
-//! field table (`tables.rs`). The tables over all messages (`families.rs`) and the error responses (`refusals.rs`)
+//! field table (`tables.rs`). The tables over all messages (`families.rs`) and the error responses (`error_responses.rs`)
 //! follow.
 
 mod codec;
 mod expr;
 mod families;
-mod refusals;
+mod error_responses;
 mod tables;
 mod types;
 
@@ -23,7 +23,7 @@ pub fn emit(messages: &[Message]) -> String {
         module(&mut out, message);
     }
     families::emit(&mut out, messages);
-    refusals::requests(&mut out, messages);
+    error_responses::requests(&mut out, messages);
     out
 }
 
@@ -41,7 +41,7 @@ fn module(out: &mut String, message: &Message) {
         types::emit(out, message, s);
         codec::emit(out, message, s);
         tables::emit(out, message, s);
-        refusals::emit_failable(out, message, s);
+        error_responses::emit_failable(out, message, s);
     }
     tables::message(out, message);
     line(out, format_args!("}}"));

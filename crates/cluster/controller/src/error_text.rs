@@ -29,6 +29,6 @@ pub(crate) fn default_text(code: ErrorCode) -> &'static str {
 pub(crate) fn error_fields(result: &Result<(), ApiError>) -> (i16, Option<Str>) {
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
-        Err(refusal) => (refusal.code.code(), refusal.message.clone().map(Into::into)),
+        Err(error) => (error.code.code(), error.message.clone().map(Into::into)),
     }
 }

@@ -22,17 +22,17 @@ use milena_protocol::{
     incremental_alter_configs_response, list_partition_reassignments_response,
 };
 
-use crate::refusal::default_text;
+use crate::error_text::default_text;
 use crate::{ControllerRequest, ControllerResponse, Decision, acls, quotas, scram, tokens};
 
 /// A response with the error in every error field. `version` is the request version.
 pub(crate) fn whole_request(
     request: &ControllerRequest,
-    refusal: &ApiError,
+    error: &ApiError,
     version: i16,
 ) -> Decision {
     use ControllerRequest as R;
-    let (code, text) = (refusal.code.code(), refusal.message.clone().map(Into::into));
+    let (code, text) = (error.code.code(), error.message.clone().map(Into::into));
     let response: ControllerResponse = match request {
         R::CreateTopics(r) => r.error_response(code, text).into(),
         R::DeleteTopics(r) => delete_topics(r, code, version).into(),
@@ -49,21 +49,21 @@ pub(crate) fn whole_request(
         }
         R::IncrementalAlterConfigs(r) => r.error_response(code, text).into(),
         R::AlterConfigs(r) => r.error_response(code, text).into(),
-        R::AlterClientQuotas(r) => quotas::error_response(r, refusal).into(),
-        R::AlterUserScramCredentials(r) => scram::error_response(r, refusal).into(),
+        R::AlterClientQuotas(r) => quotas::error_response(r, error).into(),
+        R::AlterUserScramCredentials(r) => scram::error_response(r, error).into(),
         R::BrokerRegistration(r) => r.error_response(code, text).into(),
         R::BrokerHeartbeat(r) => r.error_response(code, text).into(),
         R::UnregisterBroker(r) => r.error_response(code, text).into(),
         R::ControllerRegistration(r) => {
-            let text = Str::from_static(default_text(refusal.code));
+            let text = Str::from_static(default_text(error.code));
             r.error_response(code, Some(text)).into()
         }
         R::UnregisterController(r) => r.error_response(code, text).into(),
         R::AllocateProducerIds(r) => r.error_response(code, text).into(),
         R::UpdateFeatures(r) => r.error_response(code, text).into(),
         R::AssignReplicasToDirs(r) => r.error_response(code, text).into(),
-        R::CreateAcls(r) => acls::refused_creations(&r.creations, refusal).into(),
-        R::DeleteAcls(r) => acls::refused_deletions(&r.filters, refusal).into(),
+        R::CreateAcls(r) => acls::create_error_response(&r.creations, error).into(),
+        R::DeleteAcls(r) => acls::delete_error_response(&r.filters, error).into(),
         R::CreateDelegationToken(_) => tokens::error_response(code).into(),
         R::RenewDelegationToken(r) => r.error_response(code, text).into(),
         R::ExpireDelegationToken(r) => r.error_response(code, text).into(),
@@ -76,7 +76,7 @@ trait RefuseAll: Request {
 }
 
 /// Responses with a top-level error code and an optional message.
-macro_rules! refused_at_the_top {
+macro_rules! top_level_error_responses {
     ($($request:ident $response:ident ($($text:ident)?),)*) => {
         $(impl RefuseAll for $request {
             fn error_response(&self, error_code: i16, _text: Option<Str>) -> $response {
@@ -90,7 +90,7 @@ macro_rules! refused_at_the_top {
     };
 }
 
-refused_at_the_top! {
+top_level_error_responses! {
     AlterPartitionRequest AlterPartitionResponse (),
     BrokerRegistrationRequest BrokerRegistrationResponse (),
     BrokerHeartbeatRequest BrokerHeartbeatResponse (),
@@ -244,7 +244,7 @@ impl RefuseAll for ElectLeadersRequest {
     }
 }
 
-macro_rules! refused_configs {
+macro_rules! config_error_responses {
     ($request:ident $response:ident $module:ident) => {
         impl RefuseAll for $request {
             fn error_response(&self, error_code: i16, error_message: Option<Str>) -> $response {
@@ -266,7 +266,7 @@ macro_rules! refused_configs {
     };
 }
 
-refused_configs! { AlterConfigsRequest AlterConfigsResponse alter_configs_response }
-refused_configs! {
+config_error_responses! { AlterConfigsRequest AlterConfigsResponse alter_configs_response }
+config_error_responses! {
     IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse incremental_alter_configs_response
 }

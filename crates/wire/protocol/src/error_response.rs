@@ -1,4 +1,4 @@
-//! Error responses. The common forms are generated from the schemas (see `emit/refusals.rs` in `protocol-gen`).
+//! Error responses. The common forms are generated from the schemas (see `emit/error_responses.rs` in `protocol-gen`).
 
 use milena_base::ErrorCode;
 
