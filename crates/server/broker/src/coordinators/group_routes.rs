@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use milena_coordinator::{owner_of, partition_for};
 
 use crate::events::coordinators::{CoordinatorEvent, GroupsEvent, GroupsKind};
-use crate::events::shards::{Deliver, broadcast, shard_of_tag};
+use crate::events::shards::{Deliver, broadcast, shard_of_call_id};
 
 type Event = CoordinatorEvent<GroupsKind>;
 
@@ -44,9 +44,9 @@ impl OffsetsPartitions {
                 }
                 GroupsEvent::EndTransaction { shard, .. } => owner_of(*shard, count),
                 GroupsEvent::ShareStateResult { collector_id, .. } => {
-                    shard_of_tag(*collector_id, count)
+                    shard_of_call_id(*collector_id, count)
                 }
-                GroupsEvent::EndOffsetResult(response) => shard_of_tag(response.tag, count),
+                GroupsEvent::EndOffsetResult(response) => shard_of_call_id(response.call_id, count),
                 GroupsEvent::SampleLag { mailbox, .. } => *mailbox,
                 GroupsEvent::Handoff(handoff) => handoff.to,
                 GroupsEvent::TopicDeleted { id, name } => {

@@ -22,7 +22,7 @@ use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, ShareStateResult};
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::reply::Outbox;
-use crate::events::shards::Tags;
+use crate::events::shards::CallIds;
 use crate::events::share_state::request_state;
 
 /// How long to retry finding a coordinator while a client waits.
@@ -45,7 +45,7 @@ pub(crate) struct GroupStates {
     /// `group.share.initialize.retry.interval.ms`.
     initialize_timeout: Duration,
     collectors: BTreeMap<u64, ResultCollector>,
-    tags: Tags,
+    call_ids: CallIds,
     /// Pending end offset lookups: the gather, the partition and its state summary.
     end_offset_lookups: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
 }
@@ -56,13 +56,13 @@ impl GroupStates {
             broker,
             initialize_timeout,
             collectors: BTreeMap::new(),
-            tags: Tags::new(owner),
+            call_ids: CallIds::new(owner),
             end_offset_lookups: BTreeMap::new(),
         }
     }
 
     pub(crate) fn begin(&mut self, task: StateTask, now: Now, out: &mut Outbox) {
-        let collector_id = self.tags.next_tag();
+        let collector_id = self.call_ids.next_call_id();
         for (partition, operation) in &task.partitions {
             let share_partition =
                 SharePartition::new(&task.group, partition.topic_id, partition.partition);
@@ -218,12 +218,12 @@ impl GroupStates {
             ..Default::default()
         };
         let request = ListOffsetsRequest::for_consumer([(name, vec![latest])]);
-        let (tag, to) = (self.tags.next_tag(), PeerAddress::Broker(leader));
-        self.end_offset_lookups.insert(tag, lookup);
+        let (call_id, to) = (self.call_ids.next_call_id(), PeerAddress::Broker(leader));
+        self.end_offset_lookups.insert(call_id, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;
         let (channel, requester) = (PeerChannel::ShareState, Requester::SHARE_END_OFFSETS);
         out.call(PeerCall::new(
-            to, channel, request, deadline, requester, tag,
+            to, channel, request, deadline, requester, call_id,
         ));
         None
     }
@@ -233,7 +233,7 @@ impl GroupStates {
         &mut self,
         response: PeerResponse,
     ) -> Option<(i32, StateTaskResults)> {
-        let (collector_id, partition, summary) = self.end_offset_lookups.remove(&response.tag)?;
+        let (collector_id, partition, summary) = self.end_offset_lookups.remove(&response.call_id)?;
         let response = response.decode::<ListOffsetsRequest>().ok();
         let found = response.and_then(|response| {
             let topic = response.topics.into_iter().next()?;

@@ -25,7 +25,7 @@ pub(crate) struct InternalRequests<Q> {
     retry_backoff: Duration,
     /// In-flight requests to other brokers, by tag, with their retry deadlines.
     in_flight: BTreeMap<u64, (Box<Q>, Instant)>,
-    tag: u64,
+    last_call_id: u64,
     /// Requests that await a retry, with the time of the retry.
     retries: Vec<(Instant, (Box<Q>, Instant))>,
 }
@@ -41,7 +41,7 @@ impl<Q: InternalRequest> InternalRequests<Q> {
             topic,
             retry_backoff,
             in_flight: BTreeMap::new(),
-            tag: 0,
+            last_call_id: 0,
             retries: Vec::new(),
         }
     }
@@ -57,10 +57,10 @@ impl<Q: InternalRequest> InternalRequests<Q> {
     ) {
         let request = internal.request();
         if let Some(other) = self.other_coordinator(internal.id()) {
-            self.tag += 1;
-            self.in_flight.insert(self.tag, (internal, retry_deadline));
+            self.last_call_id += 1;
+            self.in_flight.insert(self.last_call_id, (internal, retry_deadline));
             let (to, deadline) = (PeerAddress::Broker(other), now.mono + TIMEOUT);
-            let call = PeerCall::new(to, Q::CHANNEL, request, deadline, Q::REQUESTER, self.tag);
+            let call = PeerCall::new(to, Q::CHANNEL, request, deadline, Q::REQUESTER, self.last_call_id);
             return out.call(call);
         }
         let context = RequestContext::internal(Q::VERSION);
@@ -103,7 +103,7 @@ impl<Q: InternalRequest> InternalRequests<Q> {
         now: Now,
         out: &mut Outbox,
     ) {
-        if let Some(pending) = self.in_flight.remove(&response.tag) {
+        if let Some(pending) = self.in_flight.remove(&response.call_id) {
             let response = response.decode::<Q::Request>();
             let response = response.map_err(|_| ErrorCode::NetworkException);
             self.on_response(pending, response, now, out);

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(35);
 #[derive(Default)]
 pub(crate) struct MarkerCalls {
     in_flight: BTreeMap<u64, (u64, Vec<TopicPartition>)>,
-    tag: u64,
+    last_call_id: u64,
 }
 
 impl MarkerCalls {
@@ -33,12 +33,12 @@ impl MarkerCalls {
         out: &mut Outbox,
     ) {
         let request = markers_request(marker, &partitions);
-        self.tag += 1;
-        self.in_flight.insert(self.tag, (task, partitions));
+        self.last_call_id += 1;
+        self.in_flight.insert(self.last_call_id, (task, partitions));
         let (to, channel) = (PeerAddress::Broker(leader), PeerChannel::Markers);
         let (deadline, requester) = (now + TIMEOUT, Requester::MARKERS);
         out.call(PeerCall::new(
-            to, channel, request, deadline, requester, self.tag,
+            to, channel, request, deadline, requester, self.last_call_id,
         ));
     }
 
@@ -47,7 +47,7 @@ impl MarkerCalls {
         &mut self,
         peer_response: PeerResponse,
     ) -> Vec<(u64, TopicPartition, ErrorCode)> {
-        let Some((task, partitions)) = self.in_flight.remove(&peer_response.tag) else {
+        let Some((task, partitions)) = self.in_flight.remove(&peer_response.call_id) else {
             return Vec::new();
         };
         let errors = marker_errors(peer_response);

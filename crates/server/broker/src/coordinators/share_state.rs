@@ -60,7 +60,7 @@ pub struct ShareStateHooks {
     is_persistent: bool,
     /// In-flight local and remote calls, by number.
     in_flight: BTreeMap<u64, PendingCall>,
-    last_tag: u64,
+    last_call_id: u64,
     /// The callbacks of other calls, by number.
     callbacks: BTreeMap<u64, PeerCallback>,
     /// Calls that await a retry, with the time of the retry.
@@ -86,7 +86,7 @@ impl ShareStates {
             broker: broker.clone(),
             is_persistent: broker.view.layers().current().stores_share_state(),
             in_flight: BTreeMap::new(),
-            last_tag: 0,
+            last_call_id: 0,
             callbacks: BTreeMap::new(),
             retries: Vec::new(),
         };
@@ -118,14 +118,14 @@ impl ShareStateHooks {
                 call.fail(ErrorCode::CoordinatorNotAvailable, out)
             };
         };
-        self.last_tag += 1;
-        let tag = self.last_tag;
+        self.last_call_id += 1;
+        let call_id = self.last_call_id;
         if leader == self.broker.view.node() {
-            call.dispatch(dispatcher, tag, now);
+            call.dispatch(dispatcher, call_id, now);
         } else {
-            out.call(call.call(leader, now.mono + TIMEOUT, tag));
+            out.call(call.call(leader, now.mono + TIMEOUT, call_id));
         }
-        self.in_flight.insert(tag, (call, retry_deadline));
+        self.in_flight.insert(call_id, (call, retry_deadline));
     }
 
     /// The coordinator of a share partition. Requests the creation of the state topic if it does not exist.
@@ -144,8 +144,8 @@ impl ShareStateHooks {
         (leader >= 0).then_some(BrokerId(leader))
     }
 
-    fn on_call_response(&mut self, tag: u64, response: StateResponse, now: Now, out: &mut Outbox) {
-        let Some((call, retry_deadline)) = self.in_flight.remove(&tag) else {
+    fn on_call_response(&mut self, call_id: u64, response: StateResponse, now: Now, out: &mut Outbox) {
+        let Some((call, retry_deadline)) = self.in_flight.remove(&call_id) else {
             return;
         };
         if let Some(call) = call.on_response(response, now.mono < retry_deadline, out) {
@@ -201,15 +201,15 @@ impl CoordinatorHooks for ShareStateHooks {
                 self.send((call, retry_deadline), dispatcher, now, out)
             }
             ShareStateEvent::Call(call) => {
-                self.last_tag += 1;
-                out.call((call.call)(self.last_tag));
-                self.callbacks.insert(self.last_tag, call.callback);
+                self.last_call_id += 1;
+                out.call((call.call)(self.last_call_id));
+                self.callbacks.insert(self.last_call_id, call.callback);
             }
             ShareStateEvent::Response(response) => {
-                if let Some(callback) = self.callbacks.remove(&response.tag) {
+                if let Some(callback) = self.callbacks.remove(&response.call_id) {
                     return callback(response, out);
                 }
-                self.on_call_response(response.tag, StateResponse::Remote(response), now, out);
+                self.on_call_response(response.call_id, StateResponse::Remote(response), now, out);
             }
             ShareStateEvent::TopicsDeleted(ids) => {
                 let deleted = TopicsRemoved(Arc::new(ids.into_iter().collect()));
@@ -218,8 +218,8 @@ impl CoordinatorHooks for ShareStateHooks {
         }
     }
 
-    fn on_response(&mut self, tag: u64, response: Box<dyn Response>, now: Now, out: &mut Outbox) {
-        self.on_call_response(tag, StateResponse::Local(response), now, out);
+    fn on_response(&mut self, call_id: u64, response: Box<dyn Response>, now: Now, out: &mut Outbox) {
+        self.on_call_response(call_id, StateResponse::Local(response), now, out);
     }
 
     fn execute(

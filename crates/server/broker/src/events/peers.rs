@@ -158,7 +158,7 @@ pub struct PeerCall {
     pub deadline: Instant,
     pub requester: Requester,
     /// An opaque value chosen by the requester.
-    pub tag: u64,
+    pub call_id: u64,
 }
 
 impl PeerCall {
@@ -168,7 +168,7 @@ impl PeerCall {
         request: impl Request,
         deadline: Instant,
         requester: Requester,
-        tag: u64,
+        call_id: u64,
     ) -> PeerCall {
         PeerCall {
             to,
@@ -177,14 +177,14 @@ impl PeerCall {
             version_max: i16::MAX,
             deadline,
             requester,
-            tag,
+            call_id,
         }
     }
 
     fn return_address(&self) -> ReturnAddress {
         ReturnAddress {
             requester: self.requester,
-            tag: self.tag,
+            call_id: self.call_id,
         }
     }
 
@@ -208,14 +208,14 @@ impl PeerCall {
 #[derive(Clone, Copy, Debug)]
 pub struct ReturnAddress {
     requester: Requester,
-    tag: u64,
+    call_id: u64,
 }
 
 impl ReturnAddress {
     pub fn into_response(self, result: Result<RawResponse, CallError>) -> PeerResponse {
         PeerResponse {
             requester: self.requester,
-            tag: self.tag,
+            call_id: self.call_id,
             result,
         }
     }
@@ -225,7 +225,7 @@ impl ReturnAddress {
 #[derive(Clone, Debug)]
 pub struct PeerResponse {
     pub requester: Requester,
-    pub tag: u64,
+    pub call_id: u64,
     pub result: Result<RawResponse, CallError>,
 }
 

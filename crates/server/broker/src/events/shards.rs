@@ -130,26 +130,26 @@ pub(crate) fn prng_of(owner: Owner, prng: &mut Prng) -> Prng {
     }
 }
 
-/// The tags of a shard's requests. No two shards use the same tag, so a response finds its shard ([`shard_of_tag`]).
-pub(crate) struct Tags {
+/// The tags of a shard's requests. No two shards use the same tag, so a response finds its shard ([`shard_of_call_id`]).
+pub(crate) struct CallIds {
     next: u64,
     step: u64,
 }
 
-impl Tags {
-    pub fn new(owner: Owner) -> Tags {
-        Tags {
+impl CallIds {
+    pub fn new(owner: Owner) -> CallIds {
+        CallIds {
             next: owner.index as u64,
             step: owner.count as u64,
         }
     }
 
-    pub fn next_tag(&mut self) -> u64 {
+    pub fn next_call_id(&mut self) -> u64 {
         self.next += self.step;
         self.next - self.step
     }
 }
 
-pub(crate) fn shard_of_tag(tag: u64, count: usize) -> usize {
-    (tag % count as u64) as usize
+pub(crate) fn shard_of_call_id(call_id: u64, count: usize) -> usize {
+    (call_id % count as u64) as usize
 }

@@ -47,10 +47,10 @@ pub trait StateCall: fmt::Debug + Send {
     fn share_partition(&self) -> &SharePartition;
 
     /// Sends the request to the local coordinator.
-    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, tag: u64, now: Now);
+    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, call_id: u64, now: Now);
 
     /// Builds the call to a remote coordinator.
-    fn call(&self, to: BrokerId, deadline: Instant, tag: u64) -> PeerCall;
+    fn call(&self, to: BrokerId, deadline: Instant, call_id: u64) -> PeerCall;
 
     /// Handles the response. Returns the call for a retry if the error is retriable and `may_retry` is true.
     fn on_response(
@@ -110,13 +110,13 @@ impl<R: StateRequest> StateCall for Call<R> {
         &self.share_partition
     }
 
-    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, tag: u64, now: Now) {
+    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, call_id: u64, now: Now) {
         let context = RequestContext::internal(R::MAX_VERSION);
         let request = R::for_partition(&self.share_partition, self.data.clone());
-        request.dispatch(dispatcher, RespondTo::Other(tag), context, now);
+        request.dispatch(dispatcher, RespondTo::Other(call_id), context, now);
     }
 
-    fn call(&self, to: BrokerId, deadline: Instant, tag: u64) -> PeerCall {
+    fn call(&self, to: BrokerId, deadline: Instant, call_id: u64) -> PeerCall {
         let request = R::for_partition(&self.share_partition, self.data.clone());
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
         PeerCall::new(
@@ -125,7 +125,7 @@ impl<R: StateRequest> StateCall for Call<R> {
             request,
             deadline,
             requester,
-            tag,
+            call_id,
         )
     }
 
@@ -204,7 +204,7 @@ pub(crate) fn call_broker<R: Request>(
     callback: impl FnOnce(Result<R::Response, CallError>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
-    let call = move |tag| {
+    let call = move |call_id| {
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
         let call = PeerCall::new(
             to,
@@ -212,7 +212,7 @@ pub(crate) fn call_broker<R: Request>(
             request,
             deadline,
             requester,
-            tag,
+            call_id,
         );
         PeerCall {
             version_max,

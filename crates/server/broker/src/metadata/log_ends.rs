@@ -27,7 +27,7 @@ use crate::events::peers::{
 use crate::events::reply::Outbox;
 
 /// This bit distinguishes the tags of these calls from those of the quorum's other calls.
-const TAG_BIT: u64 = 1 << 62;
+const CALL_ID_FLAG: u64 = 1 << 62;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last version of Fetch with topic names, and the first one with the last fetched epoch.
 const FETCH_VERSION: i16 = 12;
@@ -122,7 +122,7 @@ impl EpochSearch {
 #[derive(Debug, Default)]
 pub(crate) struct LogEnds {
     pending: BTreeMap<u64, PendingQuery>,
-    next_tag: u64,
+    next_call_id: u64,
 }
 
 /// A finished query, and the logs that the broker reported.
@@ -150,7 +150,7 @@ impl LogEnds {
         out: &mut Outbox,
     ) {
         let to = PeerAddress::Broker(BrokerId(pending.query.broker));
-        let tag = TAG_BIT | self.next_tag;
+        let call_id = CALL_ID_FLAG | self.next_call_id;
         let deadline = now.mono + REQUEST_TIMEOUT;
         let call = PeerCall::new(
             to,
@@ -158,14 +158,14 @@ impl LogEnds {
             request,
             deadline,
             Requester::QUORUM,
-            tag,
+            call_id,
         );
         out.call(PeerCall {
             version_max,
             ..call
         });
-        self.pending.insert(tag, pending);
-        self.next_tag += 1;
+        self.pending.insert(call_id, pending);
+        self.next_call_id += 1;
     }
 
     /// Returns the result if the response finishes its query. A response that belongs to no query is returned as `Err`.
@@ -175,7 +175,7 @@ impl LogEnds {
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<QueryResult>, PeerResponse> {
-        let Some(mut pending) = self.pending.remove(&response.tag) else {
+        let Some(mut pending) = self.pending.remove(&response.call_id) else {
             return Err(response);
         };
         let handled = match pending.step {
@@ -511,7 +511,7 @@ mod tests {
             log_ends.start(query(&logs), now, &mut out);
             let result = (0..18).find_map(|_| {
                 let call = sent_call(&mut out);
-                let pending = &log_ends.pending[&call.tag];
+                let pending = &log_ends.pending[&call.call_id];
                 let response = match pending.step {
                     Step::EndOffsets => respond(&call, &offsets(&logs, |log| log.end), 9),
                     Step::StartOffsets => respond(&call, &offsets(&logs, |log| log.start), 9),

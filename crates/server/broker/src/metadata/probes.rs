@@ -124,10 +124,10 @@ impl Probes {
         now: Now,
         out: &mut Outbox,
     ) -> Option<ProbeResult> {
-        if response.tag & PROBE == 0 {
+        if response.call_id & PROBE == 0 {
             return None;
         }
-        let broker = (response.tag & u64::from(u32::MAX)) as u32 as i32;
+        let broker = (response.call_id & u64::from(u32::MAX)) as u32 as i32;
         let state = self.0.entry(broker).or_default();
         state.in_flight = false;
         let lost_at = state.lost_at.filter(|_| state.is_reachable);
@@ -217,7 +217,7 @@ mod tests {
         };
         assert_eq!(result, expected);
         let mut other = refused;
-        other.tag = 7;
+        other.call_id = 7;
         assert!(probes.on_response(&other, at(9), &mut out).is_none());
     }
 

@@ -66,7 +66,7 @@ impl RaftCalls {
             version_max: i16::MAX,
             deadline,
             requester: Requester::QUORUM,
-            tag: correlation,
+            call_id: correlation,
         };
         let sent = InFlight {
             api: call.request.api(),
@@ -79,7 +79,7 @@ impl RaftCalls {
 
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
-        let correlation = response.tag;
+        let correlation = response.call_id;
         let InFlight {
             api,
             peer,

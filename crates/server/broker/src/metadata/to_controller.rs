@@ -46,7 +46,7 @@ pub struct ToController {
     last_active: Option<BrokerId>,
     waiting: VecDeque<QueuedCall>,
     in_flight: BTreeMap<u64, Box<ControllerCall>>,
-    next_tag: u64,
+    next_call_id: u64,
     stopped: bool,
 }
 
@@ -58,7 +58,7 @@ impl ToController {
             last_active: None,
             waiting: VecDeque::new(),
             in_flight: BTreeMap::new(),
-            next_tag: 0,
+            next_call_id: 0,
             stopped: false,
         }
     }
@@ -112,8 +112,8 @@ impl ToController {
         if active.node == self.broker.view.node() {
             return out.post(QuorumEvent::Call(call));
         }
-        let tag = self.next_tag;
-        self.next_tag += 1;
+        let call_id = self.next_call_id;
+        self.next_call_id += 1;
         let to = PeerAddress::Endpoint {
             host: active.host.clone(),
             port: active.port,
@@ -125,7 +125,7 @@ impl ToController {
                     return call.reject(ErrorCode::UnsupportedVersion, out);
                 };
                 let (channel, requester) = (PeerChannel::Forwarding, Requester::TO_CONTROLLER);
-                PeerCall::new(to, channel, envelope, deadline, requester, tag)
+                PeerCall::new(to, channel, envelope, deadline, requester, call_id)
             }
             None => PeerCall {
                 to,
@@ -134,15 +134,15 @@ impl ToController {
                 version_max: i16::MAX,
                 deadline,
                 requester: Requester::TO_CONTROLLER,
-                tag,
+                call_id,
             },
         };
-        self.in_flight.insert(tag, call);
+        self.in_flight.insert(call_id, call);
         out.call(peer_call);
     }
 
     fn on_response(&mut self, peer_response: PeerResponse, now: Now, out: &mut Outbox) {
-        let Some(call) = self.in_flight.remove(&peer_response.tag) else {
+        let Some(call) = self.in_flight.remove(&peer_response.call_id) else {
             return;
         };
         let enveloped = call.client.is_some();

@@ -168,7 +168,7 @@ fn statuses(response: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
 }
 
 const DELAYED: i8 = 5;
-const MISSING_TAGS: i8 = 6;
+const MISSING_CLIENT_TAGS: i8 = 6;
 const FULL: i16 = 81;
 const INVALID_CONFIG: i16 = 40;
 
@@ -191,7 +191,7 @@ group.streams.max.size=2
         (response, first.acceptable_recovery_lag),
         ([6000, 20_000], 77)
     );
-    assert!(statuses(&first).contains(&MISSING_TAGS), "{first:?}");
+    assert!(statuses(&first).contains(&MISSING_CLIENT_TAGS), "{first:?}");
     let second = heartbeat_as(&mut node, "n", 0, "in");
     assert_eq!(heartbeat_as(&mut node, "o", 0, "in").error_code, FULL);
     node.advance(2000);
@@ -227,7 +227,7 @@ group.streams.max.size=2
         (numbers, response.acceptable_recovery_lag),
         ([7000, 30_000], 78)
     );
-    assert!(!statuses(&response).contains(&MISSING_TAGS), "{response:?}");
+    assert!(!statuses(&response).contains(&MISSING_CLIENT_TAGS), "{response:?}");
 }
 
 #[test]

@@ -158,16 +158,16 @@ mod tests {
             }
         }
 
-        fn vote(&self, to: PeerAddress, tag: u64, timeout: Duration) {
+        fn vote(&self, to: PeerAddress, call_id: u64, timeout: Duration) {
             let deadline = self.clock.now().mono + timeout;
             let (lane, request) = (PeerChannel::Quorum, VoteRequest::default());
-            let call = PeerCall::new(to, lane, request, deadline, Requester::QUORUM, tag);
+            let call = PeerCall::new(to, lane, request, deadline, Requester::QUORUM, call_id);
             self.calls.send(Some(call)).unwrap();
         }
 
         fn next_response(&self) -> (u64, Result<VoteResponse, CallError>) {
             let response = self.responses.recv_timeout(TIMEOUT).unwrap();
-            (response.tag, response.decode::<VoteRequest>())
+            (response.call_id, response.decode::<VoteRequest>())
         }
     }
 
@@ -232,8 +232,8 @@ mod tests {
     fn calls_share_a_connection_and_complete_in_order() {
         let channel = Channel::start();
         let (listener, to) = listen();
-        for tag in [11, 12] {
-            channel.vote(to.clone(), tag, TIMEOUT);
+        for call_id in [11, 12] {
+            channel.vote(to.clone(), call_id, TIMEOUT);
         }
         let mut stream = accept_and_negotiate(&listener);
         // Both are in flight before the first response.
@@ -246,9 +246,9 @@ mod tests {
             };
             send(&mut stream, header, &body);
         }
-        for (tag, code) in [(11, 0), (12, 1)] {
-            let (actual_tag, response) = channel.next_response();
-            assert_eq!((actual_tag, response.unwrap().error_code), (tag, code));
+        for (call_id, code) in [(11, 0), (12, 1)] {
+            let (actual_call_id, response) = channel.next_response();
+            assert_eq!((actual_call_id, response.unwrap().error_code), (call_id, code));
         }
     }
 

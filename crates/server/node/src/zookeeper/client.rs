@@ -192,9 +192,9 @@ impl Client {
         while !self.has_all_responses() && self.now() < until {
             self.step(until);
         }
-        for tag in self.in_flight.clone() {
-            responses.push(self.responses.remove(&tag).unwrap_or_else(|| {
-                self.session.cancel(tag);
+        for call_id in self.in_flight.clone() {
+            responses.push(self.responses.remove(&call_id).unwrap_or_else(|| {
+                self.session.cancel(call_id);
                 Err(Code::TimedOut)
             }));
         }
@@ -237,8 +237,8 @@ impl Client {
             }
             Action::Authenticate(host, challenge) => self.authenticate(&host, challenge.as_deref()),
             // A late response is discarded.
-            Action::Response(tag, response) if self.in_flight.contains(&tag) => {
-                self.responses.insert(tag, response);
+            Action::Response(call_id, response) if self.in_flight.contains(&call_id) => {
+                self.responses.insert(call_id, response);
             }
             Action::Response(..) => {}
             Action::Changed(_) => self.has_changed = true,

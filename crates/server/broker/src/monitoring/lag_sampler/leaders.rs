@@ -35,13 +35,13 @@ enum Call {
 /// The in-flight requests.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    by_tag: BTreeMap<u64, Call>,
-    last_tag: u64,
+    in_flight: BTreeMap<u64, Call>,
+    last_call_id: u64,
 }
 
 impl Calls {
     pub fn is_empty(&self) -> bool {
-        self.by_tag.is_empty()
+        self.in_flight.is_empty()
     }
 
     pub fn request_end_offsets(
@@ -96,8 +96,8 @@ impl Calls {
             Call::EndOffsets | Call::Lookups(Lookup::LogStart, _) => i16::MAX,
             Call::Lookups(..) => FETCH_BY_NAME,
         };
-        self.last_tag += 1;
-        self.by_tag.insert(self.last_tag, call);
+        self.last_call_id += 1;
+        self.in_flight.insert(self.last_call_id, call);
         let (to, deadline) = (PeerAddress::Broker(leader), now.mono + TIMEOUT);
         let call = PeerCall::new(
             to,
@@ -105,7 +105,7 @@ impl Calls {
             request,
             deadline,
             Requester::LAG_SAMPLER,
-            self.last_tag,
+            self.last_call_id,
         );
         out.call(PeerCall {
             version_max,
@@ -115,7 +115,7 @@ impl Calls {
 
     /// Adds a response to the survey. The next survey retries the partitions with errors.
     pub fn on_response(&mut self, response: PeerResponse, snapshot: &mut LagSnapshot, now: Now) {
-        match self.by_tag.remove(&response.tag) {
+        match self.in_flight.remove(&response.call_id) {
             None => {}
             Some(Call::EndOffsets) => {
                 for (name, end) in offsets(response) {

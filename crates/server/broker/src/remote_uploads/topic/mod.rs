@@ -117,7 +117,7 @@ pub(super) struct MetadataTopic {
     /// The combined logs of the partitions that have records outside their own shard.
     scattered: BTreeMap<TopicIdPartition, RemoteLog>,
     calls: BTreeMap<u64, peers::Call>,
-    last_tag: u64,
+    last_call_id: u64,
     /// The leaders with an outstanding fetch.
     fetching: BTreeSet<BrokerId>,
     opening: opening::State,
@@ -133,7 +133,7 @@ impl MetadataTopic {
             options,
             scattered: BTreeMap::new(),
             calls: BTreeMap::new(),
-            last_tag: 0,
+            last_call_id: 0,
             fetching: BTreeSet::new(),
             opening: opening::State::default(),
             changes: Changes::default(),

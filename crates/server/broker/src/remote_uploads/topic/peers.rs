@@ -113,8 +113,8 @@ impl MetadataTopic {
             Call::Fetch(..) => PeerChannel::RemoteMetadataFetch,
             Call::Produce(..) | Call::Lookup(_) => PeerChannel::RemoteMetadata,
         };
-        self.last_tag += 1;
-        self.calls.insert(self.last_tag, call);
+        self.last_call_id += 1;
+        self.calls.insert(self.last_call_id, call);
         let (to, deadline) = (PeerAddress::Broker(leader), now.mono + REQUEST_TIMEOUT);
         out.call(PeerCall::new(
             to,
@@ -122,12 +122,12 @@ impl MetadataTopic {
             request,
             deadline,
             Requester::TIERING,
-            self.last_tag,
+            self.last_call_id,
         ));
     }
 
     pub fn on_response(&mut self, response: PeerResponse, now: Instant) {
-        match self.calls.remove(&response.tag) {
+        match self.calls.remove(&response.call_id) {
             Some(Call::Produce(index, jobs)) => {
                 let topics = response
                     .decode::<ProduceRequest>()

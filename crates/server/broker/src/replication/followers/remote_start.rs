@@ -141,7 +141,7 @@ impl RemoteStarts {
     }
 
     /// The next request, which the caller sends with this tag.
-    pub fn next_request(&mut self, view: &View, tag: u64) -> Option<StartRequest> {
+    pub fn next_request(&mut self, view: &View, call_id: u64) -> Option<StartRequest> {
         if self.in_flight.is_some() || self.starts.is_empty() {
             return None;
         }
@@ -183,7 +183,7 @@ impl RemoteStarts {
         if !needs_epochs && offsets.is_empty() {
             return None;
         }
-        self.in_flight = Some((tag, !needs_epochs));
+        self.in_flight = Some((call_id, !needs_epochs));
         let replica_id = view.node().0;
         Some(if needs_epochs {
             let topics = epochs
@@ -198,9 +198,9 @@ impl RemoteStarts {
         })
     }
 
-    pub fn awaits(&self, tag: u64) -> bool {
+    pub fn awaits(&self, call_id: u64) -> bool {
         self.in_flight
-            .is_some_and(|(in_flight_tag, _)| in_flight_tag == tag)
+            .is_some_and(|(in_flight_call_id, _)| in_flight_call_id == call_id)
     }
 
     /// Applies the response to the request in flight.

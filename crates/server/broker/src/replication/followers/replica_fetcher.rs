@@ -17,7 +17,7 @@ use crate::broker::Broker;
 use crate::events::peers::{PeerAddress, PeerCall, PeerChannel, PeerResponse, Requester};
 use crate::events::replication::Leader;
 use crate::events::reply::Outbox;
-use crate::events::shards::Tags;
+use crate::events::shards::CallIds;
 use crate::partitions::Partitions;
 use crate::view::View;
 
@@ -60,7 +60,7 @@ pub(super) struct ReplicaFetcher {
     fetchers: u16,
     slots: BTreeMap<FetcherId, FetcherSlot>,
     followed: BTreeMap<TopicIdPartition, Leader>,
-    tags: Tags,
+    call_ids: CallIds,
 }
 
 impl ReplicaFetcher {
@@ -73,7 +73,7 @@ impl ReplicaFetcher {
             slots: BTreeMap::new(),
             followed: BTreeMap::new(),
             owner,
-            tags: Tags::new(owner),
+            call_ids: CallIds::new(owner),
         }
     }
 
@@ -165,19 +165,19 @@ impl ReplicaFetcher {
         let Some(slot) = self.slots.get_mut(&fetcher_id) else {
             return;
         };
-        let (broker, tag) = (&self.broker, self.tags.next_tag());
+        let (broker, call_id) = (&self.broker, self.call_ids.next_call_id());
         slot.starts.advance(broker, &mut slot.fetcher, now, out);
-        let Some(request) = slot.starts.next_request(&broker.view, tag) else {
+        let Some(request) = slot.starts.next_request(&broker.view, call_id) else {
             return;
         };
         let to = PeerAddress::Broker(fetcher_id.0);
         let deadline = now.mono + broker.view.settings.replica_socket_timeout;
         out.call(match request {
             StartRequest::Offsets(request) => {
-                PeerCall::new(to, channel, request, deadline, requester, tag)
+                PeerCall::new(to, channel, request, deadline, requester, call_id)
             }
             StartRequest::Epochs(request) => {
-                PeerCall::new(to, channel, request, deadline, requester, tag)
+                PeerCall::new(to, channel, request, deadline, requester, call_id)
             }
         });
     }
@@ -199,12 +199,12 @@ impl ReplicaFetcher {
         else {
             return;
         };
-        let tag = self.tags.next_tag();
+        let call_id = self.call_ids.next_call_id();
         let to = PeerAddress::Broker(fetcher_id.0);
         let deadline = now.mono + broker.view.settings.replica_socket_timeout;
         let call = match next {
             NextRequest::Fetch(next) => {
-                slot.in_flight = Some((tag, RequestInFlight::Fetch));
+                slot.in_flight = Some((call_id, RequestInFlight::Fetch));
                 let mut request = fetch_request(&broker.view, &next);
                 request.max_wait_ms = request.max_wait_ms.min(slot.retry.wait_ms_max(now.mono));
                 if self.shortens_wait {
@@ -219,13 +219,13 @@ impl ReplicaFetcher {
                 }
                 PeerCall {
                     version_max: broker.view.fetch_version_max(),
-                    ..PeerCall::new(to, channel, request, deadline, requester, tag)
+                    ..PeerCall::new(to, channel, request, deadline, requester, call_id)
                 }
             }
             NextRequest::Offsets(partitions) => {
                 let request = offsets_request(&broker.view, &partitions);
-                slot.in_flight = Some((tag, RequestInFlight::Offsets(partitions)));
-                PeerCall::new(to, channel, request, deadline, requester, tag)
+                slot.in_flight = Some((call_id, RequestInFlight::Offsets(partitions)));
+                PeerCall::new(to, channel, request, deadline, requester, call_id)
             }
         };
         out.call(call);
@@ -243,11 +243,11 @@ impl ReplicaFetcher {
             max_wait_ms: 0,
             ..fetch_request(view, &last)
         };
-        let (to, tag) = (PeerAddress::Broker(fetcher_id.0), self.tags.next_tag());
+        let (to, call_id) = (PeerAddress::Broker(fetcher_id.0), self.call_ids.next_call_id());
         let deadline = now.mono + view.settings.replica_socket_timeout;
         out.call(PeerCall {
             version_max: view.fetch_version_max(),
-            ..PeerCall::new(to, channel, request, deadline, requester, tag)
+            ..PeerCall::new(to, channel, request, deadline, requester, call_id)
         });
     }
 
@@ -262,17 +262,17 @@ impl ReplicaFetcher {
         if let Some((&fetcher_id, slot)) = self
             .slots
             .iter_mut()
-            .find(|(_, slot)| slot.starts.awaits(response.tag))
+            .find(|(_, slot)| slot.starts.awaits(response.call_id))
         {
             slot.starts.on_response(response);
             self.send_request(fetcher_id, now, out);
             return Vec::new();
         }
-        let has_tag = |slot: &FetcherSlot| {
+        let has_call_id = |slot: &FetcherSlot| {
             let in_flight = slot.in_flight.as_ref();
-            in_flight.is_some_and(|(tag, _)| *tag == response.tag)
+            in_flight.is_some_and(|(call_id, _)| *call_id == response.call_id)
         };
-        let Some((fetcher_id, slot)) = self.slots.iter_mut().find(|(_, slot)| has_tag(slot)) else {
+        let Some((fetcher_id, slot)) = self.slots.iter_mut().find(|(_, slot)| has_call_id(slot)) else {
             return Vec::new();
         };
         let fetcher_id = *fetcher_id;

@@ -7,7 +7,7 @@ use milena_coordinator::Owner;
 use super::{CatchUp, Followers};
 use crate::broker::Broker;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
-use crate::events::shards::{Deliver, Sharded, broadcast, shard_of_tag, split, topic_hash};
+use crate::events::shards::{Deliver, Sharded, broadcast, shard_of_call_id, split, topic_hash};
 
 impl Followers {
     pub fn sharded(broker: &Broker) -> Sharded<Followers> {
@@ -29,7 +29,7 @@ fn route(event: FollowersEvent, count: usize, deliver: Deliver<'_, FollowersEven
     match event {
         Assigned(all) => split(all, |assignment| assignment.id, Assigned, count, deliver),
         CaughtUp(all) => split(all, |(id, _)| *id, CaughtUp, count, deliver),
-        Response(response) => deliver(shard_of_tag(response.tag, count), Response(response)),
+        Response(response) => deliver(shard_of_call_id(response.call_id, count), Response(response)),
         Reconfigured => broadcast(count, deliver, || Reconfigured),
         Stop => broadcast(count, deliver, || Stop),
     }
@@ -39,7 +39,7 @@ fn route_catch_up(event: CatchUpEvent, count: usize, deliver: Deliver<'_, CatchU
     use CatchUpEvent::{Assigned, Reconfigured, Response, Stop};
     match event {
         Assigned(all) => split(all, |(id, _)| *id, Assigned, count, deliver),
-        Response(response) => deliver(shard_of_tag(response.tag, count), Response(response)),
+        Response(response) => deliver(shard_of_call_id(response.call_id, count), Response(response)),
         Reconfigured => broadcast(count, deliver, || Reconfigured),
         Stop => broadcast(count, deliver, || Stop),
     }
