@@ -6,7 +6,7 @@ use milena_protocol::{JoinGroupRequest, Str};
 
 use crate::classic::Write;
 use crate::classic::group::{ClassicGroup, ClassicState};
-use crate::classic::member::{Member, detach_protocols, generate_member_id};
+use crate::classic::member::{Member, copy_protocols, generate_member_id};
 use crate::config::GroupConfig;
 use crate::context::ShardContext;
 use crate::join::{JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION, join_error};
@@ -159,7 +159,7 @@ impl ClassicGroup {
             client_host: attempt.context.host(),
             rebalance_timeout_ms: attempt.rebalance_timeout_ms(),
             session_timeout_ms: request.session_timeout_ms,
-            protocols: detach_protocols(&request.protocols),
+            protocols: copy_protocols(&request.protocols),
             assignment: Default::default(),
             awaiting_join: Some(attempt.reply_handle),
             awaiting_sync: None,
@@ -193,7 +193,7 @@ impl ClassicGroup {
         let request = attempt.request;
         self.update_member(
             member_id,
-            detach_protocols(&request.protocols),
+            copy_protocols(&request.protocols),
             attempt.rebalance_timeout_ms(),
             request.session_timeout_ms,
         );

@@ -16,7 +16,7 @@ pub(crate) struct Protocol {
 }
 
 /// Copies the request's data, so that the request can be dropped.
-pub(crate) fn detach_protocols(protocols: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
+pub(crate) fn copy_protocols(protocols: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
     let copy = |protocol: &JoinGroupRequestProtocol| Protocol {
         name: protocol.name.detached(),
         metadata: Bytes::copy_from_slice(&protocol.metadata),

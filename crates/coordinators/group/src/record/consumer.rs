@@ -151,7 +151,7 @@ impl ConsumerRecord {
             }
             Key::ConsumerGroupMemberMetadata(key) => {
                 let value = take!(value, ConsumerGroupMemberMetadata);
-                let value = value.map(|v| Box::new(detach_member(v)));
+                let value = value.map(|v| Box::new(copy_member_metadata(v)));
                 let record = ConsumerRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -197,23 +197,23 @@ impl ConsumerRecord {
     }
 }
 
-fn detach_member(value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
-    let detach = |text: Option<Str>| text.map(|text| text.detached());
+fn copy_member_metadata(value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
+    let copy_text = |text: Option<Str>| text.map(|text| text.detached());
     let topics = value.subscribed_topic_names.iter().map(Str::detached);
     ConsumerGroupMemberMetadataValue {
-        instance_id: detach(value.instance_id),
-        rack_id: detach(value.rack_id),
+        instance_id: copy_text(value.instance_id),
+        rack_id: copy_text(value.rack_id),
         client_id: value.client_id.detached(),
         client_host: value.client_host.detached(),
         subscribed_topic_names: topics.collect(),
-        subscribed_topic_regex: detach(value.subscribed_topic_regex),
-        server_assignor: detach(value.server_assignor),
-        classic_member_metadata: value.classic_member_metadata.map(detach_classic),
+        subscribed_topic_regex: copy_text(value.subscribed_topic_regex),
+        server_assignor: copy_text(value.server_assignor),
+        classic_member_metadata: value.classic_member_metadata.map(copy_classic_metadata),
         ..value
     }
 }
 
-fn detach_classic(classic: ClassicMemberMetadata) -> ClassicMemberMetadata {
+fn copy_classic_metadata(classic: ClassicMemberMetadata) -> ClassicMemberMetadata {
     let protocols = classic.supported_protocols.iter();
     let protocols = protocols.map(|protocol| ClassicProtocol {
         name: protocol.name.detached(),

@@ -36,7 +36,7 @@ pub use streams::{CurrentTasks, StreamsRecord};
 pub(crate) use tasks::to_lists;
 pub use tasks::{MemberTasks, TargetTasks, Task, Tasks};
 pub use topology::RecordedTopology;
-pub(crate) use topology::detach_subtopology;
+pub(crate) use topology::copy_subtopology;
 
 /// Version of `GroupMetadataValue` that is written.
 const GROUP_METADATA_VERSION: i16 = 3;
@@ -250,17 +250,17 @@ fn classic_value((value, _): (GroupCoordinatorValue, i16)) -> Option<GroupMetada
     let GroupCoordinatorValue::GroupMetadata(value) = value else {
         return None;
     };
-    let detach = |text: Option<Str>| text.map(|t| t.detached());
+    let copy_text = |text: Option<Str>| text.map(|t| t.detached());
     Some(GroupMetadataValue {
         protocol_type: value.protocol_type.detached(),
-        protocol: detach(value.protocol),
-        leader: detach(value.leader),
-        members: value.members.into_iter().map(detached_member).collect(),
+        protocol: copy_text(value.protocol),
+        leader: copy_text(value.leader),
+        members: value.members.into_iter().map(copy_member).collect(),
         ..value
     })
 }
 
-fn detached_member(member: MemberMetadata) -> MemberMetadata {
+fn copy_member(member: MemberMetadata) -> MemberMetadata {
     MemberMetadata {
         member_id: member.member_id.detached(),
         group_instance_id: member.group_instance_id.map(|id| id.detached()),

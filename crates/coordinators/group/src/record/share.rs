@@ -123,7 +123,7 @@ impl ShareGroupRecord {
             }
             Key::ShareGroupMemberMetadata(key) => {
                 let value =
-                    take!(value, ShareGroupMemberMetadata).map(|v| Box::new(detach_member(v)));
+                    take!(value, ShareGroupMemberMetadata).map(|v| Box::new(copy_member_metadata(v)));
                 let record = ShareGroupRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -167,7 +167,7 @@ impl ShareGroupRecord {
     }
 }
 
-fn detach_member(value: ShareGroupMemberMetadataValue) -> ShareGroupMemberMetadataValue {
+fn copy_member_metadata(value: ShareGroupMemberMetadataValue) -> ShareGroupMemberMetadataValue {
     let topics = value.subscribed_topic_names.iter().map(Str::detached);
     ShareGroupMemberMetadataValue {
         rack_id: value.rack_id.map(|rack| rack.detached()),

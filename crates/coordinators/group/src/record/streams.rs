@@ -97,7 +97,7 @@ impl StreamsRecord {
         use GroupCoordinatorKey as Key;
         let (group, record) = match key {
             Key::StreamsGroupMetadata(key) => {
-                let value = take!(value, StreamsGroupMetadata).map(detach_metadata);
+                let value = take!(value, StreamsGroupMetadata).map(copy_group_metadata);
                 (&key.group_id, StreamsRecord::Metadata(value))
             }
             Key::StreamsGroupTopology(key) => {
@@ -107,7 +107,7 @@ impl StreamsRecord {
             }
             Key::StreamsGroupMemberMetadata(key) => {
                 let value = take!(value, StreamsGroupMemberMetadata);
-                let value = value.map(|v| Box::new(detach_member(v)));
+                let value = value.map(|v| Box::new(copy_member_metadata(v)));
                 let record = StreamsRecord::Member(key.member_id.detached(), value);
                 (&key.group_id, record)
             }
@@ -247,24 +247,24 @@ fn with_epochs(list: TaskIds, member_epoch: i32) -> Vec<(Task, i32)> {
     with_epoch.collect()
 }
 
-fn detach_metadata(mut value: StreamsGroupMetadataValue) -> StreamsGroupMetadataValue {
+fn copy_group_metadata(mut value: StreamsGroupMetadataValue) -> StreamsGroupMetadataValue {
     for config in value.last_assignment_configs.iter_mut().flatten() {
         (config.key, config.value) = (config.key.detached(), config.value.detached());
     }
     value
 }
 
-fn detach_member(mut value: StreamsGroupMemberMetadataValue) -> StreamsGroupMemberMetadataValue {
+fn copy_member_metadata(mut value: StreamsGroupMemberMetadataValue) -> StreamsGroupMemberMetadataValue {
     for tag in &mut value.client_tags {
         (tag.key, tag.value) = (tag.key.detached(), tag.value.detached());
     }
     if let Some(endpoint) = &mut value.user_endpoint {
         endpoint.host = endpoint.host.detached();
     }
-    let detach = |text: Option<Str>| text.map(|text| text.detached());
+    let copy_text = |text: Option<Str>| text.map(|text| text.detached());
     StreamsGroupMemberMetadataValue {
-        instance_id: detach(value.instance_id),
-        rack_id: detach(value.rack_id),
+        instance_id: copy_text(value.instance_id),
+        rack_id: copy_text(value.rack_id),
         client_id: value.client_id.detached(),
         client_host: value.client_host.detached(),
         process_id: value.process_id.detached(),

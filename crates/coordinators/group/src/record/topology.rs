@@ -52,7 +52,7 @@ impl RecordedTopology {
             subtopologies: value
                 .subtopologies
                 .into_iter()
-                .map(detach_subtopology)
+                .map(copy_subtopology)
                 .collect(),
             description: description.map(|bytes| Bytes::copy_from_slice(&bytes)),
         }
@@ -77,7 +77,7 @@ fn description(raw: &Bytes) -> Result<Option<Bytes>, DecodeError> {
 }
 
 /// Copies the data out of the read buffer.
-pub(crate) fn detach_subtopology(mut subtopology: Subtopology) -> Subtopology {
+pub(crate) fn copy_subtopology(mut subtopology: Subtopology) -> Subtopology {
     let texts = [
         &mut subtopology.source_topics,
         &mut subtopology.source_topic_regex,

@@ -10,7 +10,7 @@ use milena_protocol::streams_group_topology_value::{
 };
 
 use crate::kind::reject;
-use crate::record::{RecordedTopology, detach_subtopology};
+use crate::record::{RecordedTopology, copy_subtopology};
 
 /// A topology with derived data.
 #[derive(Clone, Debug)]
@@ -122,7 +122,7 @@ pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopol
                 topic.name, topic.partitions
             ));
         }
-        subtopologies.push(detach_subtopology(subtopology));
+        subtopologies.push(copy_subtopology(subtopology));
     }
     Ok(RecordedTopology {
         epoch: topology.epoch,

@@ -33,7 +33,7 @@ use crate::view::View;
 use crate::view::quotas::{ClientQuota, Kind};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
-use crate::waiting::expedite::wait_after;
+use crate::waiting::follower_wakeups::wait_after;
 use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WatchKey};
 use crate::waiting::sessions::{
     Cursor, FetchAuthState, FetchContext, FetchKey, FetchParameters, NextRead, PartitionResult,
@@ -89,7 +89,7 @@ pub(super) fn handle(
         caller: caller.for_parking(),
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
-        expedited_at: reader.expedited_at(&broker.waiting),
+        fetch_now_at: reader.fetch_now_at(&broker.waiting),
         reader,
         quota,
         context,
@@ -160,9 +160,9 @@ impl Reader {
         }
     }
 
-    fn expedited_at(&self, waiting: &Waiting) -> Option<Instant> {
+    fn fetch_now_at(&self, waiting: &Waiting) -> Option<Instant> {
         match self {
-            Reader::Follower(follower, _) => waiting.expedited_at(*follower),
+            Reader::Follower(follower, _) => waiting.fetch_now_at(*follower),
             Reader::Consumer { .. } => None,
         }
     }
@@ -212,7 +212,7 @@ struct Fetch {
     max_bytes: usize,
     reader: Reader,
     /// When the follower was last expedited before this fetch arrived.
-    expedited_at: Option<Instant>,
+    fetch_now_at: Option<Instant>,
     /// The consumer's quota, if it has one.
     quota: Option<ClientQuota>,
     context: FetchContext,
@@ -222,8 +222,8 @@ struct Fetch {
 impl Parked for Fetch {
     fn try_complete(&self, slot: &ParkedSlot<'_>, out: &mut Outbox) {
         let attempt = self.attempt(slot.waiting, ReadPass::Retry, out);
-        let is_expedited = self.reader.expedited_at(slot.waiting) != self.expedited_at;
-        if (slot.expired || is_expedited || self.is_satisfied_by(&attempt)) && slot.unpark() {
+        let must_fetch_now = self.reader.fetch_now_at(slot.waiting) != self.fetch_now_at;
+        if (slot.expired || must_fetch_now || self.is_satisfied_by(&attempt)) && slot.unpark() {
             if slot.expired {
                 let waits = &slot.waiting.partitions.view.counts.waits;
                 match self.reader {
@@ -291,7 +291,7 @@ impl Fetch {
             return self.remote.wait_max();
         }
         let requested = Duration::from_millis(max_wait_ms.max(0) as u64);
-        match self.expedited_at {
+        match self.fetch_now_at {
             Some(at) => requested.min(wait_after(at, self.caller.now.mono)),
             None => requested,
         }

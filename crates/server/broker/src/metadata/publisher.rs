@@ -318,12 +318,12 @@ impl Publisher {
             let id = TopicIdPartition::new(change.topic_id, change.partition);
             self.broker.waiting.wake(id, out);
         }
-        self.expedite_followers(&changes, now, out);
+        self.wake_follower_fetches(&changes, now, out);
     }
 
     /// An in-sync follower has to add a partition to its fetch after a change of the leader epoch, and after it has
     /// joined the ISR.
-    fn expedite_followers(&self, changes: &[PartitionDelta<'_>], now: Now, out: &mut Outbox) {
+    fn wake_follower_fetches(&self, changes: &[PartitionDelta<'_>], now: Now, out: &mut Outbox) {
         let node_id = self.node_id().0;
         let mut followers = BTreeSet::new();
         for change in changes {
@@ -340,7 +340,7 @@ impl Publisher {
             }
         }
         for follower in followers {
-            self.broker.waiting.expedite(follower, now, out);
+            self.broker.waiting.wake_follower(follower, now, out);
         }
     }
 

@@ -91,7 +91,7 @@ impl InSync {
         let proposal = hosted.partition.propose_isr(lag_max, eligible, now);
         if let Some(proposal) = proposal {
             if proposal.isr.len() > proposal.isr_size_before {
-                self.expedite_out_of_sync(id, now, out);
+                self.wake_out_of_sync_followers(id, now, out);
             }
             self.queued.insert(id, proposal);
             return;
@@ -100,7 +100,7 @@ impl InSync {
         if let Some(until) = waits.until
             && self.follower_waits.insert((until, id))
         {
-            self.expedite_out_of_sync(id, now, out);
+            self.wake_out_of_sync_followers(id, now, out);
         }
         if waits.high_watermark_moved {
             self.broker
@@ -111,14 +111,14 @@ impl InSync {
 
     /// The high watermark starts to wait for a follower that is about to move the partition from its catch-up fetch to
     /// its in-sync fetch, which may be parked.
-    fn expedite_out_of_sync(&self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
+    fn wake_out_of_sync_followers(&self, id: TopicIdPartition, now: Now, out: &mut Outbox) {
         let image = self.broker.view.image();
         let Some(assigned) = image.topics.partition(id.topic_id, id.partition) else {
             return;
         };
         for replica in &assigned.replicas {
             if !assigned.isr.contains(replica) {
-                self.broker.waiting.expedite(BrokerId(*replica), now, out);
+                self.broker.waiting.wake_follower(BrokerId(*replica), now, out);
             }
         }
     }

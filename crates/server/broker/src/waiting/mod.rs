@@ -1,7 +1,7 @@
 //! Parked requests and fetch sessions. A parked request supplies its own continuation, so nothing here depends on a
 //! particular API.
 
-pub(crate) mod expedite;
+pub(crate) mod follower_wakeups;
 pub(crate) mod offload;
 pub(crate) mod parked;
 pub(crate) mod producer_ids;
@@ -31,7 +31,7 @@ pub struct Waiting {
     pub(crate) partitions: Arc<Partitions>,
     waiters: Waiters<WatchKey, dyn Parked>,
     /// When each follower was last expedited. Followers that share a stripe only get some more empty responses.
-    expedited: Stripes<AtomicU64>,
+    fetch_now_times: Stripes<AtomicU64>,
     pub(crate) sessions: FetchSessions,
     pub(crate) producer_ids: Arc<ProducerIds>,
 }
@@ -49,7 +49,7 @@ impl Waiting {
             producer_ids: Arc::new(ProducerIds::new(partitions.view.clone())),
             partitions,
             waiters: Waiters::default(),
-            expedited: Stripes::default(),
+            fetch_now_times: Stripes::default(),
         }
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_base::{ErrorCode, Instant};
 
-use crate::waiting::expedite::wait_after;
+use crate::waiting::follower_wakeups::wait_after;
 
 /// The early retries of one fetcher.
 pub(super) struct EarlyRetry {

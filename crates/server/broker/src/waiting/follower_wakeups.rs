@@ -18,15 +18,15 @@ const WAIT_MIN: Duration = Duration::from_millis(1);
 
 impl Waiting {
     /// Completes the follower's parked fetches, and shortens its next ones.
-    pub(crate) fn expedite(&self, follower: BrokerId, now: Now, out: &mut Outbox) {
-        let at = self.expedited.get(follower.0.unsigned_abs().into());
+    pub(crate) fn wake_follower(&self, follower: BrokerId, now: Now, out: &mut Outbox) {
+        let at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
         at.store(now.mono.0, Ordering::SeqCst);
         self.notify(WatchKey::Follower(follower), out);
     }
 
     /// When the follower was last expedited. A parked fetch is complete once this has changed.
-    pub(crate) fn expedited_at(&self, follower: BrokerId) -> Option<Instant> {
-        let at = self.expedited.get(follower.0.unsigned_abs().into());
+    pub(crate) fn fetch_now_at(&self, follower: BrokerId) -> Option<Instant> {
+        let at = self.fetch_now_times.get(follower.0.unsigned_abs().into());
         Some(Instant(at.load(Ordering::SeqCst))).filter(|at| *at != Instant::ZERO)
     }
 }
