@@ -55,7 +55,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "server",
             "clients observe zookeeper",
             "threads",
-            "edge",
+            "context",
             "connections peers",
             "tls",
             "os",

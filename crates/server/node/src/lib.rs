@@ -5,7 +5,7 @@
 
 mod clients;
 mod connections;
-mod edge;
+mod context;
 mod observe;
 mod os;
 mod peers;

@@ -116,8 +116,8 @@ pub(crate) fn unsupported(caller: &Caller) -> Reply {
 fn has_valid_software(request: &ApiVersionsRequest) -> bool {
     let valid = |text: &str| {
         let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-        let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
-        edge(text.chars().next()) && edge(text.chars().last()) && text.chars().all(inner)
+        let is_boundary_char = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
+        is_boundary_char(text.chars().next()) && is_boundary_char(text.chars().last()) && text.chars().all(inner)
     };
     valid(&request.client_software_name) && valid(&request.client_software_version)
 }

@@ -26,8 +26,8 @@ use crate::clients::request_times::RequestTimes;
 use crate::clients::transmit::{Transmit, WriteOutcome};
 use crate::connections::memory::{RequestMemory, Reservation};
 use crate::connections::{SequencedReply, Traffic};
-use crate::edge::Edge;
-use crate::edge::offload::Work;
+use crate::context::NodeContext;
+use crate::context::offload::Work;
 use crate::os::socket::close_gracefully;
 use crate::threads::network_threads;
 use crate::tls::Tls;
@@ -58,17 +58,17 @@ pub async fn serve(
     mut stream: TcpStream,
     tls: Option<Box<Tls>>,
     peer: Peer,
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
     mut replies: UnboundedReceiver<SequencedReply>,
 ) {
-    let memory = match edge.broker.view.listener_kind(peer.client.listener) {
+    let memory = match node.broker.view.listener_kind(peer.client.listener) {
         // Requests of the quorum never wait for memory that clients use.
         ListenerKind::Controller => RequestMemory::default(),
-        ListenerKind::Broker => edge.request_memory.clone(),
+        ListenerKind::Broker => node.request_memory.clone(),
     };
     let mut task = ConnectionTask {
         is_login_pending: peer.client.session.has_login(),
-        connection: Connection::new(edge.limits),
+        connection: Connection::new(node.limits),
         reservation: memory.reservation(),
         transmit: Transmit::default(),
         tls,
@@ -76,7 +76,7 @@ pub async fn serve(
         times: RequestTimes::default(),
         was_used: false,
         peer,
-        edge,
+        node,
     };
     let result = task.run(&mut stream, &mut replies).await;
     if let Some(tls) = &mut task.tls {
@@ -123,7 +123,7 @@ struct ConnectionTask {
     tls: Option<Box<Tls>>,
     outbox: Outbox,
     peer: Peer,
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
     times: RequestTimes,
     /// Whether the client still has to authenticate.
     is_login_pending: bool,
@@ -135,8 +135,8 @@ struct ConnectionTask {
 /// are still delivered.
 impl Drop for ConnectionTask {
     fn drop(&mut self) {
-        self.edge.deliver(&mut self.outbox);
-        self.edge.close(&self.peer.client);
+        self.node.deliver(&mut self.outbox);
+        self.node.close(&self.peer.client);
     }
 }
 
@@ -242,8 +242,8 @@ impl ConnectionTask {
         }
         let is_tls_handshake = matches!(reason, ProtocolError::FrameLength { announced, .. }
             if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE));
-        let listener = self.edge.broker.view.listener_name(listener);
-        match self.edge.client_errors_to_log(peer.ip()) {
+        let listener = self.node.broker.view.listener_name(listener);
+        match self.node.client_errors_to_log(peer.ip()) {
             None => debug!(%peer, listener, "connection closed: {reason}"),
             Some(count) if is_tls_handshake && self.tls.is_none() => {
                 warn!(%peer, listener, count, "connection closed: it speaks TLS, and this listener does not");
@@ -254,7 +254,7 @@ impl ConnectionTask {
 
     /// `connections.max.idle.ms`, or `None` if it is negative.
     fn idle_timeout(&self) -> Option<Duration> {
-        let layers = self.edge.broker.view.layers();
+        let layers = self.node.broker.view.layers();
         let millis = layers.current().get(keys::CONNECTIONS_MAX_IDLE_MS);
         u64::try_from(millis).ok().map(Duration::from_millis)
     }
@@ -266,9 +266,9 @@ impl ConnectionTask {
             return idle_timeout.map_or(NEVER, |idle_timeout| self.until_idle(idle_timeout));
         }
         let (peer, listener) = (self.peer.address, self.peer.client.listener);
-        if let Some(count) = self.edge.client_errors_to_log(peer.ip()) {
+        if let Some(count) = self.node.client_errors_to_log(peer.ip()) {
             let (listener, seconds) = (
-                self.edge.broker.view.listener_name(listener),
+                self.node.broker.view.listener_name(listener),
                 LOGIN_TIMEOUT.as_secs(),
             );
             warn!(%peer, listener, count, "connection closed: the client did not authenticate within {seconds} s");
@@ -283,7 +283,7 @@ impl ConnectionTask {
             return idle_timeout;
         }
         let idle = self
-            .edge
+            .node
             .clock
             .now()
             .mono
@@ -293,7 +293,7 @@ impl ConnectionTask {
 
     /// The remaining throttle time, or zero if it has just expired.
     fn muted_for(&mut self) -> Option<Duration> {
-        let now = || self.edge.clock.now().mono;
+        let now = || self.node.clock.now().mono;
         let is_muted = self.connection.is_muted();
         is_muted.then(|| self.connection.muted_for(now()))
     }
@@ -311,7 +311,7 @@ impl ConnectionTask {
     }
 
     fn set_reply(&mut self, (sequence, reply): (u64, Reply)) {
-        self.times.on_response(sequence, &self.edge.clock);
+        self.times.on_response(sequence, &self.node.clock);
         self.connection.set_reply(sequence, reply);
         self.count_login();
     }
@@ -332,7 +332,7 @@ impl ConnectionTask {
     }
 
     fn is_controller_listener(&self) -> bool {
-        self.edge
+        self.node
             .broker
             .view
             .listener_kind(self.peer.client.listener)
@@ -354,10 +354,10 @@ impl ConnectionTask {
     }
 
     fn next_request(&mut self) -> Option<Incoming> {
-        let (edge, client) = (&self.edge, &self.peer.client);
+        let (node, client) = (&self.node, &self.peer.client);
         let supports = |api, version| {
-            serves(&edge.broker.view, client.listener, api, version)
-                && client.session.accepts(api, || edge.clock.now().mono)
+            serves(&node.broker.view, client.listener, api, version)
+                && client.session.accepts(api, || node.clock.now().mono)
         };
         self.connection.expect(client.session.expects());
         self.connection.next_request(supports)
@@ -365,27 +365,27 @@ impl ConnectionTask {
 
     fn execute_one(&mut self, incoming: Incoming) {
         let sequence = incoming.sequence;
-        let now = self.edge.clock.now();
+        let now = self.node.clock.now();
         self.peer.traffic.last_request.set(now.mono);
         self.peer.traffic.requests.add(1);
-        let (counts, id) = (&self.edge.broker.view.counts, self.peer.client.connection.0);
+        let (counts, id) = (&self.node.broker.view.counts, self.peer.client.connection.0);
         let is_timed = self.times.begin(&counts.requests, &incoming, id, now.mono);
-        let caller = self.edge.broker.caller(&self.peer.client, &incoming, now);
+        let caller = self.node.broker.caller(&self.peer.client, &incoming, now);
         let connection = &mut self.connection;
-        if let Some(queue) = self.edge.broker.waiting.offload_queue(&caller, &incoming) {
+        if let Some(queue) = self.node.broker.waiting.offload_queue(&caller, &incoming) {
             connection.set_reply(sequence, Reply::Held);
             return self
-                .edge
+                .node
                 .offload(queue, Work::Request(Box::new((caller, incoming))));
         }
-        let reply = self.edge.handle(&caller, incoming, &mut self.outbox);
+        let reply = self.node.handle(&caller, incoming, &mut self.outbox);
         connection.set_reply(sequence, reply);
-        self.edge
+        self.node
             .deliver_inline(&mut self.outbox, self.peer.client.connection, connection);
         if is_timed {
             let kind = RequestKind::new(caller.to.api, self.outbox.is_follower_fetch);
             let has_response = connection.has_response(sequence);
-            let now = self.edge.clock.now().mono;
+            let now = self.node.clock.now().mono;
             self.times.on_executed(sequence, kind, has_response, now);
         }
         self.count_login();
@@ -394,7 +394,7 @@ impl ConnectionTask {
     /// Takes and counts the next response to send.
     fn next_response(&mut self) -> Option<Frame> {
         let frame = self.connection.poll_transmit()?;
-        let (traffic, counts) = (&self.peer.traffic, &self.edge.broker.view.counts);
+        let (traffic, counts) = (&self.peer.traffic, &self.node.broker.view.counts);
         traffic.responses.add(1);
         traffic.bytes_out.add(frame.wire_length() as u64);
         if let Some((api, error_counts)) = &frame.response_errors {
@@ -403,15 +403,15 @@ impl ConnectionTask {
         }
         let first_unsent = self.connection.first_unsent();
         self.times
-            .on_send_start(first_unsent, frame.throttle_time, &self.edge.clock);
+            .on_send_start(first_unsent, frame.throttle_time, &self.node.clock);
         Some(frame)
     }
 
     /// Completes the timings of all responses that have been sent.
     fn record_timings(&mut self) {
         let first_unsent = self.connection.first_unsent();
-        let completed = self.times.on_sent(first_unsent, &self.edge.clock);
-        let counts = &self.edge.broker.view.counts.requests;
+        let completed = self.times.on_sent(first_unsent, &self.node.clock);
+        let counts = &self.node.broker.view.counts.requests;
         for (timing, timings) in completed {
             counts.record_timings(timing.kind, &timings);
             if !self.is_controller_listener() {

@@ -9,14 +9,14 @@ use milena_config::keys;
 use tokio::time::sleep;
 use tracing::info;
 
-use crate::edge::Edge;
+use crate::context::NodeContext;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
-pub async fn watch(edge: Arc<Edge>) {
+pub async fn watch(node: Arc<NodeContext>) {
     loop {
         sleep(CHECK_INTERVAL).await;
-        let max_connections = edge
+        let max_connections = node
             .broker
             .view
             .layers()
@@ -24,13 +24,13 @@ pub async fn watch(edge: Arc<Edge>) {
             .get(keys::MAX_CONNECTIONS);
         let allowed = max_connections.max(0) as usize;
         // Admission still counts the connections closed last time, until their tasks exit.
-        let open = edge.connections.count().saturating_sub(allowed);
-        let excess = edge.admission.excess(allowed).min(open);
+        let open = node.connections.count().saturating_sub(allowed);
+        let excess = node.admission.excess(allowed).min(open);
         let closed = match excess {
             0 => 0,
-            _ => edge.connections.close_idlest(excess, |listener| {
-                edge.broker.view.listener_kind(listener) == ListenerKind::Broker
-                    && !is_protected(&edge, listener)
+            _ => node.connections.close_idlest(excess, |listener| {
+                node.broker.view.listener_kind(listener) == ListenerKind::Broker
+                    && !is_protected(&node, listener)
             }),
         };
         if closed > 0 {
@@ -43,8 +43,8 @@ pub async fn watch(edge: Arc<Edge>) {
 }
 
 /// Whether this is the inter-broker listener and other listeners exist, whose clients must not lock out brokers.
-pub fn is_protected(edge: &Edge, listener: usize) -> bool {
-    let settings = &edge.broker.view.settings;
+pub fn is_protected(node: &NodeContext, listener: usize) -> bool {
+    let settings = &node.broker.view.settings;
     let brokers = settings.listeners.iter();
     let brokers = brokers.filter(|listener| listener.kind == ListenerKind::Broker);
     brokers.count() > 1 && settings.listeners[listener].name == settings.inter_broker_listener

@@ -18,7 +18,7 @@ use crate::clients::excess::is_protected;
 use crate::connections::ConnectionHandles;
 use crate::connections::admission::{AdmissionError, Limits, ConnectionPermit, named_hosts};
 use crate::connections::connection_rates::Rates;
-use crate::edge::Edge;
+use crate::context::NodeContext;
 use crate::os::socket::SocketOptions;
 use crate::threads::network_threads;
 use crate::tls::handshake::{self, Accepted, HandshakeError, LOGIN_TIMEOUT};
@@ -41,47 +41,47 @@ pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<Sockets
 }
 
 /// Accepts connections until the task is aborted. As in Kafka, a broker listener starts once the broker is unfenced.
-pub async fn accept(sockets: Sockets, index: usize, edge: Arc<Edge>) {
+pub async fn accept(sockets: Sockets, index: usize, node: Arc<NodeContext>) {
     let mut listener = match sockets.into_acceptor() {
         Ok(listener) => listener,
         Err(error) => {
-            return edge.post(Action::Halt(format!(
+            return node.post(Action::Halt(format!(
                 "failed to set up a listener: {error}"
             )));
         }
     };
     // Host names in max.connections.per.ip.overrides are looked up before the first connection comes.
-    edge.host_names
-        .look_up(named_hosts(edge.broker.view.layers().current()));
-    if edge.broker.view.listener_kind(index) == ListenerKind::Broker {
-        edge.until_unfenced().await;
+    node.host_names
+        .look_up(named_hosts(node.broker.view.layers().current()));
+    if node.broker.view.listener_kind(index) == ListenerKind::Broker {
+        node.until_unfenced().await;
     }
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
                 // An IPv4 address may arrive as an IPv4-mapped IPv6 address.
                 let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-                start(stream, address, index, &edge).await;
+                start(stream, address, index, &node).await;
             }
             Err(error) => {
-                log_accept_error(&edge, &error.to_string());
+                log_accept_error(&node, &error.to_string());
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &Arc<Edge>) {
-    let permit = match edge.broker.view.listener_kind(listener) {
-        ListenerKind::Controller => admit_to_quorum(address, listener, edge).await,
-        ListenerKind::Broker => admit(address, listener, edge).await,
+async fn start(stream: TcpStream, address: SocketAddr, listener: usize, node: &Arc<NodeContext>) {
+    let permit = match node.broker.view.listener_kind(listener) {
+        ListenerKind::Controller => admit_to_quorum(address, listener, node).await,
+        ListenerKind::Broker => admit(address, listener, node).await,
     };
     let permit = match permit {
         Ok(permit) => permit,
-        Err(AdmissionError::Rate(delay)) => return reject_after(delay, stream, address, edge),
+        Err(AdmissionError::Rate(delay)) => return reject_after(delay, stream, address, node),
         Err(AdmissionError::Files) => {
             return log_accept_error(
-                edge,
+                node,
                 "the process has reached its limit of open files (ulimit -n)",
             );
         }
@@ -89,11 +89,11 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
             return debug!(peer = %address, "connection closed: its address already has max.connections.per.ip connections");
         }
     };
-    let edge = edge.clone();
+    let node = node.clone();
     network_threads::spawn(async move {
         let login_deadline = Instant::now() + LOGIN_TIMEOUT;
-        if let Some(accepted) = accept_tls(stream, address, listener, &edge).await {
-            serve_accepted(accepted, address, listener, login_deadline, edge).await;
+        if let Some(accepted) = accept_tls(stream, address, listener, &node).await {
+            serve_accepted(accepted, address, listener, login_deadline, node).await;
         }
         drop(permit);
     });
@@ -104,16 +104,16 @@ async fn accept_tls(
     stream: TcpStream,
     address: SocketAddr,
     listener: usize,
-    edge: &Edge,
+    node: &NodeContext,
 ) -> Option<Accepted> {
-    let Some(tls) = edge.certificates.for_listener(listener) else {
+    let Some(tls) = node.certificates.for_listener(listener) else {
         return Some(Accepted {
             stream,
             tls: None,
             certificate_name: None,
         });
     };
-    let view = &edge.broker.view;
+    let view = &node.broker.view;
     let has_sasl = view
         .layers()
         .current()
@@ -124,9 +124,9 @@ async fn accept_tls(
         Err(HandshakeError::Closed) => return None,
         Err(HandshakeError::Failed(reason)) => reason,
     };
-    edge.connections.record_failed_handshake(listener);
-    if let Some(count) = edge.client_errors_to_log(address.ip()) {
-        let listener = edge.broker.view.listener_name(listener);
+    node.connections.record_failed_handshake(listener);
+    if let Some(count) = node.client_errors_to_log(address.ip()) {
+        let listener = node.broker.view.listener_name(listener);
         let reason = reason.escape_debug();
         warn!(peer = %address, listener, count, "connection refused: {reason}");
     }
@@ -138,15 +138,15 @@ async fn serve_accepted(
     address: SocketAddr,
     listener: usize,
     login_deadline: Instant,
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
 ) {
     let ConnectionHandles {
         id,
         replies,
         traffic,
-    } = edge.connections.open(listener);
-    traffic.last_request.set(edge.clock.now().mono);
-    let view = &edge.broker.view;
+    } = node.connections.open(listener);
+    traffic.last_request.set(node.clock.now().mono);
+    let view = &node.broker.view;
     let session = view.begin_session(listener, address.ip(), accepted.certificate_name);
     let login_deadline = session.has_login().then_some(login_deadline);
     if accepted.tls.is_some() && login_deadline.is_none() {
@@ -168,14 +168,14 @@ async fn serve_accepted(
         login_deadline,
         traffic,
     };
-    serve(accepted.stream, accepted.tls, peer, edge, replies).await;
+    serve(accepted.stream, accepted.tls, peer, node, replies).await;
 }
 
 /// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
 /// reconnect immediately.
-fn reject_after(delay: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edge) {
+fn reject_after(delay: Duration, stream: TcpStream, peer: SocketAddr, node: &NodeContext) {
     debug!(%peer, pause = ?delay, "connection refused: the client's address exceeds its connection creation rate");
-    if let Some(permit) = edge.admission.reject() {
+    if let Some(permit) = node.admission.reject() {
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
             drop((stream, permit));
@@ -183,8 +183,8 @@ fn reject_after(delay: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edg
     }
 }
 
-fn log_accept_error(edge: &Edge, reason: &str) {
-    if let Some(count) = edge.accept_errors.count((), edge.clock.now().mono) {
+fn log_accept_error(node: &NodeContext, reason: &str) {
+    if let Some(count) = node.accept_errors.count((), node.clock.now().mono) {
         warn!(count, "connections were refused: {reason}");
     }
 }
@@ -193,11 +193,11 @@ fn log_accept_error(edge: &Edge, reason: &str) {
 async fn admit_to_quorum(
     address: SocketAddr,
     listener: usize,
-    edge: &Edge,
+    node: &NodeContext,
 ) -> Result<ConnectionPermit, AdmissionError> {
     let listener_limit = |key: &str| {
-        let name = edge.broker.view.listener_name(listener).to_lowercase();
-        let layers = edge.broker.view.layers();
+        let name = node.broker.view.listener_name(listener).to_lowercase();
+        let layers = node.broker.view.layers();
         let originals = layers.current().originals();
         let text = originals.get(&format!("listener.name.{name}.{key}"))?;
         text.trim().parse::<u32>().ok()
@@ -206,32 +206,32 @@ async fn admit_to_quorum(
         per_listener: listener_limit("max.connection.creation.rate").map(f64::from),
         ..Rates::default()
     };
-    wait_for_rate_limit(address, listener, &rates, edge).await?;
+    wait_for_rate_limit(address, listener, &rates, node).await?;
     let max = || listener_limit("max.connections").map_or(usize::MAX, |max| max as usize);
-    wait_for_capacity(|| edge.admission.admit_to_quorum(listener, max())).await
+    wait_for_capacity(|| node.admission.admit_to_quorum(listener, max())).await
 }
 
 /// Waits until the connection is within the limits. As in Kafka, the listener accepts no other connection meanwhile.
 async fn admit(
     address: SocketAddr,
     listener: usize,
-    edge: &Arc<Edge>,
+    node: &Arc<NodeContext>,
 ) -> Result<ConnectionPermit, AdmissionError> {
-    let name = edge.broker.view.listener_name(listener);
-    let is_protected = is_protected(edge, listener);
+    let name = node.broker.view.listener_name(listener);
+    let is_protected = is_protected(node, listener);
     let rates = {
-        let (view, layers) = (&edge.broker.view, edge.broker.view.layers());
+        let (view, layers) = (&node.broker.view, node.broker.view.layers());
         let address_quota = view.quotas.connection_rate(address.ip());
         Rates::from_config(layers.current(), name, is_protected, address_quota)
     };
-    wait_for_rate_limit(address, listener, &rates, edge).await?;
+    wait_for_rate_limit(address, listener, &rates, node).await?;
     let admit = || {
-        let layers = edge.broker.view.layers();
+        let layers = node.broker.view.layers();
         let config = layers.current();
-        edge.host_names.look_up(named_hosts(config));
+        node.host_names.look_up(named_hosts(config));
         let limits =
-            Limits::from_config(config, &edge.host_names, address.ip(), name, is_protected);
-        edge.admission.admit(address.ip(), listener, &limits)
+            Limits::from_config(config, &node.host_names, address.ip(), name, is_protected);
+        node.admission.admit(address.ip(), listener, &limits)
     };
     wait_for_capacity(admit).await
 }
@@ -240,9 +240,9 @@ async fn wait_for_rate_limit(
     address: SocketAddr,
     listener: usize,
     rates: &Rates,
-    edge: &Edge,
+    node: &NodeContext,
 ) -> Result<(), AdmissionError> {
-    let (meters, now) = (&edge.connection_rates, edge.clock.now().mono);
+    let (meters, now) = (&node.connection_rates, node.clock.now().mono);
     let throttle = meters.record(address.ip(), listener, rates, now);
     match throttle.map_err(AdmissionError::Rate)? {
         Duration::ZERO => {}

@@ -15,8 +15,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::edge::Edge;
-use crate::edge::last_minute::{Sample, idle_ratio};
+use crate::context::NodeContext;
+use crate::context::last_minute::{Sample, idle_ratio};
 use crate::os::{platform, thread};
 use crate::threads::NETWORK_THREADS;
 
@@ -28,14 +28,14 @@ const LAG_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Starts the listener, if one is configured. A failure does not stop the node.
-pub fn start(edge: &Arc<Edge>) -> Option<Server> {
-    let layers = edge.broker.view.layers();
+pub fn start(node: &Arc<NodeContext>) -> Option<Server> {
+    let layers = node.broker.view.layers();
     let config = layers.current();
     let listener = config.get(keys::METRICS_LISTENER)?.trim();
     if listener.is_empty() {
         return None;
     }
-    match start_at(listener, config, edge) {
+    match start_at(listener, config, node) {
         Ok(server) => {
             info!("metrics are served on {}", server.address());
             Some(server)
@@ -47,12 +47,12 @@ pub fn start(edge: &Arc<Edge>) -> Option<Server> {
     }
 }
 
-fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Server, String> {
+fn start_at(listener: &str, config: &NodeConfig, node: &Arc<NodeContext>) -> Result<Server, String> {
     let address: Address = listener.parse()?;
     let mut options = Options::named("metrics");
-    options.hosts = hosts(&address, edge);
+    options.hosts = hosts(&address, node);
     if address.tls {
-        let certificates = edge.clone();
+        let certificates = node.clone();
         let current_tls = move || certificates.certificates.for_metrics();
         current_tls().ok_or("there is no certificate that can be used")?;
         options.tls = Some(Arc::new(move || {
@@ -78,7 +78,7 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
     }
     let handler = Arc::new(MetricsHandler {
         hides_names,
-        edge: edge.clone(),
+        node: node.clone(),
         login: password.map(|password| Login::new(None, password)),
         render_permit: Arc::new(Semaphore::new(1)),
     });
@@ -87,8 +87,8 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
 }
 
 /// This machine's host names, in addition to its addresses.
-fn hosts(address: &Address, edge: &Edge) -> Vec<String> {
-    let listeners = edge.broker.view.settings.listeners.iter();
+fn hosts(address: &Address, node: &NodeContext) -> Vec<String> {
+    let listeners = node.broker.view.settings.listeners.iter();
     let advertised = listeners.map(|listener| listener.advertised_host.clone());
     advertised
         .chain([address.host.clone(), crate::os::host::name()])
@@ -96,7 +96,7 @@ fn hosts(address: &Address, edge: &Edge) -> Vec<String> {
 }
 
 struct MetricsHandler {
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
     login: Option<Login>,
     /// `metrics.hide.names` is set, and there is no password.
     hides_names: bool,
@@ -112,7 +112,7 @@ impl MetricsHandler {
         match request.path() {
             "/live" => Response::text(200, "live"),
             "/ready" => {
-                if metrics::is_ready(&self.edge.broker) {
+                if metrics::is_ready(&self.node.broker) {
                     Response::text(200, "ready")
                 } else {
                     Response::text(503, "not ready")
@@ -146,15 +146,15 @@ impl MetricsHandler {
         } else {
             "application/x-ndjson"
         };
-        let (edge, hides_names) = (self.edge.clone(), self.hides_names);
+        let (node, hides_names) = (self.node.clone(), self.hides_names);
         let body = Body::from_writer(move |out| {
             let _permit = permit;
             thread::lower_priority();
             let export = |sink: &mut dyn Sink| {
                 if hides_names {
-                    export_metrics(&edge, only, &mut AnonymousSink(sink));
+                    export_metrics(&node, only, &mut AnonymousSink(sink));
                 } else {
-                    export_metrics(&edge, only, sink);
+                    export_metrics(&node, only, sink);
                 }
             };
             if !beans.is_empty() {
@@ -171,43 +171,43 @@ impl MetricsHandler {
 }
 
 /// Exports all metrics except those in `metrics.exclude`. If `only` is not empty, it exports just those.
-pub fn export_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
-    edge.broker.view.counts.machine.set(machine_stats(edge));
-    let layers = edge.broker.view.layers();
+pub fn export_metrics(node: &NodeContext, only: Vec<String>, sink: &mut dyn Sink) {
+    node.broker.view.counts.machine.set(machine_stats(node));
+    let layers = node.broker.view.layers();
     let filter = FamilyFilter {
         only,
         except: layers.current().get(keys::METRICS_EXCLUDE).to_vec(),
     };
     if metrics::needs_lag_sample(|name| filter.includes(name)) {
-        sample_group_lag(edge);
+        sample_group_lag(node);
     }
     let mut filtered = FilteredSink {
         filter: &filter,
         sink,
     };
-    metrics::collect(&edge.broker, edge.clock.now(), &mut filtered);
-    edge.app_metrics.export(&mut filtered);
+    metrics::collect(&node.broker, node.clock.now(), &mut filtered);
+    node.app_metrics.export(&mut filtered);
 }
 
 /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
-fn sample_group_lag(edge: &Edge) {
-    let deadline = edge.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
-    edge.post(LagSamplerEvent::MetricsRequested.into());
-    while edge.broker.samples.newest().is_none() && edge.clock.now().mono < deadline {
+fn sample_group_lag(node: &NodeContext) {
+    let deadline = node.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
+    node.post(LagSamplerEvent::MetricsRequested.into());
+    while node.broker.samples.newest().is_none() && node.clock.now().mono < deadline {
         std::thread::sleep(LAG_SAMPLE_POLL_INTERVAL);
     }
 }
 
-fn machine_stats(edge: &Edge) -> SystemStats {
-    let (view, now) = (&edge.broker.view, edge.clock.now());
+fn machine_stats(node: &NodeContext) -> SystemStats {
+    let (view, now) = (&node.broker.view, node.clock.now());
     let cpu_time = platform::threads_cpu_time(NETWORK_THREADS);
     let current = Sample {
         at: now.mono,
         cpu_time: cpu_time.unwrap_or_default(),
         busy_time: view.counts.requests.busy(),
-        listeners: edge.connections.traffic(view.settings.listeners.len()),
+        listeners: node.connections.traffic(view.settings.listeners.len()),
     };
-    let baseline = edge.last_minute.baseline(&current);
+    let baseline = node.last_minute.baseline(&current);
     let time = current.at.since(baseline.at);
     let idle = |busy: fn(&Sample) -> Duration| {
         let busy = busy(&current).saturating_sub(busy(&baseline));
@@ -220,8 +220,8 @@ fn machine_stats(edge: &Edge) -> SystemStats {
         handlers_idle: idle(|sample| sample.busy_time),
         listeners_baseline: (time, baseline.listeners),
         listeners: current.listeners,
-        requests_queued: edge.offload.queued(),
-        request_memory: edge.request_memory.usage(),
+        requests_queued: node.offload.queued(),
+        request_memory: node.request_memory.usage(),
         process: platform::process(started),
     }
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use tokio::time::sleep;
 
-use crate::edge::Edge;
+use crate::context::NodeContext;
 
-pub async fn watch(edge: Arc<Edge>) {
+pub async fn watch(node: Arc<NodeContext>) {
     loop {
         // A config change may add refreshers.
-        for refresher in &edge.broker.view.refreshers() {
-            let clock = edge.clock;
+        for refresher in &node.broker.view.refreshers() {
+            let clock = node.clock;
             milena_http_client::refresh::poll(refresher, move || clock.now());
         }
         sleep(milena_http_client::refresh::POLL_INTERVAL).await;

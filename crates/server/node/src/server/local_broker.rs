@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_auth::{ForwardedClient, LocalBroker};
 
-use crate::edge::Edge;
+use crate::context::NodeContext;
 
-pub struct ThisBroker(pub Arc<Edge>);
+pub struct ThisBroker(pub Arc<NodeContext>);
 
 impl fmt::Debug for ThisBroker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -27,7 +27,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::{info, warn};
 
 use crate::clients::{excess, listener};
-use crate::edge::{Edge, NodeEvent, Process, Senders};
+use crate::context::{NodeContext, NodeEvent, Process, Senders};
 use crate::observe::{metrics, otlp};
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFiles;
@@ -62,7 +62,7 @@ pub struct Ready {
     /// For the automatic balancer.
     pub view: LocalView,
     /// For the schema registry.
-    pub metrics: crate::edge::app_metrics::AppMetrics,
+    pub metrics: crate::context::app_metrics::AppMetrics,
 }
 
 /// Runs a node until it receives SIGTERM or SIGINT, or until `stop` fires or is dropped. `ready` is called once, when
@@ -122,16 +122,16 @@ pub fn run_with(
         certificates,
     };
     let node = Node::new(&config, process, parts, &mut out)?;
-    certificate_watch::install_validator(&node.edge);
-    let register = |membership| zookeeper::start_registration(node.edge.clone(), membership);
+    certificate_watch::install_validator(&node.context);
+    let register = |membership| zookeeper::start_registration(node.context.clone(), membership);
     let registration = membership
         .map(register)
         .transpose()
         .map_err(ServerError::Threads)?;
     if let Some(remote) = &remote {
-        remote_storage::watch(remote, &node.edge);
+        remote_storage::watch(remote, &node.context);
     }
-    let metrics = metrics::start(&node.edge);
+    let metrics = metrics::start(&node.context);
     node.serve(listeners, ready, stop)?;
     drop(metrics);
     if let Some(registration) = registration {
@@ -168,7 +168,7 @@ fn bind(
 }
 
 struct Node {
-    edge: Arc<Edge>,
+    context: Arc<NodeContext>,
     node_events: UnboundedReceiver<NodeEvent>,
     mailboxes: RunningMailboxes,
     waiters: JoinHandle<()>,
@@ -206,18 +206,18 @@ impl Node {
             waiters,
             node_events,
         };
-        let edge = Edge::new(broker, process, limits(config), senders);
-        edge.deliver(out);
-        let mailboxes = stages.first.start(&edge).map_err(ServerError::Threads)?;
+        let context = NodeContext::new(broker, process, limits(config), senders);
+        context.deliver(out);
+        let mailboxes = stages.first.start(&context).map_err(ServerError::Threads)?;
         Ok(Node {
-            returned_calls: edge.senders.calls.clone(),
+            returned_calls: context.senders.calls.clone(),
             node_events: event_receiver,
             mailboxes,
-            waiters: threads::waiters(edge.clone(), waiter_wakeups),
-            last_mailboxes: stages.last.start(&edge).map_err(ServerError::Threads)?,
+            waiters: threads::waiters(context.clone(), waiter_wakeups),
+            last_mailboxes: stages.last.start(&context).map_err(ServerError::Threads)?,
             calls: Some(call_receiver),
             controlled_shutdown: config.get(keys::CONTROLLED_SHUTDOWN_ENABLE),
-            edge,
+            context,
         })
     }
 
@@ -227,28 +227,28 @@ impl Node {
         ready: impl FnOnce(&Ready) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
-        let thread_count = self.edge.broker.view.settings.threads.network;
+        let thread_count = self.context.broker.view.settings.threads.network;
         let network =
             Network::start(NETWORK_THREADS, thread_count).map_err(ServerError::Threads)?;
         threads::watch(
-            self.edge.clone(),
+            self.context.clone(),
             network.threads.clone(),
             network.runtime.handle().clone(),
         );
-        network.spawn(certificate_watch::watch(self.edge.clone()));
-        network.spawn(otlp::watch(self.edge.clone()));
-        network.spawn(auth_refresh::watch(self.edge.clone()));
-        network.spawn(excess::watch(self.edge.clone()));
+        network.spawn(certificate_watch::watch(self.context.clone()));
+        network.spawn(otlp::watch(self.context.clone()));
+        network.spawn(auth_refresh::watch(self.context.clone()));
+        network.spawn(excess::watch(self.context.clone()));
         let peers = self.start_peers(&network, listeners)?;
         let halted = network
             .runtime
             .block_on(self.serve_until_stopped(ready, stop))?;
         let stopping = Stopping::begin("connections to close");
-        self.edge.broker.partitions.begin_stop();
-        self.edge.connections.close_all();
+        self.context.broker.partitions.begin_stop();
+        self.context.connections.close_all();
         network.stop(Duration::from_secs(1));
         if halted {
-            self.edge.stop_peers();
+            self.context.stop_peers();
             // In-memory state may be corrupt, so nothing more is written to disk.
             return Err(ServerError::Halted);
         }
@@ -265,14 +265,14 @@ impl Node {
     ) -> Result<JoinHandle<()>, ServerError> {
         let mut controllers = Vec::new();
         for (index, listener) in listeners.into_iter().enumerate() {
-            let accept = listener::accept(listener, index, self.edge.clone());
-            match self.edge.broker.view.listener_kind(index) {
+            let accept = listener::accept(listener, index, self.context.clone());
+            match self.context.broker.view.listener_kind(index) {
                 ListenerKind::Broker => network.spawn(accept),
                 ListenerKind::Controller => controllers.push(accept),
             }
         }
         let calls = self.calls.take().expect("a node serves once");
-        let dispatch = peers::dispatch(self.edge.clone(), calls, self.returned_calls.clone());
+        let dispatch = peers::dispatch(self.context.clone(), calls, self.returned_calls.clone());
         thread::spawn_runtime("peers", controllers, dispatch).map_err(ServerError::Threads)
     }
 
@@ -304,7 +304,7 @@ impl Node {
     }
 
     fn ready(&self) -> Ready {
-        let listeners = &self.edge.broker.view.settings.listeners;
+        let listeners = &self.context.broker.view.settings.listeners;
         let addresses = listeners.iter();
         Ready {
             addresses: addresses
@@ -320,10 +320,10 @@ impl Node {
                 .iter()
                 .map(|l| (l.name.clone(), l.bind_host.clone(), l.bind_port))
                 .collect(),
-            startup_time: Duration::from_nanos(self.edge.clock.now().mono.0),
-            broker: Arc::new(ThisBroker(self.edge.clone())),
-            view: LocalView(self.edge.broker.view.clone()),
-            metrics: self.edge.app_metrics.clone(),
+            startup_time: Duration::from_nanos(self.context.clock.now().mono.0),
+            broker: Arc::new(ThisBroker(self.context.clone())),
+            view: LocalView(self.context.broker.view.clone()),
+            metrics: self.context.app_metrics.clone(),
         }
     }
 
@@ -335,7 +335,7 @@ impl Node {
         let _progress = Stopping::begin(
             "the controller to move this broker's partition leaderships to other brokers",
         );
-        self.edge.post(LifecycleEvent::Stop.into());
+        self.context.post(LifecycleEvent::Stop.into());
         let outcome = tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, async {
             loop {
                 match self.node_events.recv().await {
@@ -354,15 +354,15 @@ impl Node {
     /// Stops the mailboxes in order and writes the clean shutdown markers.
     fn close(self, peers: JoinHandle<()>, stopping: &Stopping) {
         stopping.wait_for("requests and replication in progress to finish");
-        self.mailboxes.stop(&self.edge);
+        self.mailboxes.stop(&self.context);
         stopping.wait_for("all logs to be flushed to disk");
-        let partitions = &self.edge.broker.partitions;
-        partitions.close(self.edge.clock.now());
+        let partitions = &self.context.broker.partitions;
+        partitions.close(self.context.clock.now());
         stopping.wait_for("another controller to take over the quorum");
-        self.last_mailboxes.stop(&self.edge);
-        self.edge.stop_peers();
+        self.last_mailboxes.stop(&self.context);
+        self.context.stop_peers();
         drop(peers.join());
-        self.edge.stop_waiters();
+        self.context.stop_waiters();
         drop(self.waiters.join());
         info!("stopped");
     }

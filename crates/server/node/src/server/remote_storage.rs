@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use super::ServerError;
-use crate::edge::Edge;
+use crate::context::NodeContext;
 use crate::os::clock::Clock;
 use crate::os::thread;
 
@@ -43,34 +43,34 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
     Ok(Some(opened))
 }
 
-pub fn watch(remote: &Opened, edge: &Arc<Edge>) {
+pub fn watch(remote: &Opened, node: &Arc<NodeContext>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
     let runtime = storage.runtime();
-    let backup_edge = edge.clone();
-    start_backups(&edge.broker, move |action| backup_edge.post(action));
-    runtime.spawn(Box::pin(maintain(storage.clone(), edge.clone())));
-    runtime.spawn(Box::pin(probe(storage.clone(), edge.clone(), location)));
+    let backup_node = node.clone();
+    start_backups(&node.broker, move |action| backup_node.post(action));
+    runtime.spawn(Box::pin(maintain(storage.clone(), node.clone())));
+    runtime.spawn(Box::pin(probe(storage.clone(), node.clone(), location)));
 }
 
-async fn maintain(storage: Arc<RemoteStorage>, edge: Arc<Edge>) {
+async fn maintain(storage: Arc<RemoteStorage>, node: Arc<NodeContext>) {
     loop {
-        let limits = ReadLimits::of(edge.broker.view.layers().current());
+        let limits = ReadLimits::of(node.broker.view.layers().current());
         storage.maintain(limits);
         sleep(TICK).await;
     }
 }
 
-async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
+async fn probe(storage: Arc<RemoteStorage>, node: Arc<NodeContext>, location: String) {
     // Only then is it known whether the cluster is read-only.
-    edge.until_unfenced().await;
+    node.until_unfenced().await;
     storage
         .gate()
-        .configure(edge.broker.view.layers().current());
-    let name = edge.broker.view.node().0.to_string();
+        .configure(node.broker.view.layers().current());
+    let name = node.broker.view.node().0.to_string();
     let mut reported_at: Option<Instant> = None;
     let mut is_first = true;
     loop {
-        let is_read_only = edge
+        let is_read_only = node
             .broker
             .view
             .layers()

@@ -10,14 +10,14 @@ use milena_broker::mailbox::{Action, Mailbox, Sharded};
 use milena_broker::start::Parts;
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::edge::inboxes::{Fetcher, Inboxes, Shards};
-use crate::edge::shared_mailbox::SharedMailbox;
-use crate::edge::{Edge, Senders};
+use crate::context::inboxes::{Fetcher, Inboxes, Shards};
+use crate::context::shared_mailbox::SharedMailbox;
+use crate::context::{NodeContext, Senders};
 use crate::os::thread;
 use crate::peers;
 use crate::threads;
 
-type Start = Box<dyn FnOnce(Arc<Edge>) -> io::Result<JoinHandle<()>>>;
+type Start = Box<dyn FnOnce(Arc<NodeContext>) -> io::Result<JoinHandle<()>>>;
 
 /// Threads that are not started yet.
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl MailboxThreads {
             return sender; // its feature is disabled
         }
         let name = name.to_owned();
-        let start = move |edge| Ok(threads::mailbox(name, edge, events, mailbox));
+        let start = move |node| Ok(threads::mailbox(name, node, events, mailbox));
         self.starts.push(Box::new(start));
         sender
     }
@@ -57,7 +57,7 @@ impl MailboxThreads {
     {
         let (thread, wakeups) = channel();
         let name = name.to_owned();
-        let start = move |edge| Ok(threads::shared_mailbox(name, edge, wakeups, find));
+        let start = move |node| Ok(threads::shared_mailbox(name, node, wakeups, find));
         self.starts.push(Box::new(start));
         SharedMailbox::new(mailbox, thread)
     }
@@ -71,9 +71,9 @@ impl MailboxThreads {
         let (sender, events) = unbounded_channel();
         let (calls, call_receiver) = unbounded_channel();
         let (returned, name) = (calls.clone(), name.to_owned());
-        self.starts.push(Box::new(move |edge| {
-            let dispatch = peers::dispatch(edge.clone(), call_receiver, returned);
-            let task = threads::mailbox_task(name.clone(), edge, events, mailbox);
+        self.starts.push(Box::new(move |node| {
+            let dispatch = peers::dispatch(node.clone(), call_receiver, returned);
+            let task = threads::mailbox_task(name.clone(), node, events, mailbox);
             let main = async move {
                 if is_low_priority {
                     thread::lower_priority();
@@ -88,9 +88,9 @@ impl MailboxThreads {
         }
     }
 
-    pub fn start(self, edge: &Arc<Edge>) -> io::Result<RunningMailboxes> {
+    pub fn start(self, node: &Arc<NodeContext>) -> io::Result<RunningMailboxes> {
         let starts = self.starts.into_iter();
-        let threads: io::Result<_> = starts.map(|start| start(edge.clone())).collect();
+        let threads: io::Result<_> = starts.map(|start| start(node.clone())).collect();
         Ok(RunningMailboxes {
             threads: threads?,
             stops: self.stops,
@@ -129,9 +129,9 @@ pub struct RunningMailboxes {
 
 impl RunningMailboxes {
     /// Tells all of them to stop, and waits for their threads.
-    pub fn stop(self, edge: &Edge) {
+    pub fn stop(self, node: &NodeContext) {
         for action in self.stops {
-            edge.post(action);
+            node.post(action);
         }
         for thread in self.threads {
             drop(thread.join());

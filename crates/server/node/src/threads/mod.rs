@@ -18,8 +18,8 @@ use milena_broker::storage::{IoWatchdog, Workers};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::edge::shared_mailbox::SharedMailbox;
-use crate::edge::{Edge, Senders};
+use crate::context::shared_mailbox::SharedMailbox;
+use crate::context::{NodeContext, Senders};
 use crate::os::clock::sleep_until;
 use crate::os::thread::{STACK_BYTES, spawn};
 use crate::threads::network_threads::NetworkThreads;
@@ -35,7 +35,7 @@ const IDLE_SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Runs a mailbox on a thread until its senders are gone, or it is finished.
 pub fn mailbox<M>(
     name: String,
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
     events: Receiver<M::Event>,
     mut mailbox: M,
 ) -> JoinHandle<()>
@@ -45,8 +45,8 @@ where
 {
     spawn(&name.clone(), move || {
         let mut out = Outbox::default();
-        while let Some(event) = next_event(&edge, &events, mailbox.deadline()) {
-            if !step_mailbox(&name, &edge, &mut mailbox, event, &mut out) {
+        while let Some(event) = next_event(&node, &events, mailbox.deadline()) {
+            if !step_mailbox(&name, &node, &mut mailbox, event, &mut out) {
                 return;
             }
         }
@@ -56,7 +56,7 @@ where
 /// Runs the dedicated thread of a mailbox that network threads may also step.
 pub fn shared_mailbox<M>(
     name: String,
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
     wakeups: Receiver<()>,
     mailbox: impl Fn(&Senders) -> &SharedMailbox<M> + Send + 'static,
 ) -> JoinHandle<()>
@@ -66,22 +66,22 @@ where
 {
     spawn(&name.clone(), move || {
         let mut out = Outbox::default();
-        let shared = mailbox(&edge.senders);
+        let shared = mailbox(&node.senders);
         let result = catch_unwind(AssertUnwindSafe(|| {
             loop {
                 let deadline = shared.deadline();
-                if shared.is_idle() && next_event(&edge, &wakeups, deadline).is_none() {
+                if shared.is_idle() && next_event(&node, &wakeups, deadline).is_none() {
                     return;
                 }
-                let finished = shared.step(&edge.clock, &mut out);
-                edge.deliver(&mut out);
+                let finished = shared.step(&node.clock, &mut out);
+                node.deliver(&mut out);
                 if finished {
                     return;
                 }
             }
         }));
         if result.is_err() {
-            edge.post(Action::Halt(format!(
+            node.post(Action::Halt(format!(
                 "the {name} thread broke an invariant"
             )));
         }
@@ -91,7 +91,7 @@ where
 /// Runs a mailbox as a task.
 pub async fn mailbox_task<M: Mailbox>(
     name: String,
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
     mut events: UnboundedReceiver<M::Event>,
     mut mailbox: M,
 ) {
@@ -104,9 +104,9 @@ pub async fn mailbox_task<M: Mailbox>(
                 Some(event) => Some(event),
                 None => return,
             },
-            () = sleep_until(edge.clock, deadline) => None,
+            () = sleep_until(node.clock, deadline) => None,
         };
-        if !step_mailbox(&name, &edge, &mut mailbox, event, &mut out) {
+        if !step_mailbox(&name, &node, &mut mailbox, event, &mut out) {
             return;
         }
     }
@@ -115,26 +115,26 @@ pub async fn mailbox_task<M: Mailbox>(
 /// Steps a mailbox with an event, or ticks it on `None`. Returns false if the mailbox is finished or has panicked.
 fn step_mailbox<M: Mailbox>(
     name: &str,
-    edge: &Edge,
+    node: &NodeContext,
     mailbox: &mut M,
     event: Option<M::Event>,
     out: &mut Outbox,
 ) -> bool {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        let now = edge.clock.now();
+        let now = node.clock.now();
         match event {
             Some(event) => mailbox.step(event, now, out),
             None => mailbox.tick(now, out),
         }
-        edge.deliver(out);
-        if let Some(counts) = edge.broker.view.counts.mailbox(name) {
-            let end = edge.clock.now().mono;
+        node.deliver(out);
+        if let Some(counts) = node.broker.view.counts.mailbox(name) {
+            let end = node.clock.now().mono;
             counts.record_event(end.since(now.mono), end);
         }
         !mailbox.is_finished()
     }));
     result.unwrap_or_else(|_| {
-        edge.post(Action::Halt(format!(
+        node.post(Action::Halt(format!(
             "the {name} thread broke an invariant"
         )));
         false
@@ -142,11 +142,11 @@ fn step_mailbox<M: Mailbox>(
 }
 
 /// Returns the next event, `Some(None)` if the deadline passed, or `None` if the channel is closed.
-fn next_event<E>(edge: &Edge, events: &Receiver<E>, deadline: Instant) -> Option<Option<E>> {
+fn next_event<E>(node: &NodeContext, events: &Receiver<E>, deadline: Instant) -> Option<Option<E>> {
     if deadline == Instant::NEVER {
         return events.recv().ok().map(Some);
     }
-    match events.recv_timeout(edge.clock.until(deadline)) {
+    match events.recv_timeout(node.clock.until(deadline)) {
         Ok(event) => Some(Some(event)),
         Err(RecvTimeoutError::Timeout) => Some(None),
         Err(RecvTimeoutError::Disconnected) => None,
@@ -179,9 +179,9 @@ impl Workers for LogThreads {
 }
 
 /// Monitors the network threads and the log directories, checking frequently while requests are executing.
-pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
+pub fn watch(node: Arc<NodeContext>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
     spawn("watch", move || {
-        let mut dir_latency = IoWatchdog::new(edge.broker.partitions.clone());
+        let mut dir_latency = IoWatchdog::new(node.broker.partitions.clone());
         let mut out = Outbox::default();
         let mut idle_checks = 0;
         loop {
@@ -197,34 +197,34 @@ pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> 
                 return;
             }
             // Mark slow directories first, so that the requests that are unblocked next avoid them.
-            let has_pending_io = dir_latency.check(edge.clock.now(), &mut out);
-            network.set_limit(edge.broker.view.request_threads());
+            let has_pending_io = dir_latency.check(node.clock.now(), &mut out);
+            network.set_limit(node.broker.view.request_threads());
             let is_busy = network.check(&runtime).is_busy;
             idle_checks = if is_busy || has_pending_io {
                 0
             } else {
                 idle_checks + 1
             };
-            edge.deliver(&mut out);
-            edge.replace_stuck_threads();
+            node.deliver(&mut out);
+            node.replace_stuck_threads();
         }
     })
 }
 
 /// Completes expired parked requests. The thread is woken only for a deadline earlier than its next one.
-pub fn waiters(edge: Arc<Edge>, wakeups: Receiver<bool>) -> JoinHandle<()> {
+pub fn waiters(node: Arc<NodeContext>, wakeups: Receiver<bool>) -> JoinHandle<()> {
     spawn("waiters", move || {
         let mut out = Outbox::default();
         loop {
-            let deadline = edge.broker.waiting.deadline().unwrap_or(Instant::NEVER);
+            let deadline = node.broker.waiting.deadline().unwrap_or(Instant::NEVER);
             if matches!(
-                next_event(&edge, &wakeups, deadline),
+                next_event(&node, &wakeups, deadline),
                 None | Some(Some(false))
             ) {
                 return;
             }
-            edge.broker.waiting.expire(edge.clock.now(), &mut out);
-            edge.deliver(&mut out);
+            node.broker.waiting.expire(node.clock.now(), &mut out);
+            node.deliver(&mut out);
         }
     })
 }

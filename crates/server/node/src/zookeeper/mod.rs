@@ -15,7 +15,7 @@ use milena_broker::mailbox::Action;
 use milena_zk_migration::{Addresses, Member, MembershipError, NextSync, Registration};
 use tracing::{info, warn};
 
-use crate::edge::Edge;
+use crate::context::NodeContext;
 use crate::os::thread;
 use client::Client;
 use running_node::ThisNode;
@@ -78,7 +78,7 @@ impl RegistrationThread {
 
 /// Maintains the node's registration in ZooKeeper while it runs.
 pub(crate) fn start_registration(
-    edge: Arc<Edge>,
+    node: Arc<NodeContext>,
     membership: Membership,
 ) -> std::io::Result<RegistrationThread> {
     let (stop, stopped) = channel();
@@ -87,14 +87,14 @@ pub(crate) fn start_registration(
         mut client, member, ..
     } = membership;
     client.request_timeout = TIMEOUT;
-    let mut register = Registration::new(Box::new(ThisNode(edge.broker.clone())), member);
+    let mut register = Registration::new(Box::new(ThisNode(node.broker.clone())), member);
     let work = move || {
         let mut is_reachable = true;
         loop {
-            let result = register.sync(&mut client, edge.clock.now());
+            let result = register.sync(&mut client, node.clock.now());
             if let Err(MembershipError::Rejected(reason)) = &result {
                 let address = client.address();
-                edge.post(Action::Halt(format!("ZooKeeper at {address}: {reason}")));
+                node.post(Action::Halt(format!("ZooKeeper at {address}: {reason}")));
                 return;
             }
             log_reachability(&client, &result, &mut is_reachable);

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-use crate::edge::Edge;
+use crate::context::NodeContext;
 use crate::observe::metrics::export_metrics;
 use settings::Settings;
 
@@ -24,8 +24,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const CONTENT_TYPE: &str = "application/x-protobuf";
 
 /// Pushes periodically until the node stops.
-pub async fn watch(edge: Arc<Edge>) {
-    let node = edge.broker.view.node().0.to_string();
+pub async fn watch(node: Arc<NodeContext>) {
+    let node = node.broker.view.node().0.to_string();
     let settings = match Settings::read(&|name| std::env::var(name).ok(), &node) {
         Ok(Some(settings)) => Arc::new(settings),
         Ok(None) => return,
@@ -36,19 +36,19 @@ pub async fn watch(edge: Arc<Edge>) {
         tls: settings.tls.clone(),
         ..Options::default()
     });
-    let started = edge.clock.now().wall;
+    let started = node.clock.now().wall;
     let failures = LogLimit::new(1, WhenFull::Log);
     let mut due = Instant::now();
     loop {
         due = (due + settings.interval).max(Instant::now());
         sleep_until(due).await;
-        let (task_edge, target) = (edge.clone(), settings.clone());
-        let push = spawn_blocking(move || collect(&task_edge, &target, started)).await;
+        let (task_node, target) = (node.clone(), settings.clone());
+        let push = spawn_blocking(move || collect(&task_node, &target, started)).await;
         // A panic has already been logged, and the next collection may succeed.
         let mut push = push.unwrap_or_default();
         let next = due + settings.interval;
         while let Err(reason) = send(&client, &mut push, &settings).await {
-            if let Some(count) = failures.count((), edge.clock.now().mono) {
+            if let Some(count) = failures.count((), node.clock.now().mono) {
                 let target = settings.url.authority();
                 warn!(count, "metrics can't be sent to {target}: {reason}");
             }
@@ -64,10 +64,10 @@ pub async fn watch(edge: Arc<Edge>) {
 /// The request bodies of one push, in order.
 type Requests = VecDeque<Bytes>;
 
-fn collect(edge: &Edge, settings: &Settings, started: Timestamp) -> Requests {
-    let now = edge.clock.now();
+fn collect(node: &NodeContext, settings: &Settings, started: Timestamp) -> Requests {
+    let now = node.clock.now();
     let mut export = Export::new(&settings.resource, started, now.wall);
-    export_metrics(edge, Vec::new(), &mut export);
+    export_metrics(node, Vec::new(), &mut export);
     let (requests, dropped) = export.end();
     if dropped > 0 {
         warn!(

@@ -5,7 +5,7 @@ use std::sync::mpsc::Sender;
 use milena_broker::mailbox::{Action, HasShards, Mailbox, Outbox, Router};
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::edge::shared_mailbox::SharedMailbox;
+use crate::context::shared_mailbox::SharedMailbox;
 use crate::os::clock::Clock;
 use crate::peers::Calls;
 

@@ -32,9 +32,9 @@ use crate::connections::admission::Admission;
 use crate::connections::connection_rates::ConnectionRates;
 use crate::connections::host_names::HostNames;
 use crate::connections::memory::RequestMemory;
-use crate::edge::inboxes::Inboxes;
-use crate::edge::last_minute::LastMinute;
-use crate::edge::offload::{OffloadThreads, Work};
+use crate::context::inboxes::Inboxes;
+use crate::context::last_minute::LastMinute;
+use crate::context::offload::{OffloadThreads, Work};
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFiles;
 use crate::os::socket::SocketOptions;
@@ -96,8 +96,8 @@ pub struct Process {
 }
 
 /// Shared by all threads and tasks of the node.
-pub struct Edge {
-    weak_self: Weak<Edge>,
+pub struct NodeContext {
+    weak_self: Weak<NodeContext>,
     pub broker: Broker,
     pub clock: Clock,
     pub limits: Limits,
@@ -120,14 +120,14 @@ pub struct Edge {
     unfenced: watch::Sender<bool>,
 }
 
-impl Edge {
-    pub fn new(broker: Broker, process: Process, limits: Limits, senders: Senders) -> Arc<Edge> {
+impl NodeContext {
+    pub fn new(broker: Broker, process: Process, limits: Limits, senders: Senders) -> Arc<NodeContext> {
         let Process {
             clock,
             files,
             certificates,
         } = process;
-        Arc::new_cyclic(|weak_self| Edge {
+        Arc::new_cyclic(|weak_self| NodeContext {
             weak_self: weak_self.clone(),
             request_memory: RequestMemory::from_config(broker.view.layers().current()),
             connection_rates: ConnectionRates::new(broker.view.settings.client_windows),
@@ -149,7 +149,7 @@ impl Edge {
     }
 
     /// An owned reference for another thread, or `None` if the edge is being dropped.
-    pub fn shared(&self) -> Option<Arc<Edge>> {
+    pub fn shared(&self) -> Option<Arc<NodeContext>> {
         self.weak_self.upgrade()
     }
 
@@ -207,7 +207,7 @@ impl Edge {
         }
     }
 
-    /// Like [`Edge::deliver`], for a connection's own task, which may block on an append. Quick coordinator events and
+    /// Like [`NodeContext::deliver`], for a connection's own task, which may block on an append. Quick coordinator events and
     /// their effects are executed inline. Responses to `caller`, this task's connection, go directly into `connection`,
     /// because a channel would wake another thread.
     pub fn deliver_inline(
@@ -319,17 +319,17 @@ impl Edge {
     }
 }
 
-impl Edge {
+impl NodeContext {
     /// Runs a task on the threads of remote storage, and then executes its result.
     fn run_remote(&self, RemoteTask(task): RemoteTask) {
         let Some(storage) = &self.broker.remote.storage else {
             return; // without remote storage, the broker creates no tasks
         };
-        let edge = self.weak_self.clone();
+        let node = self.weak_self.clone();
         storage.runtime().spawn(Box::pin(async move {
             let action = task.await;
-            if let Some(edge) = edge.upgrade() {
-                edge.post(action);
+            if let Some(node) = node.upgrade() {
+                node.post(action);
             }
         }));
     }
@@ -360,7 +360,7 @@ impl Edge {
     }
 
     fn start_thread(&self, queue_id: OffloadQueue) -> bool {
-        let Some(edge) = self.shared() else {
+        let Some(node) = self.shared() else {
             return false; // the node is stopping
         };
         let work = move || {
@@ -368,8 +368,8 @@ impl Edge {
                 thread::lower_priority();
             }
             let mut out = Outbox::default();
-            while let Some(work) = edge.offload.next(queue_id) {
-                edge.run_offloaded(work, &mut out);
+            while let Some(work) = node.offload.next(queue_id) {
+                node.run_offloaded(work, &mut out);
             }
         };
         thread::try_spawn("aside", work).is_ok()
@@ -393,7 +393,7 @@ impl Edge {
     }
 }
 
-impl PeerContext for Edge {
+impl PeerContext for NodeContext {
     fn on_response(&self, response: PeerResponse) {
         self.post(response.into_action());
     }
